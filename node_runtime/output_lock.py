@@ -23,7 +23,8 @@ from collections.abc import Container
 
 from node_runtime import platform
 from node_runtime.disk.storage import OsStorage, make_dir
-from node_runtime.protocol.config import MARKER_DIR, OUTPUT_NAME
+from node_runtime.protocol.config import OUTPUT_NAME
+from node_runtime.protocol.layout import MARKER_DIR
 
 REFUSING = "refusing"  # the role in the status of a node that did not get its lock
 

@@ -15,12 +15,13 @@ import time
 from pathlib import Path
 
 from node_runtime.file_system import ignore_refusal
+from node_runtime.protocol.layout import MARKER_DIR, SHARED_DIR_NAME, STATE_DIR_NAME
 
 SOURCE_DIR = "/opt/votesync"  # where the image has its Dockerfile and `node_runtime`
 SETUP_DIR = "/setup"  # it has mode 0, so only a process with privileges can enter it
 PROJECT_DIR = f"{SETUP_DIR}/project"  # where the project's directory is mounted
 
-_OUTPUT_PATTERNS = ("output.txt", "history", ".votesync", "node_[0-9]*")  # what a cluster writes to `shared_data`
+_OUTPUT_PATTERNS = ("output.txt", "history", MARKER_DIR, "node_[0-9]*")  # what a cluster writes to `shared_data`
 _CAPABILITY_VERSION = 0x20080522  # of capset(2)
 _ALL_IDS = 2**32 - 1  # how many user IDs a container has that does not remap them
 _OPEN_MODE = 0o777
@@ -138,9 +139,9 @@ def _close_directory(path: Path) -> None:
 
 def _list_created_directories(project: Path, mounts: list[Path]) -> list[Path]:
     """Return the directories that Docker may have created, and that still belong to root. Of the `mounts`, the empty ones."""
-    state_dir = project / ".votesync"
+    state_dir = project / STATE_DIR_NAME
     empty_mounts = [path for path in mounts if os.path.ismount(path) and not os.listdir(path)]
-    paths = [project / "shared_data", state_dir, state_dir / "data", *state_dir.glob("data/*"), *empty_mounts]
+    paths = [project / SHARED_DIR_NAME, state_dir, state_dir / "data", *state_dir.glob("data/*"), *empty_mounts]
     # With `userns_mode: host`, the image's files and what Docker creates still belong to the remapped root.
     roots = {0, os.stat("/").st_uid}
     return [path for path in paths if os.path.isdir(path) and not path.is_symlink() and path.stat().st_uid in roots]
@@ -160,7 +161,7 @@ def prepare_first_start(project: Path, data_dir: Path) -> None:
     """
     import fcntl  # imported late: the command line imports this module on Windows too
 
-    state_dir = project / ".votesync"
+    state_dir = project / STATE_DIR_NAME
     ignore_file = state_dir / ".gitignore"
     if not state_dir.is_dir() or os.listdir(data_dir):
         return
@@ -174,7 +175,7 @@ def prepare_first_start(project: Path, data_dir: Path) -> None:
 
 
 def _move_output_aside(project: Path) -> None:
-    shared_dir = project / "shared_data"
+    shared_dir = project / SHARED_DIR_NAME
     paths = [path for pattern in _OUTPUT_PATTERNS for path in shared_dir.glob(pattern)]
     if not paths:
         return

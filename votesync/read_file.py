@@ -6,6 +6,7 @@ import re
 from pathlib import Path
 
 from node_runtime.protocol.block_parser import BODY_START, ROUND_END
+from node_runtime.protocol.layout import MARKER_DIR
 
 CHUNK = 256 * 1024
 _COPY_DIRECTORY = re.compile(r"node_\d+")
@@ -45,7 +46,7 @@ def find_longest_copy(path: Path) -> Path:
 
     Each copy is a prefix of the longest, and a node acknowledges only what its own copy has.
     """
-    has_markers = (path.parent / ".votesync").exists()  # only a shared file has the nodes' marker files next to it
+    has_markers = (path.parent / MARKER_DIR).exists()  # only a shared file has the nodes' marker files next to it
     if not _COPY_DIRECTORY.fullmatch(path.parent.name) or has_markers:
         return path
     return max(path.parent.parent.glob(f"node_*/{path.name}"), key=_size, default=path)

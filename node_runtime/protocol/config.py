@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 
 from node_runtime.errors import ConfigError
 from node_runtime.protocol.blocks import find_text_problem, is_session
+from node_runtime.protocol.layout import MARKER_DIR
 from node_runtime.protocol.messages import MAX_NODES, MAX_SEQ, NodeId, Policy
 
 _PEER = re.compile(r"(\d{1,3})=(\[[0-9a-fA-F:]+\]|[A-Za-z0-9_.-]+):(\d{1,5})\Z")
@@ -234,7 +235,6 @@ class NodeConfig:
 FRESH_PEERS = "FRESH_PEERS"
 TLS_VARIABLES = "TLS_CA", "TLS_CERT", "TLS_KEY"  # in the order of TlsFiles
 OUTPUT_NAME = "output.txt"  # in the shared directory
-MARKER_DIR = ".votesync"  # likewise
 KEPT_LOG_FILE = "votes.log"  # in the data directory of a node, or of the links, with LOGS=text
 
 

@@ -29,7 +29,8 @@ from node_runtime.disk.storage import OsStorage, create_durably, make_dir, open_
 from node_runtime.errors import ConfigError, NodeError
 from node_runtime.net import admin_client
 from node_runtime.platform import RESOURCE_ERRORS
-from node_runtime.protocol.config import MARKER_DIR, Address, NodeConfig, tls_files
+from node_runtime.protocol.config import Address, NodeConfig, tls_files
+from node_runtime.protocol.layout import MARKER_DIR
 from node_runtime.supervisor.bounded_log import CHECK_SECONDS, BoundedLog, read_log_limit, seek_to_data
 from node_runtime.supervisor.port import OperatorPort, Reply
 

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from node_runtime import platform
+from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.context import compose_file_path, read_project
@@ -121,7 +122,7 @@ def _check_compose() -> Check:
 
 def _check_directory(directory: Path) -> Check:
     uid, gid = project_files.invoking_user()
-    for path in (directory, directory / "shared_data", directory / ".votesync"):
+    for path in (directory, directory / SHARED_DIR_NAME, directory / STATE_DIR_NAME):
         fix = f"sudo chown -R {uid}:{gid} '{path}'" if platform.IS_POSIX else "Use a directory in your home folder."
         if path.exists() and not os.access(path, os.W_OK | os.X_OK):
             return Check("directory", False, f"{path} is not writable", fix)

@@ -18,6 +18,7 @@ import typer
 from node_runtime.client.places import CLUSTER_ENV_VAR
 from node_runtime.load.sender import SendJob, new_session_name
 from node_runtime.protocol.blocks import is_session
+from node_runtime.protocol.layout import STATE_DIR_NAME
 from node_runtime.protocol.messages import MAX_TIME
 from votesync_cli.cluster.engines.context import compose_file_path, open_project, read_project, warn_of_project_above
 from votesync_cli.commands import completions
@@ -125,5 +126,5 @@ def _has_project(global_options: GlobalOptions) -> bool:
         read_project(global_options)
     except UsageError:  # the compose file is missing, another program's, or damaged
         file = compose_file_path(global_options)
-        return file.exists() and file.with_name(".votesync").exists()
+        return file.exists() and file.with_name(STATE_DIR_NAME).exists()
     return True

@@ -14,13 +14,14 @@ from pathlib import Path, PurePath
 
 from node_runtime import platform
 from node_runtime.file_system import is_inside
+from node_runtime.protocol.layout import STATE_DIR_NAME
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, copy_file, make_directory
 
 MAX_FILES = 1000
 MAX_BYTES = 32 * 1024 * 1024
 PARENTS = 3  # directories above a local copy that look like those above the original
 _LINKED_NAMES = (".git", "node_modules", "target")
-_SKIPPED_NAMES = (".votesync", "__pycache__")
+_SKIPPED_NAMES = (STATE_DIR_NAME, "__pycache__")
 
 
 def copy_folder(source: Path, target: Path, source_for_node: PurePath) -> bool:

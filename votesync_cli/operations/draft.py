@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from node_runtime.file_system import find_relative_path
+from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.context import compose_file_path, compose_sources, read_project, resolve_project_name
@@ -42,7 +43,6 @@ from votesync_cli.operations.standalone import require_source, warn_if_clone_can
 from votesync_cli.progress import Step, print_progress, report_step
 from votesync_cli.result import plural
 
-_SHARED_DIR = "shared_data"  # as in the template
 _USER = re.compile(r'^  user: "(\d+):(\d+)"$', re.MULTILINE)
 
 # Giving one of these options turns off the stored setting that conflicts with it.
@@ -102,7 +102,7 @@ def draft_compose_file(
     if "cluster" not in settings and not fresh:
         settings = {**settings, "cluster": _find_cluster_name(sources.directory)}
     spec = _build_spec(global_options, settings, requested, user)
-    generation = max(spec.generation, recorded_generation(sources.directory / ".votesync"))
+    generation = max(spec.generation, recorded_generation(sources.directory / STATE_DIR_NAME))
     first = None if fresh else _initial_node_count(global_options, stored, spec)
     spec = replace(spec, first=first, generation=generation)
     text, project = _render_project(global_options, sources, spec, fresh=fresh)
@@ -206,7 +206,7 @@ def _render_project(
     global_options: GlobalOptions, sources: ComposeSources, spec: ClusterSpec, *, fresh: bool
 ) -> tuple[str, ComposeProject]:
     """Return the text of the compose file, and the project that it describes together with the override files."""
-    has_compacted = not fresh and is_compacted(sources.directory / ".votesync")
+    has_compacted = not fresh and is_compacted(sources.directory / STATE_DIR_NAME)
     has_one_builder = _overrides_the_only_build(global_options)
     text = render(spec, is_compacted=has_compacted, has_one_builder=has_one_builder)
     project = load(sources, global_options.project, text)
@@ -258,8 +258,8 @@ def read_or_draft_project(global_options: GlobalOptions) -> tuple[ComposeProject
     Raises: UsageError, ComposeFileError, EnvironmentFault.
     """
     file = compose_file_path(global_options)
-    shared_dir = file.parent / _SHARED_DIR
-    state_dir = file.parent / ".votesync"
+    shared_dir = file.parent / SHARED_DIR_NAME
+    state_dir = file.parent / STATE_DIR_NAME
     outputs = [path for pattern in (OUTPUT_FILE, f"node_*/{OUTPUT_FILE}") for path in shared_dir.glob(pattern)]
     journal_count = len(list(state_dir.glob("data/*/state")))
     if os.path.lexists(file) or not (outputs or journal_count):
@@ -280,8 +280,8 @@ def read_last_run_settings(state_dir: Path) -> Mapping[str, Any]:
 
 def _find_cluster_name(directory: Path) -> object:
     """Return the name of the cluster whose data is in a directory, or None. The directory may have had another name."""
-    state_dir = directory / ".votesync"
-    if marked := find_marked_cluster(directory / _SHARED_DIR):
+    state_dir = directory / STATE_DIR_NAME
+    if marked := find_marked_cluster(directory / SHARED_DIR_NAME):
         return marked[0]
     return read_last_run_settings(state_dir).get("cluster") if any(state_dir.glob("data/*/state")) else None
 
@@ -304,7 +304,7 @@ def _initial_node_count(global_options: GlobalOptions, stored: Mapping[str, Any]
     """
     if spec.has_custom_nodes:  # custom nodes have no journals
         return None
-    started = initial_member_count(compose_file_path(global_options).parent / ".votesync")
+    started = initial_member_count(compose_file_path(global_options).parent / STATE_DIR_NAME)
     has_changed = started != spec.nodes or started == stored.get("first")
     return started if has_changed else None
 

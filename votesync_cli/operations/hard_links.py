@@ -12,9 +12,10 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from node_runtime.output_lock import is_locked
+from node_runtime.protocol.layout import MARKER_DIR
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, ServiceState
 from votesync_cli.cluster.project import journals
-from votesync_cli.cluster.project.project_files import HISTORY_DIR, MARKERS_DIR, separate_file
+from votesync_cli.cluster.project.project_files import HISTORY_DIR, separate_file
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.evidence.runs import store
 from votesync_cli.progress import print_progress
@@ -64,7 +65,7 @@ def _local_log(project: ComposeProject, service: str) -> Path:
 def _find_linked_shared_files(project: ComposeProject, *, is_copy: bool) -> list[Path]:
     """Return the linked files in the shared directory. A link to the output alone is a way to read it, and stays."""
     shared = project.shared_dir
-    directories = {shared / MARKERS_DIR, *(output.parent / MARKERS_DIR for output in project.outputs.values())}
+    directories = {shared / MARKER_DIR, *(output.parent / MARKER_DIR for output in project.outputs.values())}
     paths = [path for directory in sorted(directories) for path in _find_linked_files(directory)]
     # A program that still runs keeps its history open.
     paths += [path for path in _find_linked_files(shared / HISTORY_DIR) if not is_locked(path.with_suffix(".lock"))]

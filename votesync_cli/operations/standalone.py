@@ -7,6 +7,7 @@ from pathlib import Path
 
 from node_runtime import __version__
 from node_runtime.file_system import is_inside
+from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.advice import format_command, quote_word
 from votesync_cli.cluster.engines.docker.build_context import STANDALONE_DOCKERFILE
 from votesync_cli.cluster.project.compose.file import template_file
@@ -33,7 +34,7 @@ _DOCKERIGNORE = f"""\
 **/__pycache__
 **/.*
 """
-_IGNORED_BY_GIT = (b".votesync/", b"shared_data/*", b"__pycache__/", b"/compose.yml.old")
+_IGNORED_BY_GIT = (f"{STATE_DIR_NAME}/".encode(), f"{SHARED_DIR_NAME}/*".encode(), b"__pycache__/", b"/compose.yml.old")
 
 
 def check_portable(project: ComposeProject) -> None:

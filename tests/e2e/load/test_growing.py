@@ -9,7 +9,8 @@ import pytest
 
 from node_runtime.disk.shared_file import REPLACED_MARKER
 from node_runtime.net import admin_client
-from node_runtime.protocol.config import MARKER_DIR, Address
+from node_runtime.protocol.config import Address
+from node_runtime.protocol.layout import MARKER_DIR
 from tests.support.nodes import Nodes
 from tests.support.waiting import LIMIT, until
 

@@ -15,9 +15,9 @@ from pathlib import Path
 from node_runtime import platform
 from node_runtime.file_system import find_relative_path, identify_path, is_deleted_file, is_inside, remove_tree
 from node_runtime.output_lock import has_other_writer, is_locked
+from node_runtime.protocol.layout import MARKER_DIR
 from votesync_cli.cluster.project.project_files import (
     HISTORY_DIR,
-    MARKERS_DIR,
     MEMBERS_FILE,
     OWNER_FILE,
     file_size,
@@ -56,7 +56,7 @@ def has_votesync_data(project: ComposeProject) -> bool:
 
 def find_marked_cluster(shared_dir: Path) -> tuple[str, int] | None:
     """Return the name and the number of nodes of the cluster that has marker files here, unless there are several."""
-    clusters = {path.name: len(_read_marked_nodes(path)) for path in (shared_dir / MARKERS_DIR).glob("*")}
+    clusters = {path.name: len(_read_marked_nodes(path)) for path in (shared_dir / MARKER_DIR).glob("*")}
     marked = [(name, count) for name, count in clusters.items() if count]
     return marked[0] if len(marked) == 1 else None
 
@@ -201,7 +201,7 @@ def _data_dirs(project: ComposeProject) -> dict[str, Path]:
 
 
 def _markers_dir(project: ComposeProject) -> Path:
-    return project.shared_dir / MARKERS_DIR / project.cluster
+    return project.shared_dir / MARKER_DIR / project.cluster
 
 
 def _marked_nodes(project: ComposeProject) -> set[str]:

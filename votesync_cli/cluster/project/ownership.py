@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from node_runtime.file_system import identify_path, is_same_path
+from node_runtime.protocol.layout import MARKER_DIR, SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.advice import quote_word
 from votesync_cli.cluster.project.compose.file import load
 from votesync_cli.cluster.project.compose.sources import find_sources
@@ -23,7 +24,6 @@ from votesync_cli.cluster.project.journals import is_fresh
 from votesync_cli.cluster.project.path_text import decode_path, encode_path, read_start_directory
 from votesync_cli.cluster.project.project_files import (
     HISTORY_DIR,
-    MARKERS_DIR,
     OWNER_FILE,
     find_broken_link,
     relative_to_cwd,
@@ -107,7 +107,7 @@ def list_data_paths(project: ComposeProject) -> list[Path]:
 
     The user may have replaced any of them by a link or a mount point.
     """
-    shared = project.shared_dir if project.nodes else project.directory / "shared_data"
+    shared = project.shared_dir if project.nodes else project.directory / SHARED_DIR_NAME
     journals = project.state_dir / "data"
     data_dirs = [*sorted(journals.glob("*")), *(service.data_dir for service in project.services if service.data_dir)]
     file_dirs = [shared, *sorted(shared.glob("node_*")), *(node.shared_dir for node in project.nodes if node.shared_dir)]
@@ -117,7 +117,7 @@ def list_data_paths(project: ComposeProject) -> list[Path]:
             paths += [directory, directory / JOURNAL_DIR]
     for directory in file_dirs:
         paths += [directory, directory / OUTPUT_FILE]
-    paths += [shared / HISTORY_DIR, shared / MARKERS_DIR, shared / MARKERS_DIR / project.cluster]
+    paths += [shared / HISTORY_DIR, shared / MARKER_DIR, shared / MARKER_DIR / project.cluster]
     return list(dict.fromkeys(paths))
 
 
@@ -291,7 +291,7 @@ def _find_enclosing_project(project: ComposeProject, path: Path) -> list[_Claim]
     This finds the owner of data that has no owner record, such as the target of a link to `../lab/shared_data`.
     """
     resolved = _resolve(path)
-    directories = [each.parent for each in (resolved, *resolved.parents) if each.name in {".votesync", "shared_data"}]
+    directories = [each.parent for each in (resolved, *resolved.parents) if each.name in {STATE_DIR_NAME, SHARED_DIR_NAME}]
     return [claim for directory in directories for claim in _claim_of_copy(project, directory)]
 
 

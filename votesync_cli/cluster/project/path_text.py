@@ -8,8 +8,9 @@ import os
 from pathlib import Path
 
 from node_runtime.file_system import is_same_path
+from node_runtime.protocol.layout import STATE_DIR_NAME
 
-CLUSTER_ID_FILE = Path(".votesync", "cluster-id")
+CLUSTER_ID_FILE = Path(STATE_DIR_NAME, "cluster-id")
 
 
 def encode_path(path: str | os.PathLike[str]) -> str:

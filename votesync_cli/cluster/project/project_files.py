@@ -19,7 +19,6 @@ from votesync_cli.errors import EnvironmentFault
 from votesync_cli.programs import command_output
 
 HISTORY_DIR = "history"
-MARKERS_DIR = ".votesync"
 MEMBERS_FILE = "members"
 OWNER_FILE = ".votesync-owner"
 GITIGNORE = ".gitignore"

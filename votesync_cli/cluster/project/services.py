@@ -14,6 +14,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any, Literal, get_args
 
+from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.cluster.project.path_text import encode_resolved_path
 from votesync_cli.errors import UsageError
 
@@ -305,7 +306,7 @@ class ComposeProject:
     @property
     def shared_dir(self) -> Path:
         """The host directory with the histories, the marker files, and the shared file or its copies."""
-        directory = self.nodes[0].shared_dir or self.directory / "shared_data"
+        directory = self.nodes[0].shared_dir or self.directory / SHARED_DIR_NAME
         return directory.parent if self.has_copies else directory
 
     @property
@@ -323,7 +324,7 @@ class ComposeProject:
     @property
     def state_dir(self) -> Path:
         """The directory of votesync's own files: `.votesync` next to the compose file."""
-        return self.directory / ".votesync"
+        return self.directory / STATE_DIR_NAME
 
     def service(self, name: str) -> Service:
         """Return the service called `name`.

@@ -14,6 +14,7 @@ from itertools import chain, takewhile
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli.advice import format_command_line, quote_word
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.context import is_remote, open_engine
@@ -156,7 +157,7 @@ class RunEvidence:
         """Find the evidence in a recorded run, or in another directory with the same layout."""
         run = store.read_run(directory)
         run = unshare_files(run) if run else None
-        shared = _subdirectory_or_self(directory, "shared_data")
+        shared = _subdirectory_or_self(directory, SHARED_DIR_NAME)
         votes = _subdirectory_or_self(directory, store.VOTES)
         file = shared / OUTPUT_FILE
         earlier = find_runs_before(run, file) if run else ()

@@ -7,6 +7,7 @@ import os
 from pathlib import Path
 
 from node_runtime import platform
+from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.advice import format_command, format_command_line, quote_word
 from votesync_cli.cluster.engines.context import compose_sources
 from votesync_cli.cluster.project.compose.file import load, read_project_name
@@ -45,7 +46,8 @@ def find_evidence_source(
         return StandaloneFile(file.name, file)
     if not needs_votes and not sources.main.exists():
         return StandaloneFile(
-            read_project_name(sources, global_options.project), relative_to_cwd(sources.directory / "shared_data" / OUTPUT_FILE)
+            read_project_name(sources, global_options.project),
+            relative_to_cwd(sources.directory / SHARED_DIR_NAME / OUTPUT_FILE),
         )
     project = load(sources, global_options.project)
     if needs_votes and (runs := store.runs_of_removed_cluster(project)):
@@ -72,7 +74,7 @@ def _reject_mistaken_file(file: Path, sources: ComposeSources, name: str | None)
     try:
         output = load(sources, name).output
     except VotesyncError:  # without a compose file, `verify` looks in the default place
-        output = sources.directory / "shared_data" / OUTPUT_FILE
+        output = sources.directory / SHARED_DIR_NAME / OUTPUT_FILE
     if output.is_file():
         raise EnvironmentFault(problem, f"Did you mean {relative_to_cwd(output)}? To check it: {format_command_line('verify')}")
 
@@ -136,4 +138,4 @@ def resolve_run_directory(path: Path) -> Path | None:
 
 def find_runs_directory(sources: ComposeSources) -> Path:
     """Return the directory in which the runs of this project are recorded."""
-    return sources.directory.resolve() / ".votesync" / store.RUNS
+    return sources.directory.resolve() / STATE_DIR_NAME / store.RUNS

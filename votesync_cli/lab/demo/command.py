@@ -16,6 +16,7 @@ from typing import Annotated
 import typer
 
 from node_runtime import platform
+from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli.cluster.engines.selection import connect_docker
 from votesync_cli.cluster.project.services import OUTPUT_FILE
 from votesync_cli.cluster.project.spec import DEFAULT_BASE_IMAGE
@@ -149,4 +150,4 @@ def _describe_kept_directory(directory: Path, next_command: str) -> tuple[str, .
         "votesync top                             # watch them, and break something",
         f"{next_command:<40} # the next scenario",
     ]
-    return "", f"The result is {directory / 'shared_data' / OUTPUT_FILE}", "Try next:", *(f"  {line}" for line in lines)
+    return "", f"The result is {directory / SHARED_DIR_NAME / OUTPUT_FILE}", "Try next:", *(f"  {line}" for line in lines)

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from node_runtime import platform
+from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli.cluster.engines.polling import poll_for
 from votesync_cli.cluster.project.services import OUTPUT_FILE
 from votesync_cli.errors import CommandFailed, Interrupted, TimedOut
@@ -62,7 +63,7 @@ class DemoPlayer:
         self._play_step(names[0], plan_start(engine, fresh=fresh))
         RunningCommand("votesync wait", self._directory).finish()  # so that the last round is that of a scenario
         if names[0] == "vote":
-            with (self._directory / "shared_data" / OUTPUT_FILE).open("rb") as file:
+            with (self._directory / SHARED_DIR_NAME / OUTPUT_FILE).open("rb") as file:
                 self._play_step(names[0], plan_first_round(file))
         for name in names:
             scenario = SCENARIOS[name]

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli.evidence.votelog.cluster_state import ClusterState
 from votesync_cli.evidence.votelog.text import spell_number
 
@@ -77,7 +78,7 @@ class Setup:
 
     leader: str
     followers: Sequence[str]
-    file: str = "shared_data/output.txt"
+    file: str = f"{SHARED_DIR_NAME}/output.txt"
     tag: str = ""
     has_clients: bool = True
 

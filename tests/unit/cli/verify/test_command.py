@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from node_runtime.protocol.config import MARKER_DIR
+from node_runtime.protocol.layout import MARKER_DIR
 from node_runtime.protocol.votelog import encode
 from tests.support.cli import ROOT, votesync
 from tests.support.verify_builders import closed_round, file_of, good_rounds, write_histories, write_output

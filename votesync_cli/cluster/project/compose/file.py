@@ -14,6 +14,7 @@ from functools import cache
 from pathlib import Path
 from typing import Literal, get_args
 
+from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.compose.document import FLATTEN_HINT, ComposeDocument, fix_line_hint
 from votesync_cli.cluster.project.compose.ignored_keys import notes_on_service
@@ -127,6 +128,8 @@ def render(spec: ClusterSpec, *, is_exposed: bool = False, is_compacted: bool = 
         spec=spec,
         image=_format_project_image(spec),
         has_one_builder=has_one_builder,
+        shared_dir=SHARED_DIR_NAME,
+        state_dir=STATE_DIR_NAME,
         log_driver=LOG_DRIVER,
         log_options=LOG_OPTIONS,
         settings=settings,

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from node_runtime.file_system import is_same_path
+from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.cluster.project.compose.limits import MAX_FILE_BYTES, SIMPLIFY_HINT
 from votesync_cli.cluster.project.compose.variables import parse_env_file
 from votesync_cli.errors import ComposeFileError, EnvironmentFault
@@ -24,8 +25,7 @@ OVERRIDES = (
     "docker-compose.override.yml",
     "docker-compose.override.yaml",
 )
-_STATE_DIR = ".votesync"
-_DATA_DIRS = ("shared_data", f"{_STATE_DIR}/data")  # what is left of a project without its compose file
+_DATA_DIRS = (SHARED_DIR_NAME, f"{STATE_DIR_NAME}/data")  # what is left of a project without its compose file
 UTF16_BOMS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
 
@@ -85,7 +85,7 @@ def _find_project_directory(cwd: Path) -> Path:
     """
     for directory in (cwd, *cwd.parents):
         if _existing(directory, (*FILE_NAMES, *OVERRIDES, *_DATA_DIRS)):
-            is_project = _existing(directory, FILE_NAMES) and _existing(directory, [_STATE_DIR])
+            is_project = _existing(directory, FILE_NAMES) and _existing(directory, [STATE_DIR_NAME])
             return directory if is_project and directory.stat().st_uid == cwd.stat().st_uid else cwd
     return cwd
 

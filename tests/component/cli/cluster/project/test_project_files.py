@@ -10,7 +10,8 @@ import pytest
 
 from node_runtime.disk.data_dir import LOCK_NAME
 from node_runtime.disk.shared_file import REPLACED_MARKER
-from node_runtime.protocol.config import MARKER_DIR, OUTPUT_NAME, parse_peers
+from node_runtime.protocol.config import OUTPUT_NAME, parse_peers
+from node_runtime.protocol.layout import MARKER_DIR
 from tests.support.cli import python
 from tests.support.files import find_files
 from tests.support.memory_engine import MemoryEngine
@@ -38,7 +39,7 @@ def diagnose(project, running=()):
 
 
 def test_the_file_names_match_those_of_the_node():
-    assert (services.OUTPUT_FILE, project_files.MARKERS_DIR, journals.LOCK) == (OUTPUT_NAME, MARKER_DIR, LOCK_NAME)
+    assert (services.OUTPUT_FILE, journals.LOCK) == (OUTPUT_NAME, LOCK_NAME)
 
 
 def test_a_missing_or_empty_output_belongs_to_no_cluster(project):

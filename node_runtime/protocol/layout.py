@@ -1,0 +1,5 @@
+"""The names of a project's directories. Users' scripts and stored projects rely on them, so they never change."""
+
+SHARED_DIR_NAME = "shared_data"  # beside the compose file; it has the shared file and the histories
+STATE_DIR_NAME = ".votesync"  # beside the compose file; it has the journals, the runs and votesync's other files
+MARKER_DIR = ".votesync"  # in the shared directory; it has the files that say which nodes have had a journal
