@@ -294,17 +294,19 @@ def draw_example_node() -> None:
 
 
 def draw_live_page() -> None:
-    """Draw the live page after a message was typed and the leader has died, while votes travel to a candidate."""
+    """Draw the live page when the leader is cut off under a delay, and votes travel to a candidate on the other side."""
     if (program := find_browser()) is None:
         return
-    with open_live_page(program, "votesync", "--nodes", "5", "--messages", "1000", "--rate", "0.3") as page:
+    timeouts = ("--election-min", "1000", "--election-max", "3000")  # so far apart that there is only one candidate
+    with open_live_page(program, "votesync", "--nodes", "5", "--messages", "1000", "--rate", "0.3", *timeouts) as page:
         page.wait_for_function("() => votesync.run.rounds.length > 2")
         page.click("#watch")
         page.fill("#text", "Hello, class")
         page.press("#text", "Enter")
         page.wait_for_selector("#entries .mine")
         page.evaluate("window.since = votesync.run.end")
-        page.get_by_text("Kill the leader").click()
+        quietly("fault", "delay", "all", "20ms", "--for", "90s")
+        page.get_by_text("Split the cluster").click()
         page.wait_for_function("() => votesync.run.moments.some(({ kind, start }) => kind === 'election' && start > since)")
         page.wait_for_selector("#proof:not([hidden]):not(.open)")
         page.evaluate("""() => {

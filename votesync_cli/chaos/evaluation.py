@@ -8,10 +8,12 @@ import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
+from operator import attrgetter
 from pathlib import Path
 from typing import Any
 
 from node_runtime.client.history import boot_id, now_mono, read_events
+from node_runtime.protocol.fault_tracker import FaultNews
 from votesync_cli.chaos.results import Counts, Outcome, TimelineRow
 from votesync_cli.cluster.deploy.readiness import unmet_conditions
 from votesync_cli.cluster.engines.base import Engine, NodeStatus
@@ -182,8 +184,9 @@ def timeline_rows(
         if not outcome.skipped:
             yield TimelineRow(outcome.begun, "chaos", f"{outcome.fault} starts at {', '.join(map(str, outcome.nodes))}")
             yield TimelineRow(outcome.ended, "chaos", f"{outcome.fault} ends")
-    for event in logs:
-        if isinstance(event, ClusterEvent) and event.is_news:
+    fault_news = FaultNews()
+    for event in sorted(logs, key=attrgetter("ts")):
+        if isinstance(event, ClusterEvent) and event.is_news and not fault_news.is_repeated(event):
             yield TimelineRow(event.ts, f"node {event.node}", f"{describe_event(event)} (term {event.term})")
     for vote in votes:
         if isinstance(ts := vote.get("ts"), int | float):

@@ -30,12 +30,13 @@ function measureOverlap(a, b) {
 }
 
 /**
- * Return what a label should not cover: each node, its crown and its role, and the middle of each link to another side.
+ * Return what a label should not cover: each node, its crown and its role, and the middle of each link.
+ * A cross is drawn there, and messages stand there when the page pauses.
  * @param {Split} split
  * @param {Layout} layout
  * @returns {Box[]}
  */
-function listObstacles({ sides: all, leaders }, { members, positions, radius, fontSize }) {
+function listObstacles({ leaders }, { members, positions, radius, fontSize }) {
   /** @type {Box[]} */
   const boxes = [];
   for (const id of members) {
@@ -43,8 +44,7 @@ function listObstacles({ sides: all, leaders }, { members, positions, radius, fo
     boxes.push({ center: [x, y], size: [2.3 * radius, 2.3 * radius] });
     if (leaders.includes(id)) boxes.push({ center: [x, y - 1.35 * radius], size: [radius, 0.6 * radius] });
     boxes.push({ center: [x, y + 1.15 * radius + 0.7 * fontSize], size: [7.4 * fontSize, 1.2 * fontSize] });
-    const own = all.find(({ nodes }) => nodes.includes(id))?.nodes ?? [];
-    for (const other of members.filter((node) => node > id && !own.includes(node))) {
+    for (const other of members.filter((node) => node > id)) {
       boxes.push({ center: movePoint(positions[id], positions[other], 0.5), size: [0.5 * radius, 0.5 * radius] });
     }
   }
@@ -81,13 +81,11 @@ function listPlaces({ nodes }, { positions, radius }, [width, height]) {
     const next = points[(index + 1) % points.length];
     for (const share of [0.5, 0.6, 0.4, 0.7, 0.3]) places.push(movePoint(point, next, share));
   }
-  for (const [x, y] of points) {
-    const beside = 1.15 * radius + width / 2;
-    places.push([x, y - 1.15 * radius - height / 2]);
-    for (const direction of [-1, 1]) {
-      places.push([x + direction * beside, y], [x + direction * (radius / 2 + width / 2), y - 1.15 * radius - height / 2]);
-    }
-  }
+  const beside = 1.15 * radius + width / 2;
+  const above = 1.15 * radius + height / 2;
+  for (const [x, y] of points) places.push([x - beside, y], [x + beside, y]);
+  // These come last, since a node says above itself why it refuses a vote.
+  for (const [x, y] of points) places.push([x, y - above], [x - beside / 2, y - above], [x + beside / 2, y - above]);
   return places;
 }
 

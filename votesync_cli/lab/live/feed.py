@@ -33,11 +33,18 @@ from typing import Any, NamedTuple
 from votesync_cli.evidence.votelog.clocks import Clocks, measure_zero
 from votesync_cli.evidence.votelog.cluster_state import ClusterState, ProcessState
 from votesync_cli.evidence.votelog.events import Election, Event, Members, PeerDown, RoundEvent, Start, State, Vote, Written
-from votesync_cli.evidence.votelog.recording import ManualAction, Recording, build_recording, clock_offset, find_downtimes
+from votesync_cli.evidence.votelog.recording import (
+    ManualAction,
+    Recording,
+    build_recording,
+    clock_offset,
+    find_downtimes,
+    find_stops,
+)
 from votesync_cli.evidence.votelog.rounds import RoundTrace
 from votesync_cli.lab.live.custom_feed import MAX_ROWS, ExchangeFeed
 from votesync_cli.views.timeline.builder import Item, PageBuilder
-from votesync_cli.views.timeline.diagram import Band, Timeline, draw_rounds
+from votesync_cli.views.timeline.diagram import Timeline, draw_rounds
 from votesync_cli.views.timeline.history import ProcessChange, StateHistory, StateRows
 from votesync_cli.views.timeline.page import (
     ROW_MESSAGES,
@@ -305,23 +312,13 @@ class RoundFeed:
         last = int(self.builder.built_until) + 1  # one more, so that what has just ended does not count as open
         recording = self._make_recording(event for event in (*self._events, *self._last_events.values()) if event.t <= last)
         recording.paused = find_downtimes(self._manual_actions, self._base, last)
+        recording.stops = find_stops(self._manual_actions, self._base)
         diagram = draw_rounds(recording, {}, self.origin, last)
-        diagram.bands += self._find_unlogged_downtime(recording, diagram, last)
         before = describe_between_rounds(self.diagram)
         diagram.has_votes = self.exchanges is None
         self.diagram = diagram
         after = describe_between_rounds(diagram)
         return after if after != before else None
-
-    def _find_unlogged_downtime(self, recording: Recording, diagram: Timeline, last: int) -> list[Band]:
-        """Return when nodes without a vote log were down. Only the manual actions show that."""
-        origin = diagram.origin
-        logging_nodes = {event.node for event in recording.events if isinstance(event, Start | RoundEvent)}
-        return [
-            Band(node, max(0, since - origin), until - origin, "down", f"node {node} was down", is_open=until >= last)
-            for since, until, node in find_downtimes(self._manual_actions, self._base, last, ("kill", "stop"))
-            if node not in logging_nodes and until >= origin
-        ]
 
     def _store_rows(self, rows: Iterable[list[Any]]) -> None:
         by_round = self.rows | {row[0]: row for row in rows}  # a copy, because other threads read it

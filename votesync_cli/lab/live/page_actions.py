@@ -72,9 +72,9 @@ def _split_cluster(global_options: GlobalOptions) -> str:
     with open_project(global_options) as (engine, project):
         ids = [node.id for node in project.nodes]
         leader_id = agreed_leader(query_node_statuses(engine, project, 2.0)) or 0
-    others = [node for node in ids if node != leader_id]
+    first = ids.index(leader_id) if leader_id in ids else 0
     minority_size = max(1, (len(ids) - 1) // 2)
-    minority = sorted([leader_id, *others[: minority_size - 1]])
+    minority = sorted((ids + ids)[first : first + minority_size])  # neighbors in the ring, so that the sides do not cross
     start_fault(global_options, ["partition", ",".join(map(str, minority))])
     return f"Cut off {format_nodes(minority)}."
 
