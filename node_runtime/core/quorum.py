@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 
 def majority(nodes: int) -> int:
-    """Return the size of a majority of `nodes` voters."""
+    """Return the size of a majority of `nodes` voters, as it elects a leader. `reached_by_majority` decides rounds."""
     return nodes // 2 + 1
 
 

@@ -92,3 +92,16 @@ def test_the_links_of_a_standalone_project_print_sentences_and_keep_their_record
     printed = read_printed(cluster, "links")
     assert "fault injected" in printed
     assert '{"' not in printed + read_printed(cluster, "client_1")
+
+
+@pytest.mark.long
+def test_restart_waits_for_a_node_of_your_own_that_fails_before_it_listens(make_cluster):
+    cluster = make_cluster("typo", 1)
+    program = cluster.directory / "node.py"
+    program.write_bytes((ROOT / "examples/nodes/timestamp_vote.py").read_bytes())
+    cluster.up("--clients", "0", "--node", "python node.py")
+    program.write_text("import time\ntime.sleep(1)\nraise SystemExit('my mistake')\n", "utf-8")
+    assert "restart all" in cluster.cli("up").stdout
+    done = cluster.cli("restart", "all", code=1)
+    assert "Restarted" not in done.stdout
+    assert "my mistake" in done.stderr

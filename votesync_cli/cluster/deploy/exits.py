@@ -16,6 +16,7 @@ from votesync_cli.errors import CommandFailed, EnvironmentFault, VotesyncError
 
 _ENVIRONMENT_EXIT_CODE = EnvironmentFault.exit_code  # a node exits with this code too: a full disk, a port in use
 _ANSWER_SECONDS = 15.0  # after this, a node that runs but does not answer yet counts as started
+_CUSTOM_ANSWER_SECONDS = 5.0  # the same for a custom node, which may answer no client while its peers are down
 _WATCH_SECONDS = 0.5  # how long services are watched that cannot say that they have started
 _POLL_SECONDS = 0.1
 
@@ -23,19 +24,20 @@ _POLL_SECONDS = 0.1
 def find_failed_starts(engine: Engine, project: ComposeProject, names: Collection[str]) -> list[ServiceState]:
     """Return those of these services, which were just started, that have exited again. A client may finish its work.
 
-    votesync's nodes are watched until they answer, and other services for a moment.
+    Nodes are watched until they answer, and other services for a moment.
     """
-    silent = {node.name for node in project.nodes if node.name in names and not node.is_custom_node}
-    watch_until = time.monotonic() + (0 if len(silent) == len(names) else _WATCH_SECONDS)
+    silent = {node.name for node in project.nodes if node.name in names}
+    is_custom = project.has_custom_nodes  # then the links answer for a node, and say whether it serves clients
+    watch_until = time.monotonic() + (_WATCH_SECONDS if is_custom or len(silent) != len(names) else 0)
     failed: list[ServiceState] = []
-    for _ in poll_for(_ANSWER_SECONDS, _POLL_SECONDS):
+    for _ in poll_for(_CUSTOM_ANSWER_SECONDS if is_custom else _ANSWER_SECONDS, _POLL_SECONDS):
         failed = [service for service in engine.observe(project) if service.service in names and _has_failed(service)]
         silent -= {service.service for service in failed}
         # Checked before the nodes are asked, so that they are observed once more: a node answers before it opens its ports.
         if not silent and time.monotonic() >= watch_until:
             break
         answers, _errors = query_in_parallel(silent, lambda name: ask_node(engine, project, name, {"op": "status"}, 2.0))
-        silent -= answers.keys()
+        silent -= {name for name, answer in answers.items() if not is_custom or answer.get("healthy")}
     return failed
 
 
