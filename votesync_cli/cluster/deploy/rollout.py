@@ -90,7 +90,7 @@ class Rollout:
 
     def _check_deadline(self, step: Operation) -> None:
         if time.monotonic() > self.deadline:
-            raise TimedOut(f"Timed out before starting {step.service}.", "Allow more time with --timeout.")
+            raise TimedOut(f"Timed out before {step.activity} {step.service}.", "Allow more time with --timeout.")
 
     def _begin_step(self, step: Operation) -> None:
         self._check_deadline(step)
