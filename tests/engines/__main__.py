@@ -6,24 +6,25 @@ import subprocess
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 from tests.run_all import add_note
 
 ROOT = Path(__file__).resolve().parents[2]
 PACKAGES = {"docker": "docker", "rootless": "docker", "userns": "docker", "podman": "podman"}  # what fetch.sh calls them
-SUITE = "tests/e2e/docker", "-m", "", "--numprocesses", "2", "--dist", "loadgroup"
+SUITE = "tests/e2e/docker", "-m", "", "--numprocesses", "2", "--dist", "loadgroup", "-vv"  # a line for each test
 # The arguments of pytest, and the seconds after which the machine is switched off. test_podman.py starts its own engine.
 TESTS = {"tour": (["tests/engines/tour.py"], 1500), "suite": ([*SUITE, "--ignore", "tests/e2e/docker/test_podman.py"], 7200)}
 FETCH_SECONDS = 400
 
 
-def run_script(seconds, script, *words):
-    """Run a script of the checkout for a limited time. Return whether it succeeded, and its output."""
+def run_script(seconds, script, *words, capture=True):
+    """Run a script of the checkout for a limited time. Return whether it succeeded, and the output that was captured."""
     command = ["timeout", "--foreground", "--verbose", str(seconds), "bash", ROOT / script, *words]
-    streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+    streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE if capture else None, "stderr": subprocess.STDOUT}
     done = subprocess.run(command, text=True, errors="replace", check=False, **streams)
-    return done.returncode == 0, done.stdout
+    return done.returncode == 0, done.stdout or ""
 
 
 def fetch(script, *words):
@@ -46,12 +47,12 @@ def fetch_engines(engines):
     return [engine for engine in engines if not problems[engine]]
 
 
-def run_tests(kind, engine):
+def run_tests(kind, engine, *, is_alone):
     """Run the tests on a new machine with this engine, print their output, and return whether they passed."""
     arguments, seconds = TESTS[kind]
     began = time.monotonic()
     pytest = "python", "-m", "pytest", "-p", "no:cacheprovider"  # the user cannot write to the checkout
-    has_passed, output = run_script(seconds, "tests/engines/machine.sh", engine, *pytest, *arguments)
+    has_passed, output = run_script(seconds, "tests/engines/machine.sh", engine, *pytest, *arguments, capture=not is_alone)
     print(f"-- {engine}, {time.monotonic() - began:.0f} seconds\n{output}", flush=True)
     if not has_passed:
         add_note(f"FAILED on {engine}; to run only this engine, add ON={engine}")
@@ -69,8 +70,9 @@ def main():
     if sys.platform != "linux" or os.geteuid() != 0:
         add_note(f"SKIPPED {', '.join(engines)}: only root on Linux can start these engines")
         return int(os.environ.get("VOTESYNC_REQUIRE_DOCKER") == "1")
+    run = partial(run_tests, options.kind, is_alone=len(engines) == 1)
     with ThreadPoolExecutor(len(engines)) as pool:
-        results = list(pool.map(lambda engine: run_tests(options.kind, engine), fetch_engines(engines)))
+        results = list(pool.map(run, fetch_engines(engines)))
     return int(not all(results))
 
 

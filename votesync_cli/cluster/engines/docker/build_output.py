@@ -69,7 +69,7 @@ def split_steps(output: str) -> list[BuildStep]:
 def explain_failed_build(error: str, step: BuildStep | None, name: str, build: Build, *, is_ours: bool) -> VotesyncError:
     """Return the error for the build of the image `name`, which has failed at `step`, or before the first step.
 
-    A Dockerfile that `is_ours` has no mistake, so the cause is its base image or the engine.
+    A Dockerfile that `is_ours` has no mistake, so only then can the engine be named as the cause of an unknown error.
     """
     # Without the instruction that the engine quotes, whose words could be taken for those of the engine.
     reason = " ".join(_DUMPED_STEP.sub("", _QUOTED_STEP.sub("", error)).split()).rstrip(".")
@@ -85,15 +85,15 @@ def explain_failed_build(error: str, step: BuildStep | None, name: str, build: B
             f"The Dockerfile of {name} needs BuildKit, which votesync cannot use: {reason}.",
             "Run `docker compose build`, then remove `build` from the compose file and keep `image`.",
         )
-    hint = f"Check the engine (docker info) and its log, {WITHOUT_DOCKER_HINT}."
+    hint = f"Check {build.context / dockerfile}, and `build` in the compose file."
+    if is_ours and not build.network:
+        hint = f"Check the engine (docker info) and its log, {WITHOUT_DOCKER_HINT}."
     if step is None:
         if _PARSE_ERROR.search(reason):
             hint = f"Fix {build.context / dockerfile}."
         return EnvironmentFault(f"Docker could not build the image: {reason}.", hint)
     if missing := _explain_missing_file(reason, step, build):
         reason, hint = missing
-    elif not is_ours:
-        hint = f"Check that instruction in {build.context / dockerfile}."
     return _fail_at(step, reason, hint)
 
 
@@ -118,7 +118,8 @@ def _explain_missing_file(reason: str, step: BuildStep, build: Build) -> tuple[s
         return None
     match = _MISSING_FILE.search(reason)
     if match is None:
-        return reason, f"Check that it names files in {build.context} that .dockerignore does not exclude."
+        hint = f"It can copy only files that are inside {build.context}, and that no .dockerignore there excludes."
+        return reason.removesuffix(" ()"), hint
     path = match[1] or match[2]
     if not (build.context / path).exists():
         return f"there is no {path} in {build.context}", "Create it, or change that instruction."

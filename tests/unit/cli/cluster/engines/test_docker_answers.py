@@ -92,13 +92,13 @@ NO_PYTHON = "echo has no Python; exit 78"
     [
         ("COPY notes.txt .", not_copied("notes.txt"), "`COPY notes.txt .`: .dockerignore excludes notes.txt.", "`!notes.txt`"),
         ("COPY gone.txt .", not_copied("gone.txt"), "there is no gone.txt in ", "Create it"),
-        ("COPY --from=a notes.txt .", not_copied("notes.txt"), "notes.txt", "Check that instruction"),
+        ("COPY --from=a notes.txt .", not_copied("notes.txt"), "notes.txt", "Dockerfile, and `build`"),
         ("RUN make", ended("make", 2), "`RUN make`: its command ended with exit code 2.", "See the output"),
         (f"RUN {MISLEADING}", ended(MISLEADING, 1), "exit code 1.", "See the output"),
         ("RUN exit 78", ended("exit 78", 78), "exit code 78.", "See the output"),
         (f"RUN {NO_PYTHON}", ended(NO_PYTHON, 78), "The image base has no Python 3.11 or newer.", "--base-image"),
         ("RUN true", [text.format("root") for text in NO_USER], "The image base has no shell", "--base-image"),
-        ("RUN true", [text.format("ada") for text in NO_USER], "ada", "Check that instruction"),
+        ("RUN true", [text.format("ada") for text in NO_USER], "ada", "Dockerfile, and `build`"),
         ("COPY a b", ["write /a: no space left on device"] * 2, "The Docker Engine's disk is full.", "docker system df"),
     ],
 )
@@ -115,7 +115,11 @@ def test_a_failed_build_names_its_own_cause(tmp_path, engine, instruction, error
     ("text", "output", "is_ours", "hint"),
     [
         ("dockerfile parse error on line 2: unknown instruction: FOO", "", False, "Fix "),
-        ("failed to get layer: unexpected EOF", "", False, "Check the engine"),
+        ("the Dockerfile (Dockerfile) cannot be empty", "", False, "and `build` in the compose file"),
+        ('target stage "nope" could not be found', "", False, "and `build` in the compose file"),
+        ("network nope not found", "Step 2/2 : RUN true\n", False, "and `build` in the compose file"),
+        ("forbidden path outside the build context: ../a", "Step 2/2 : COPY ../a /a\n", False, "only files that are inside"),
+        ("failed to get layer: unexpected EOF", "", True, "Check the engine"),
         ("failed to create shim task: OCI runtime create failed", "Step 3/9 : RUN true\n", True, "Check the engine"),
     ],
 )
@@ -123,7 +127,7 @@ def test_the_engine_is_blamed_only_if_the_dockerfile_cannot_be_the_cause(tmp_pat
     (tmp_path / "Dockerfile").touch()
     error = explain_failed_build(text, next(iter(split_steps(output)), None), "img", Build(tmp_path), is_ours=is_ours)
     assert text in error.message
-    assert error.hint.startswith(hint)
+    assert hint in error.hint
 
 
 # --- images and containers ---
