@@ -107,15 +107,18 @@ def read_setting(services, name, key):
 
 def find_differences(project, directory, exit_code, plan):
     """Yield a sentence for each thing that worked with the release, which answered `exit_code` and `plan`, and does not now."""
-    before = ask_compose(directory)
+    before = ask_compose(directory) if project.way == "override" else None  # an edited file stays as it is
     today = votesync(directory, *DRY_RUN, code=None, **VARIABLES)
     if exit_code == 0 and today.returncode != 0:
         yield f"up exits with {today.returncode}: {today.stderr}"
     elif exit_code == 0 and list_planned_services(today.stdout) != list_planned_services(plan):
         yield f"up starts {list_planned_services(today.stdout)}"
-    if project.way != "override" or before is None:  # `up` leaves an edited file as it is
-        return
+    text = (directory / "compose.yml").read_bytes()
     votesync(directory, "generate", *OPTIONS, code=None if exit_code else 0, **VARIABLES)
+    if project.way != "override" and (directory / "compose.yml").read_bytes() != text:
+        yield "generate has changed an edited file"
+    if before is None:
+        return
     after = ask_compose(directory)
     if after is None or after.keys() != before.keys():
         yield f"Compose finds the services {after and list(after)}"

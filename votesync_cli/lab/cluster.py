@@ -20,7 +20,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 from itertools import count, islice
 from pathlib import Path
 from types import TracebackType
@@ -228,14 +228,14 @@ class Cluster:
             The acknowledgement of the first line.
 
         Raises:
-            TypeError: The text is None, `bytes`, or a collection such as a list.
+            TypeError: The text is None, `bytes`, or another iterable such as a list.
             UsageError: There is no such node.
             CommandFailed: No suitable node is running, a line is invalid, or a line was not acknowledged in time. In the last
                 case, the line may still be written.
             Interrupted: The user pressed Ctrl-C while the message was being sent.
         """
         given: object = text  # a number or a path has an obvious text, but Python's notation of anything else is a mistake
-        if given is None or (isinstance(given, Collection) and not isinstance(given, str)):
+        if given is None or (isinstance(given, Iterable) and not isinstance(given, str)):
             raise TypeError(f"The text of a message must be a str, not {type(text).__name__}.")
         name = None if node is None else str(node)
         with _OperationScope(self._global_options) as options:

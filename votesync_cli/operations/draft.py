@@ -18,7 +18,7 @@ from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.context import compose_file_path, compose_sources, read_project, resolve_project_name
 from votesync_cli.cluster.engines.docker.build_context import STANDALONE_IMAGE, find_shared_name, image_name, write_context
 from votesync_cli.cluster.project.compose.document import ComposeDocument
-from votesync_cli.cluster.project.compose.file import Authorship, authorship, is_edit_of, load, read_text, render
+from votesync_cli.cluster.project.compose.file import Authorship, authorship, load, read_text, render
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, FILE_NAMES, ComposeSources
 from votesync_cli.cluster.project.journals import find_marked_cluster, initial_member_count, is_compacted
 from votesync_cli.cluster.project.ownership import record_owner, require_own_data
@@ -105,12 +105,14 @@ def draft_compose_file(
     generation = max(spec.generation, recorded_generation(sources.directory / STATE_DIR_NAME))
     first = None if fresh else _initial_node_count(global_options, stored, spec)
     spec = replace(spec, first=first, generation=generation)
-    text, project = _render_project(global_options, sources, spec, fresh=fresh)
     if old_text is not None and is_protected:
-        if not is_edit_of(old_text, text):
+        is_repeated = all(value == stored.get(name, SETTINGS[name].default) for name, value in requested.items())
+        if author != "edited" or not is_repeated or _find_reset_settings(stored, spec, requested):
             raise _refuse_to_replace(_format_flags(options.keys() & OPTIONS), sources.main, old_text)
+        project = _read_unchanged(global_options, old_text, stored, options, fresh=fresh)
         print_progress(f"note: Kept your edits in {sources.main.name}, which was generated with the same options.")
-        return ComposeDraft(old_text, _read_unchanged(global_options, old_text, stored, {}, fresh=fresh), old_text, author)
+        return ComposeDraft(old_text, project, old_text, author)
+    text, project = _render_project(global_options, sources, spec, fresh=fresh)
     if stored.get("pinned") and text != old_text:
         sources = _choose_file_beside(global_options, sources)
         text, project = _render_project(global_options, sources, replace(spec, pinned=False), fresh=fresh)

@@ -222,7 +222,7 @@ def _plan_recreations(
 
 def _find_misplaced_nodes(observed: Sequence[ServiceState]) -> list[ServiceState]:
     """Return the nodes that run on other files than the project's. They must not form a cluster with those that use these."""
-    return [each for each in observed if each.role == "node" and each.is_misplaced and each.state in ACTIVE_STATES]
+    return [each for each in observed if each.role == "node" and each.may_use_other_files and each.state in ACTIVE_STATES]
 
 
 def _record_run(
@@ -336,6 +336,8 @@ def execute_plan(
     except VotesyncError:
         if can_roll_back:
             _roll_back(rollout, is_new_project=not before)
+        elif rollback:
+            print_progress(f"Nothing is rolled back: the cluster has begun to change. To continue, run {format_command('up')}.")
         raise
     except KeyboardInterrupt:
         outcome = "what was already started keeps running"

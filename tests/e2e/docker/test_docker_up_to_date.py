@@ -2,7 +2,10 @@
 
 import shutil
 
-from tests.e2e.docker.docker_cluster import docker, project_tags
+import pytest
+
+from tests.e2e.docker.docker_cluster import count_fewest_running, docker, project_tags
+from tests.released.user_projects import NODES
 
 ALONE = "--nodes", "1", "--clients", "0"
 
@@ -59,3 +62,26 @@ def test_an_image_on_top_of_ours_is_never_replaced_and_down_removes_the_tags(mak
     assert cluster.inspect("client_1")["Image"] == image_id
     cluster.cli("down")
     assert project_tags(cluster.name) == []
+
+
+def test_the_nodes_of_a_moved_project_are_replaced_one_at_a_time(make_cluster, engine, tmp_path):
+    cluster = make_cluster("moved")
+    cluster.cli("up", "--engine", "docker", "--nodes", "3", "--clients", "0")
+    if not engine.observe(cluster.project)[0].container_facts.sees_all_mounts:
+        pytest.skip("this engine hides the files of its containers")
+    cluster.directory = cluster.directory.rename(tmp_path / "elsewhere")
+    with count_fewest_running(cluster, NODES) as fewest:
+        assert cluster.cli("up").stderr.count("the project was moved") == 3
+    assert fewest.count == 2
+    cluster.cli("send", "after the move")
+    cluster.cli("verify")
+
+
+def test_a_tag_of_the_project_is_taken_back_from_an_image_that_has_inherited_our_label(make_image, make_cluster):
+    cluster = make_cluster("inherited")
+    cluster.cli("up", "--engine", "docker", "--no-wait", *ALONE)
+    docker("tag", make_image("inherited", f"FROM {cluster.project.image}\nCOPY Dockerfile /mine\n"), cluster.project.image)
+    assert "Everything is up to date" in cluster.cli("up").stdout
+    assert (
+        docker("image", "inspect", "--format", "{{.Id}}", cluster.project.image).strip() == cluster.inspect(NODES[0])["Image"]
+    )

@@ -31,8 +31,8 @@ def disruptive_steps(run: Rollout, steps: Sequence[Operation], observed: Sequenc
 def _find_working_nodes(run: Rollout, observed: Sequence[ServiceState]) -> set[str]:
     """Return the healthy nodes. If too few are healthy although enough of them run, allow them time for an election."""
     nodes = [each for each in observed if each.role == "node"]
-    # A node that has just lost its network still reports that it is healthy. Misplaced nodes have been stopped.
-    running = [each for each in nodes if each.state == "running" and not each.is_misplaced]
+    # A node that has just lost its network still reports that it is healthy. Nodes with other files have been stopped.
+    running = [each for each in nodes if each.state == "running" and not each.may_use_other_files]
     connected = {each.service for each in running if not each.container_facts.is_cut_off}
     healthy = set[str]()
     for _ in poll_for(REJOIN_SECONDS):

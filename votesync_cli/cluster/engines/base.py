@@ -30,7 +30,8 @@ class ContainerFacts:
 
     `replicas` is the number of containers that its service has. `connection` is its relation to the project's `network`, in
     which it has the names in `aliases`. A limit of 0 is no limit. `replaced_mounts` are those whose source is no longer the
-    directory that it sees. `is_from_compose` is True if Compose has created it.
+    directory that it sees, and `sees_all_mounts` is True if it is known that there are none. `is_from_compose` is True if
+    Compose has created it.
     """
 
     image_id: str = ""
@@ -41,6 +42,7 @@ class ContainerFacts:
     mem_limit: int = 0
     pids_limit: int = 0
     replaced_mounts: tuple[Mount, ...] = ()
+    sees_all_mounts: bool = False
     is_from_compose: bool = False
 
     @property
@@ -81,6 +83,11 @@ class ServiceState:
     has_other_files: bool = False
     cluster_id: str | None = None
     container_facts: ContainerFacts = ContainerFacts()
+
+    @property
+    def may_use_other_files(self) -> bool:
+        """Whether it is misplaced, unless it is known to have the project's own files, as after a rename of the directory."""
+        return self.is_misplaced and not self.container_facts.sees_all_mounts
 
 
 @dataclass(frozen=True, slots=True)

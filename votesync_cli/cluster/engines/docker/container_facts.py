@@ -36,6 +36,7 @@ def read_container_facts(
     connection: Connection = "unknown"  # Compose may have created it for a network that the user defined
     if not is_from_compose or _was_created_for(network, host_config.get("NetworkMode"), endpoints):
         connection = _read_connection(endpoint, network, network_ids)
+    seen = {mount: is_mounted(mount.source, inspected, mount.target) for mount in mounts}
     return ContainerFacts(
         image_id=identify_container_image(inspected),
         replicas=replicas,
@@ -44,7 +45,8 @@ def read_container_facts(
         aliases=tuple((endpoint or {}).get("Aliases") or ()),
         mem_limit=host_config.get("Memory") or 0,
         pids_limit=host_config.get("PidsLimit") or 0,
-        replaced_mounts=tuple(mount for mount in mounts if is_mounted(mount.source, inspected, mount.target) is False),
+        replaced_mounts=tuple(mount for mount, is_seen in seen.items() if is_seen is False),
+        sees_all_mounts=bool(seen) and all(seen.values()),
         is_from_compose=is_from_compose,
     )
 

@@ -29,11 +29,17 @@ class ContentReader:
     def __init__(self, api: APIClient) -> None:
         self._api = api
         self._hashes: dict[tuple[str, ...], str] = {}
+        self._has_own_label: dict[str, bool] = {}  # by the ID of the image
 
     def hash_content(self, image: Mapping[str, Any]) -> str:
-        """Return the hash of the context that an image was built from. Without a label, that of the node's source in it."""
+        """Return the hash of the context that an image was built from. Without a label, that of the node's source in it.
+
+        An image that has inherited the label has further files, so its content is unknown, and the hash is empty.
+        """
         if label := ((image.get("Config") or {}).get("Labels") or {}).get(CONTENT_LABEL):
-            return str(label)
+            if image["Id"] not in self._has_own_label:
+                self._has_own_label[image["Id"]] = was_built_by_votesync(self._api, image)
+            return str(label) if self._has_own_label[image["Id"]] else ""
         layers = list_layers(image)
         if layers not in self._hashes:
             self._hashes[layers] = hash_files(_read_source(self._api, image["Id"]))

@@ -74,11 +74,6 @@ def authorship(text: str) -> Authorship:
     return "ours" if match[1] == _digest(body) else "edited"
 
 
-def is_edit_of(text: str, original: str) -> bool:
-    """Return whether a compose file was `original` when votesync wrote it, according to the digest in its first line."""
-    return text.partition("\n")[0] == original.partition("\n")[0]
-
-
 def template_file(name: str = "compose.yml.j2") -> Path:
     """Return the path of a template, in the installed package or at the root of a checkout.
 
