@@ -1,7 +1,7 @@
-# Written by votesync, digest bc10f10f1a859515. Edit it as you like: `votesync up` and `docker compose up` run what it says.
+# Written by votesync, digest fcaa7ce71024fb77. Edit it as you like: `votesync up` and `docker compose up` run what it says.
 # Nodes vote on the order of the messages; clients send them; the result is shared_data/output.txt.
 # More variables of a node: ELECTION_MIN_MS, ELECTION_MAX_MS, HEARTBEAT_MS, TURN_TIMEOUT_MS, ACK_TIMEOUT_MS,
-# ROUNDS_IN_FLIGHT, ROUND_MESSAGES, QUEUE_MESSAGES, SEGMENT_BYTES, CHECKPOINT_BYTES, FAULTS, SEED.
+# ROUNDS_IN_FLIGHT, ROUND_MESSAGES, WRITER_TURNS, QUEUE_MESSAGES, SEGMENT_BYTES, CHECKPOINT_BYTES, FAULTS, SEED.
 # More variables of a client: RATE (WATCH_RATE applies only until `votesync wait`), SESSION, TEXT, TIMEOUT.
 
 # The settings that `votesync up --option` starts from when it rewrites this file; `votesync generate` starts from the

@@ -99,7 +99,8 @@ class Writer:
     @property
     def is_busy(self) -> bool:
         """Whether calls or messages are unfinished."""
-        # A call enters the next queue before it leaves the last, so another thread that looks in this order cannot miss it.
+        # Another thread may ask while a call moves from `inbox` to `_waiting` to `_running`. The call is added to the next
+        # of these before it is removed from the previous one, so checking them in the same order always finds it.
         if self.inbox or self._waiting or self._running:
             return True
         return bool(self.session.pending) and self.session.error is None

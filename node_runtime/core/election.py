@@ -122,7 +122,7 @@ def on_vote_request(core: CoreState, sender: NodeId, request: VoteRequest) -> No
 
 
 def _find_refusal_reason(core: CoreState, sender: NodeId, request: VoteRequest) -> str | None:
-    """Return why this node refuses a request, as a key of `votelog.VOTE_REFUSALS`, or None if it grants it."""
+    """Return why this node refuses a request, as a key of `events.VOTE_REFUSALS`, or None if it grants it."""
     if request.term < core.term or (request.pre and request.term == core.term):
         return "term"
     if not request.pre:

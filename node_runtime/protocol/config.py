@@ -125,8 +125,9 @@ class NodeConfig:
     generation: int = 0  # how often the cluster was recovered after the loss of its majority
     cluster_id: str | None = None  # tells clients this cluster from others of the same name
     text_logs: bool = False  # print sentences, and keep the vote log in `data_dir`
-    open_reads: bool = False  # without `token_file`: allow reads from any address, not only on loopback
-    # Where the nodes listen today, if that can differ from the addresses in the log: the local engine moves occupied ports.
+    open_reads: bool = False  # whether clients at any address may read without a token; otherwise only those on loopback may
+    # The log stores the address of each member. If a port is taken at a later start, the local engine chooses another one, and
+    # passes the current addresses here.
     addresses: Mapping[NodeId, Address] | None = None
     fresh_peers: Mapping[NodeId, Address] | None = None  # the first members of a new cluster, if they differ from `peers`
 

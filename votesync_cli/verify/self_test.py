@@ -216,7 +216,7 @@ class DamageTrial:
     possible: tuple[str, ...]
     caught: tuple[str, ...]
     line: int = 0
-    certain: tuple[str, ...] = ()  # the rules that each had to
+    certain: tuple[str, ...] = ()  # the rules that must all detect this damage; of `possible`, one is enough
 
     @property
     def missed(self) -> bool:

@@ -30,8 +30,10 @@ STALLED_SWEEPS = 3  # a connection with queued data is closed after this many sw
 DIAL_SECONDS = 3.0
 MIN_BACKOFF_SECONDS = 0.05
 MAX_BACKOFF_SECONDS = 1.0
-LOOKUP_PAUSE_SECONDS = 0.1  # times the number of peers: the pause after looking up a peer that has not started
-LOOKUPS_PER_PAUSE = 8  # for all such peers together
+# The name of a peer that has not started cannot be resolved, and many failing lookups overload the resolver. So a node looks
+# up at most LOOKUPS_PER_PAUSE such peers at a time, and each lookup is followed by a pause that grows with the cluster.
+LOOKUP_PAUSE_SECONDS = 0.1  # for each peer
+LOOKUPS_PER_PAUSE = 8
 STABLE_TICKS = 1_000_000  # a link that lasted this long resets the backoff
 
 

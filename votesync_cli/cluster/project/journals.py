@@ -294,7 +294,10 @@ def _read_member_counts(state_dir: Path) -> list[int]:
 
 
 def _read_journals_member_count(state_dir: Path) -> int:
-    """Return with how many nodes the journals say that the cluster started, or 0. Plain Compose leaves no other record."""
+    """Read from the journals how many nodes the cluster started with. Return 0 if there are no journals.
+
+    `up` records that number in a file. If only Compose has started the cluster, that file does not exist.
+    """
     names = _list_journals(state_dir)
     if not names:
         return 0

@@ -2,11 +2,13 @@
 
 import os
 import re
+import re
 import shutil
 
 import pytest
 
 from node_runtime import __version__
+from node_runtime.protocol.config import TUNABLES
 from node_runtime.standalone import prepare_first_start
 from tests.support.cli import ROOT, votesync
 from tests.support.posix import needs_flock
@@ -14,7 +16,7 @@ from votesync_cli.cluster.engines.docker.build_context import STANDALONE_IMAGE, 
 from votesync_cli.cluster.project.compose.file import load, render
 from votesync_cli.cluster.project.compose.sources import find_sources
 from votesync_cli.cluster.project.node_source import SourceEdits, find_source_edits, hash_files, read_source
-from votesync_cli.cluster.project.spec import ClusterSpec
+from votesync_cli.cluster.project.spec import OPTIONS, ClusterSpec
 
 DRY_RUN = "up", "--engine", "local", "--dry-run"
 # With this round window, the five clients share a round on a busy machine too, as in the assignment's example.
@@ -204,6 +206,11 @@ def test_the_build_context_of_an_older_version_is_not_an_edit(tmp_path):
 
 
 # --- options, stored settings and edits ---
+
+
+def test_the_header_lists_every_tunable_without_an_option():
+    header = render(REPOSITORY_SPEC).partition("\n\n")[0]
+    assert {name for name in TUNABLES if name.lower() not in OPTIONS} <= set(re.findall(r"\w+", header))
 
 
 def test_generate_names_the_settings_that_it_resets(tmp_path):
