@@ -73,14 +73,25 @@ class PendingMessages:
         return self.count - count_before
 
     def take(self, limit: int) -> list[RoundMessage]:
-        """Remove and return the sorted messages of the next round: at most `limit` messages and `MAX_ROUND_BYTES`.
+        """Remove and return the sorted messages of the next round: at most `limit` messages and `MAX_ROUND_BYTES`."""
+        has_one_per_session = len(self._queues) == self.count
+        if has_one_per_session and self.count <= limit and self.bytes <= MAX_ROUND_BYTES - MAX_BLOCK:
+            # Fast path: all messages fit, and no session's order can change.
+            messages = list(map(list.pop, self._queues.values()))
+            self._queues.clear()
+            self.count_by_node.update(dict.fromkeys(self.count_by_node, 0))
+            self.count = self.bytes = 0
+        else:
+            messages = self._take_shares(limit)
+        messages.sort()
+        return messages
+
+    def _take_shares(self, limit: int) -> list[RoundMessage]:
+        """Remove and return at most `limit` messages and `MAX_ROUND_BYTES`.
 
         Sessions are served round-robin, so that none starves (invariant 67). In a first pass each gets an equal share; a second
         pass hands out what is left. A session that was served moves to the end, so those that did not fit come first next time.
         """
-        has_one_per_session = len(self._queues) == self.count
-        if has_one_per_session and self.count <= limit and self.bytes <= MAX_ROUND_BYTES - MAX_BLOCK:
-            return self._take_all()
         messages: list[RoundMessage] = []
         last_taken: dict[str, RoundMessage] = {}  # by session
         free_bytes = MAX_ROUND_BYTES
@@ -101,15 +112,6 @@ class PendingMessages:
             self.count_by_node[node] -= nodes.count(node)
         self.count -= len(messages)
         self.bytes -= MAX_ROUND_BYTES - free_bytes
-        messages.sort()
-        return messages
-
-    def _take_all(self) -> list[RoundMessage]:
-        """Remove and return all messages, sorted. This is the fast path for when each session has one message and all fit."""
-        messages = sorted(map(list.pop, self._queues.values()))
-        self._queues.clear()
-        self.count_by_node.update(dict.fromkeys(self.count_by_node, 0))
-        self.count = self.bytes = 0
         return messages
 
     def _take_from_session(

@@ -73,12 +73,15 @@ def are_plain_ascii(texts: Sequence[str]) -> bool:
 
 
 def native_body(session: str, time: int, text: str) -> str:
-    """Return the body of a message of the JSON protocol: `client <session> time: <time> - message: <text>`."""
+    """Return the body of a message of the JSON protocol: `client <session> time: <time> - message: <text>`.
+
+    Nodes do not call this for each message, but `native_block` or `native_blocks`.
+    """
     return f"client {session} time: {time} - message: {text}"
 
 
 def render_block(node: int, body: str) -> bytes:
-    """Return the two lines of one message."""
+    """Return the two lines of one message. For speed, `native_block` and `native_blocks` repeat this form for JSON clients."""
     return f"Container {node} \nMensagem: {body}\n".encode()
 
 

@@ -91,6 +91,7 @@ def write_standalone_files(project: ComposeProject, directory: Path) -> None:
             write_file(directory / name, text)
             print_progress(f"Wrote {name}.")
     _extend_gitignore(directory)
+    _warn_of_missing_scripts(project, directory)
     source = read_installed_source()
     if not os.path.lexists(directory / PACKAGE):
         license_text = template_file("../LICENSE").read_bytes()
@@ -100,6 +101,15 @@ def write_standalone_files(project: ComposeProject, directory: Path) -> None:
         print_progress(
             f"note: Kept your {PACKAGE}, which differs from votesync's. To replace it, move it away and repeat this."
         )
+
+
+def _warn_of_missing_scripts(project: ComposeProject, directory: Path) -> None:
+    """Warn of each Python file in the command of custom nodes that a clone would not have."""
+    node_dir = directory / project.settings.get("node_dir", ".")
+    words = project.nodes[0].command if project.has_custom_nodes else ()
+    for script in (word for word in words if word.endswith(".py") and " " not in word):
+        if not ((node_dir / script).is_file() and is_inside(node_dir / script, directory)):
+            print_progress(f"warning: The nodes run {script}, which is not in this project. Copy it here first.")
 
 
 def _render_readme(project: ComposeProject) -> str:

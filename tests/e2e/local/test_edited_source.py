@@ -72,7 +72,7 @@ def test_a_real_loss_is_reported_although_the_source_was_edited(make_cluster):
 
 @pytest.mark.long
 def test_another_order_that_all_nodes_accept_fails_the_rule_order(make_cluster):
-    reverse = ("core/rounds.py", "self._queues.values()))", "self._queues.values()), reverse=True)")
+    reverse = ("core/rounds.py", "messages.sort()", "messages.sort(reverse=True)")
     accept = ("core/rounds.py", "if not is_sorted(round_):", "if False:")
     failed, notes = verify_failing(start_edited(make_cluster, "order", reverse, accept, nodes=3))
     assert failed == ["order"]

@@ -92,6 +92,13 @@ def test_a_variable_that_the_edited_source_reads_is_not_said_to_have_no_effect(t
     assert note.endswith("the variable GRETING has no effect.")
 
 
+def test_a_node_that_the_project_lacks_is_named(tmp_path):
+    command = "generate", "--standalone", "--node", "python -u mine.py"
+    assert "mine.py, which is not in this project" in votesync(tmp_path, *command).stderr
+    (tmp_path / "mine.py").touch()
+    assert "warning" not in votesync(tmp_path, *command).stderr
+
+
 def test_edits_are_told_from_line_ends_and_from_another_version(tmp_path):
     votesync(tmp_path, "generate", "--standalone")
     quorum = tmp_path / "node_runtime/core/quorum.py"
