@@ -38,7 +38,7 @@ from node_runtime.net.admin import AdminServer
 from node_runtime.net.clients.gateway import Gateway
 from node_runtime.net.clients.interfaces import Replies
 from node_runtime.net.faults.rules import FaultController, LinkFaults, NodeFaults
-from node_runtime.net.faults.store import FAULTS_FILE, load_faults, save_faults
+from node_runtime.net.faults.store import FAULTS_FILE, load_faults, save_faults, take_missed_heals
 from node_runtime.net.peers.transport import Transport
 from node_runtime.protocol.client_lines import ok_line
 from node_runtime.protocol.config import Address, NodeConfig
@@ -55,6 +55,8 @@ from node_runtime.status import (
 MembershipRequest = AddMember | RemoveMember | HandOver
 
 _block_of = attrgetter("block")
+
+_SHORTEST_FREEZE = 20_000  # ticks; no command can be given during a shorter one
 
 
 class RunningNode(Protocol):
@@ -101,6 +103,7 @@ class Backend:
             faults, config.peers, allowed=config.faults_allowed, on_change=self._apply_node_faults
         )
         self._faults_path = f"{config.data_dir}/{FAULTS_FILE}"
+        self._faults_checked_at = 0
         self._started = clock.steady()
         self._core_started_at = state.now  # unlike `_started`, this is on the clock that faults can skew
         self._decided_at_start = state.log.decided
@@ -264,6 +267,19 @@ class Backend:
             save_faults(self._faults_path, self.fault_controller.requests(self._clock.steady()), self._clock.steady())
         self._node.schedule_step()
         return answer
+
+    def end_faults(self) -> None:
+        """Heal the faults that have expired, and those that a command has ended while this process was frozen."""
+        if not self.fault_controller.is_active:
+            return
+        now = self._clock.steady()
+        for rule in self.fault_controller.poll(now):
+            self._node.events.add("heal", fault=rule["kind"], detail=rule)
+        may_have_been_frozen = now - self._faults_checked_at > _SHORTEST_FREEZE
+        self._faults_checked_at = now
+        if may_have_been_frozen:
+            for rule in self.fault_controller.heal_injections(take_missed_heals(self._faults_path), now):
+                self._node.events.add("heal", fault=rule["kind"], detail=rule, late=True)
 
     def restore_faults(self) -> None:
         """Start the faults again that were active when the previous process of this node ended."""

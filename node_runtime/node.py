@@ -248,14 +248,13 @@ class Node:
             self._set_timer(deadline)
 
     def _prepare_step(self) -> bool:
-        """Return whether the core may be stepped. If so, heal the faults that have expired."""
+        """Return whether the core may be stepped. If so, end the faults that are over."""
         if self._closed or self._has_unfinished_step:
             return False
         if self.disk_full_reason:
             self._reject_inbox()
             return False
-        for rule in self.backend.fault_controller.poll(self._clock.steady()):
-            self.events.add("heal", fault=rule["kind"], detail=rule)
+        self.backend.end_faults()
         return True
 
     def _wait_for_disk_space(self, output: Output, error: JournalFull) -> None:

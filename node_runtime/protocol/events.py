@@ -775,17 +775,18 @@ class Fault(ClusterEvent):
 
 
 class Heal(ClusterEvent):
-    """A rule was healed or replaced, or has expired. Versions up to 0.6.0 log only its kind."""
+    """A rule was healed or replaced, or has expired; if `late`, while the node was frozen. Up to 0.6.0, it has no `detail`."""
 
     fault: str = ""
     detail: FaultRule | None = None
+    late: bool = False
     severity = "good"
     phrase = "{e.title} healed"
     sentence = past = "fault healed: {e.title}"
 
     # `FaultTracker` sets these:
     active_rules = Fault.active_rules
-    replaced_by = cast("FaultRule | None", None)
+    is_replaced = False
     has_expired = False
 
     @property

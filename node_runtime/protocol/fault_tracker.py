@@ -108,7 +108,7 @@ class FaultTracker:
         if is_inferred and not is_announced:
             self._note_replaced(newest.detail, [rule])
         if is_announced or is_inferred:
-            event.replaced_by = newest.detail
+            event.is_replaced = True
             event.is_duplicate = True
 
     def _note_replaced(self, partition: FaultRule, replaced: Iterable[FaultRule]) -> None:
@@ -164,14 +164,16 @@ class FaultNews:
         if not isinstance(event, Fault | Heal):
             return False
         if event.is_duplicate:
+            if isinstance(event, Heal) and event.is_replaced:  # the report of the new partition has told of this end
+                self._told_at.setdefault(event.occurrence, event.ts)
             return True
         if isinstance(event, Fault) and event.resumed:
             return False
         told_at = self._told_at.get(event.occurrence)
         if told_at is not None:
             # A node may miss the command that heals a fault, and get a later one.
-            is_new_command = isinstance(event, Heal) and not event.has_expired and event.ts - told_at > COMMAND_TIMEOUT_SECONDS
-            if not is_new_command:
+            is_new_command = isinstance(event, Heal) and not (event.has_expired or event.late)
+            if not is_new_command or event.ts - told_at <= COMMAND_TIMEOUT_SECONDS:
                 return True
         self._told_at[event.occurrence] = event.ts
         return False

@@ -10,7 +10,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from node_runtime.clock import steady_ticks
-from node_runtime.net.faults.store import FAULTS_FILE, load_faults, remove_faults
+from node_runtime.net.faults.store import FAULTS_FILE, load_faults, remove_faults, save_missed_heals
 from node_runtime.protocol.fault_tracker import FaultTracker, list_faults
 from node_runtime.protocol.faults import FaultRule, join_ids
 from votesync_cli.advice import ProjectFlags, format_command
@@ -140,7 +140,9 @@ def _describe_partition(partition: Injection, titles: Mapping[int, str], down: s
         names = ", ".join(titles[node] for node in group)
         yield f"  {names}: {'majority' if running_count >= quorum else 'no majority'}"
     if max(running_counts) < quorum:
-        yield f"No side has {quorum} running nodes, so nothing can be decided until {format_command('fault heal')}."
+        can_regain = any(len(group) >= quorum for group in partition.groups)
+        remedy = f"{format_command('fault heal')}{', or until more nodes run' if can_regain else ''}"
+        yield f"No side has {quorum} running nodes, so nothing can be decided until {remedy}."
 
 
 def identify_requests(fault: Injection) -> list[Request]:
@@ -281,22 +283,25 @@ def heal_one_fault(engine: Engine, project: ComposeProject, identity: str, title
 def _heal_rules(engine: Engine, project: ComposeProject, subject: str, is_healed: RuleTest) -> FaultDone:
     """Heal the rules that pass a test, on running and on stopped nodes. `subject` names them."""
 
-    def ask(name: str) -> bool:
+    def ask(name: str) -> list[Mapping[str, Any]]:
         heal_all: list[Request] = [{"op": "heal"}]
         requests = heal_all if is_healed is _is_any else _list_heal_requests(engine, project, name, is_healed)
-        replies = [ask_node(engine, project, name, request, RESPONSE_TIMEOUT_S) for request in requests]
-        return any(reply.get("healed") for reply in replies)
+        replies: list[dict[str, Any]] = [ask_node(engine, project, name, request, RESPONSE_TIMEOUT_S) for request in requests]
+        return [rule for reply in replies for rule in reply.get("healed", ())]
 
     stored = read_stored_faults(project, engine.observe(project))
     answers, unreached = _ask_running(engine, project, ask, is_healed)
     for node, rules in stored.items():  # `_ask_running` has deleted them
-        answers[node] = any(is_healed(FaultRule.parse(rule)) for rule in rules)
+        answers[node] = [rule for rule in rules if is_healed(FaultRule.parse(rule))]
         unreached.pop(project.find_service(str(node)).name, None)
     healed = tuple(sorted(answers))
     changed = any(answers.values())
     text = f"healed {subject}" if changed else "nothing to heal"
     sentence = f"{text[0].upper()}{text[1:]}." if healed else "No node is reachable."
-    return FaultDone(text, healed, unreached, (sentence, *_describe_unreached(project, unreached)), changed=changed)
+    faults = list_faults((node, FaultRule.parse(row)) for node, rows in answers.items() for row in rows)
+    # A partition consists of cuts, so each of the two words heals both.
+    also = [f"That includes {fault.title}." for fault, _ in faults if is_healed is not _is_any and fault.name not in subject]
+    return FaultDone(text, healed, unreached, (sentence, *also, *_describe_unreached(project, unreached)), changed=changed)
 
 
 def _describe_unreached(project: ComposeProject, unreached: Mapping[str, str]) -> Iterator[str]:
@@ -352,17 +357,23 @@ def _ask_running(
 ) -> tuple[dict[int, T], dict[str, str]]:
     """Call `ask` for each running node. Return the answers by node id, and why the others have none by service.
 
-    A node that is down would restart with its stored faults, so those that pass `is_healed` are deleted from its disk.
+    A node that is down would restart with its stored faults, so those that pass `is_healed` are deleted from its disk. A
+    paused node also has them in memory, and is left a note.
     """
     # The links to a node can be disturbed even while it is down.
+    states = {node.service: node.state for node in observe_nodes(engine, project)}
     down = {
-        node.service: f"{no_response_reason(node.state)}."
-        for node in observe_nodes(engine, project)
-        if node.state == "absent" or (node.state != "running" and not project.has_custom_nodes)
+        name: f"{no_response_reason(state)}."
+        for name, state in states.items()
+        if state == "absent" or (state != "running" and not project.has_custom_nodes)
     }
     for node in project.nodes:
         if is_healed is not None and node.name in down and node.data_dir is not None:
-            remove_faults(f"{node.data_dir}/{FAULTS_FILE}", is_healed)
+            path = f"{node.data_dir}/{FAULTS_FILE}"
+            # Only the versions that store a title look for missed heals.
+            ended = {rule.injection.id for rule in remove_faults(path, is_healed) if rule.injection and rule.injection.title}
+            if ended and states[node.name] == "paused" and save_missed_heals(path, ended):
+                down[node.name] += " What has ended now ends there when it runs again."
     answers, errors = query_in_parallel((node.name for node in project.nodes if node.name not in down), ask)
     unreached = down | {name: error.message for name, error in errors.items()}
     return {project.service(name).id: answer for name, answer in answers.items()}, unreached

@@ -67,6 +67,8 @@ def _inject(global_options: GlobalOptions, words: list[str], options: FaultOptio
 def partition(global_options: GlobalOptions, groups: GroupsArgument, options: FaultOptions) -> FaultDone:
     """Split the cluster into groups that cannot reach each other. Nodes that are not named form one more group.
 
+    A new partition replaces the previous one.
+
     Examples:
       votesync fault partition 0,1/2,3,4 --for 10s
       votesync fault partition leader
@@ -87,7 +89,7 @@ def cut(global_options: GlobalOptions, link: LinkArgument, options: FaultOptions
 
 @fault.register()
 def delay(global_options: GlobalOptions, link: DelayArgument, options: FaultOptions) -> FaultDone:
-    """Delay everything that is sent over a link.
+    """Delay everything that is sent over a link. Several delays of one link add up.
 
     Examples:
       votesync fault delay leader 80ms
@@ -210,7 +212,7 @@ def list_faults(global_options: GlobalOptions) -> CommandResult:
 
 @fault.register()
 def heal(global_options: GlobalOptions, kinds: KindsArgument = None) -> FaultDone:
-    """Heal all faults, or only some kinds of them.
+    """Heal all faults, or only some kinds of them. A partition consists of cuts, so cut and partition heal both.
 
     Examples:
       votesync fault heal

@@ -6,7 +6,7 @@ applies a link fault to what it sends if it is one of the sources. A `cut` also 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from random import Random
@@ -350,6 +350,16 @@ class FaultController:
         if ended:
             self._on_change(self._faults.node_faults(now))
         return [rule.describe(now) for rule in ended]
+
+    def heal_injections(self, identities: Container[str], now: int) -> list[dict[str, Any]]:
+        """Heal the rules of these injections, and return them as JSON."""
+        rules = [rule for rule in self._faults.rules(now) if rule.fault.injection and rule.fault.injection.id in identities]
+        return [healed for rule in rules for healed in self._heal({"id": rule.number}, now)["healed"]]
+
+    @property
+    def is_active(self) -> bool:
+        """Whether the node may have a fault."""
+        return self._faults.active
 
     def _start(self, request: Mapping[str, Any], now: int) -> dict[str, Any]:
         if not self._allowed:

@@ -9,12 +9,13 @@ import contextlib
 import json
 import os
 import socket
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 from node_runtime.protocol.faults import FaultRule
 
 FAULTS_FILE = "faults"  # the file in a node's data directory
+_MISSED_HEALS_SUFFIX = ".healed"
 Requests = Sequence[dict[str, Any]]
 
 
@@ -51,10 +52,33 @@ def load_faults(path: str, now: int, machine: str | None = None) -> Requests:
         return []
 
 
-def remove_faults(path: str, is_healed: Callable[[FaultRule], bool]) -> None:
-    """Remove stored faults of a node that is not running."""
+def remove_faults(path: str, is_healed: Callable[[FaultRule], bool]) -> list[FaultRule]:
+    """Remove stored faults of a node that is not running, and return them."""
     with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
         with open(path, encoding="utf-8") as file:
             stored = json.load(file)
-        remaining = [request for request in stored["faults"] if not is_healed(FaultRule.parse(request))]
+        rules = [FaultRule.parse(request) for request in stored["faults"]]
+        remaining = [request for request, rule in zip(stored["faults"], rules, strict=True) if not is_healed(rule)]
         save_faults(path, remaining, stored["at"])
+        return list(filter(is_healed, rules))
+    return []
+
+
+def save_missed_heals(path: str, identities: Iterable[str]) -> bool:
+    """Tell a frozen node, whose stored faults are at `path`, which injections have ended. Return whether that worked."""
+    try:
+        with open(path + _MISSED_HEALS_SUFFIX, "a", encoding="utf-8") as file:
+            file.writelines(f"{identity}\n" for identity in identities)
+    except OSError:
+        return False
+    return True
+
+
+def take_missed_heals(path: str) -> set[str]:
+    """Return and forget the ids of the injections that have ended while the node was frozen."""
+    identities: set[str] = set()
+    with contextlib.suppress(OSError, UnicodeError):  # usually, there is no such file
+        with open(path + _MISSED_HEALS_SUFFIX, encoding="utf-8") as file:
+            identities = set(file.read().splitlines())
+        os.unlink(path + _MISSED_HEALS_SUFFIX)
+    return identities

@@ -9,6 +9,8 @@ import { $, createButton, createElement, runOnce, setText, setVisible } from "./
 /** @import { Picture } from "../control/player.js" */
 /** @import { ActiveFault } from "../model/data.js" */
 
+const MAX_ROOMY_FAULTS = 3; // more get smaller rows
+
 /** @param {ActiveFault} fault */
 function buildRow({ id, title }) {
   const left = createElement("small");
@@ -43,13 +45,15 @@ export const faultList = {
 
   /** @param {Picture} picture */
   draw({ snapshot }) {
-    const { faults } = snapshot;
+    const faults = [...snapshot.faults].reverse(); // the newest is in sight, even if the list has to scroll
     for (const [id, { item }] of this.rows) {
       if (faults.some((fault) => fault.id === id)) continue;
       item.remove();
       this.rows.delete(id);
     }
     setVisible($("faults"), faults.length);
+    setText($("faults-title"), faults.length > MAX_ROOMY_FAULTS ? `${faults.length} active faults` : "Active faults");
+    $("faults").classList.toggle("many", faults.length > MAX_ROOMY_FAULTS);
     const present = data.live && faults.length ? run.presentState().faults : [];
     faults.forEach((fault, index) => {
       const row = this.rows.get(fault.id) ?? this.addRow(fault, index);

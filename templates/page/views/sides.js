@@ -3,11 +3,11 @@
 import { joinWords } from "../model/words.js";
 import { createShape, movePoint } from "./dom.js";
 
-/** @import { Side } from "../model/data.js" */
+/** @import { Frame, Side } from "../model/data.js" */
 /** @import { Point } from "./dom.js" */
 
 /** @typedef {{ center: Point, size: Point }} Box */
-/** @typedef {{ sides: Side[], leaders: number[] }} Split the largest side is first, so that a small one lies on top */
+/** @typedef {Pick<Frame, "sides" | "leaders" | "links">} Split the largest side is first, so that a small one lies on top */
 /** @typedef {{ svg: Element, members: number[], positions: Point[], radius: number, fontSize: number }} Layout */
 
 const SHADE_RADIUS = 1.32; // in radii of a node
@@ -36,7 +36,7 @@ function measureOverlap(a, b) {
  * @param {Layout} layout
  * @returns {Box[]}
  */
-function listObstacles({ leaders }, { members, positions, radius, fontSize }) {
+function listObstacles({ leaders, links }, { members, positions, radius, fontSize }) {
   /** @type {Box[]} */
   const boxes = [];
   for (const id of members) {
@@ -45,7 +45,8 @@ function listObstacles({ leaders }, { members, positions, radius, fontSize }) {
     if (leaders.includes(id)) boxes.push({ center: [x, y - 1.35 * radius], size: [radius, 0.6 * radius] });
     boxes.push({ center: [x, y + 1.15 * radius + 0.7 * fontSize], size: [7.4 * fontSize, 1.2 * fontSize] });
     for (const other of members.filter((node) => node > id)) {
-      boxes.push({ center: movePoint(positions[id], positions[other], 0.5), size: [0.5 * radius, 0.5 * radius] });
+      const size = radius * (links[`${id}-${other}`]?.cutFrom.length === 1 ? 2.4 : 0.5); // a one-way cut has an arrow
+      boxes.push({ center: movePoint(positions[id], positions[other], 0.5), size: [size, size] });
     }
   }
   return boxes;
@@ -117,7 +118,7 @@ export const sides = {
    */
   draw(split, layout) {
     const all = split.sides;
-    const key = all.length ? JSON.stringify([all, split.leaders, layout.positions, layout.radius]) : "";
+    const key = all.length ? JSON.stringify([all, split.leaders, split.links, layout.positions, layout.radius]) : "";
     if (key === this.drawnKey) return;
     this.drawnKey = key;
     this.shades.replaceChildren();

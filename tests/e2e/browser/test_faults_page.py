@@ -21,7 +21,7 @@ FIND_COLLISIONS = """() => {
     if (touch(caption.getBoundingClientRect(), box, 4)) found.push(['caption', other.outerHTML]);
   }
   for (const [label, own] of boxes('.side-labels rect')) {
-    for (const [other, box] of boxes('#ring .role, #ring .id, #ring .crown, .side-labels rect, header')) {
+    for (const [other, box] of boxes('#ring .role, #ring .id, #ring .crown, .one-way .cut-sign, .side-labels rect, header')) {
       if (other !== label && touch(own, box, 0)) found.push([label.parentNode.textContent, other.outerHTML]);
     }
   }
@@ -48,7 +48,7 @@ def open_with_faults(open_page, directory, *commands):
 def test_a_partition_under_a_delay_has_two_sides_and_links_that_look_cut(open_page, tmp_path):
     page = open_with_faults(open_page, tmp_path, "delay all 50ms", "partition 0,2")
     listed = page.locator("#fault-list li div").all_text_contents()
-    assert listed == ["delay 50 ms on every link 28 s left", "partition 0,2 / 1,3,4 30 s left"]
+    assert listed == ["partition 0,2 / 1,3,4 30 s left", "delay 50 ms on every link 28 s left"]
     expect(page.locator("#fault-list button:visible")).to_have_count(0)  # a recorded run cannot be healed
     expect(page.locator("#ring .side.majority[data-side]")).to_have_attribute("data-side", "1,3,4")
     expect(page.locator("#ring .side[data-side]:not(.majority)")).to_have_attribute("data-side", "0,2")
@@ -56,6 +56,13 @@ def test_a_partition_under_a_delay_has_two_sides_and_links_that_look_cut(open_pa
     crossed = page.locator("#ring .link:has(.cut-sign)").evaluate_all("(links) => links.map((link) => link.dataset.link)")
     assert crossed == ["0-1", "0-3", "0-4", "1-2", "2-3", "2-4"]
     expect(page.locator("#ring .link.slow")).to_have_count(4)
+
+
+def test_many_faults_are_counted_and_leave_the_newest_and_the_file_in_sight(open_page, tmp_path):
+    page = open_with_faults(open_page, tmp_path, *(f"delay {ms}ms" for ms in range(1, 9)))
+    expect(page.locator("#faults-title")).to_have_text("8 active faults")
+    expect(page.locator("#fault-list b", has_text="delay 8 ms")).to_be_in_viewport(ratio=1)
+    expect(page.locator("#entries button").last).to_be_in_viewport(ratio=1)
 
 
 @pytest.mark.parametrize(("source", "target"), [(1, 4), (4, 1)])
@@ -71,9 +78,9 @@ def test_the_arrow_of_a_one_way_cut_comes_from_the_node_whose_messages_are_lost(
     expect(page.locator("#ring .side")).to_have_count(0)
 
 
-@pytest.mark.parametrize("sides", ["0,2", "0/2", "0,1/2,3/4", "0/1/2/3/4"])
+@pytest.mark.parametrize("sides", ["0,1", "0,2", "0/2", "0,1/2,3/4", "0/1/2/3/4"])
 def test_a_caption_of_two_lines_and_the_labels_of_the_sides_touch_nothing(open_page, tmp_path, sides):
-    page = open_with_faults(open_page, tmp_path, "delay all 50ms", "drop 5%", f"partition {sides}")
+    page = open_with_faults(open_page, tmp_path, "delay all 50ms", "cut 2:3", f"partition {sides}")
     page.evaluate("votesync.notice.show('A caption that is too long for a single line. '.repeat(3), 1e6)")
     expect(page.locator("#say")).to_contain_text("too long")
     assert page.evaluate(FIND_COLLISIONS) == [2, []]

@@ -168,7 +168,7 @@ def test_a_line_across_links_cuts_them(page, cluster):
 def test_the_button_beside_a_fault_heals_only_that_one(page, cluster):
     cluster.fault("delay 0:1 5ms", seconds=3600)
     cluster.fault("delay 1:2 5ms")
-    expect(page.locator("#fault-list li").first).to_contain_text("min left")
+    expect(page.locator("#fault-list li", has_text="0 -> 1")).to_contain_text("min left")
     page.get_by_role("button", name="Heal delay 5 ms on 1 -> 2").click()
     expect(page.locator("#fault-list b")).to_have_text(["delay 5 ms on 0 -> 1"])
     expect_caption(page, "A fault is healed: delay 5 ms on 1 -> 2.")

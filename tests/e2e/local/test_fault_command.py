@@ -173,6 +173,21 @@ def test_a_stopped_node_is_reported(faulty):
     assert done.stdout == "Injected dup 50 % on every link.\nSkipped node 2: not running.\n"
 
 
+def test_a_frozen_node_ends_a_healed_and_a_replaced_fault_when_it_runs_again(make_cluster):
+    cluster = make_cluster("frozen", 3)
+    cluster.up("--messages", "1")
+    cluster.cli("fault", "delay", "1ms")
+    cluster.cli("fault", "partition", "0")
+    cluster.cli("pause", "2")
+    assert "ends there when it runs again" in cluster.cli("fault", "heal", "delay").stdout
+    cluster.cli("fault", "partition", "1")
+    cluster.cli("unpause", "2")
+    until(lambda: len(cluster.events(2, "heal")) == 3, "the node heals its three rules")
+    assert {row["injection"]["title"] for row in cluster.rows("fault", "list")} == {"partition 1 / 0,2"}
+    told = cluster.cli("tail", "--no-follow", "-n", "all", "--event", "heal").stdout
+    assert re.findall(r"fault healed: (\w+)", told) == ["delay"]
+
+
 def test_a_partition_stays_one_fault_through_a_cut_and_a_restart(make_cluster):
     cluster = make_cluster("identity", 3)
     cluster.up("--logs", "text", "--messages", "1")

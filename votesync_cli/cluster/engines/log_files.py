@@ -196,7 +196,8 @@ def _follow(tails: list[LogTail], start: float, running: Callable[[], bool]) -> 
     while is_running:
         is_running = running()  # before the files are read, which then contain all that an ended service wrote
         for _ in poll_for(_LIVENESS_INTERVAL if is_running else 0, _POLL):
-            new_lines = sorted((timed for tail in tails for timed in tail.read()), key=_BY_TIME)
+            # Merged and not sorted: each log keeps its own order, even if `fault skew` has set its clock back.
+            new_lines = heapq.merge(*(list(tail.read()) for tail in tails), key=_BY_TIME)
             yield from (timed.line for timed in new_lines if timed.line.ts >= start or not timed.line.ts)
 
 

@@ -1,7 +1,7 @@
 """The faults that are active in a cluster at one moment, computed from the events of its vote logs. Does no I/O.
 
 The nodes log a command one after the other, but it counts for all of them from the first report on. So the state never shows
-half of a fault. Only a node that turns out to have missed the command, because it was frozen, is corrected later.
+half of a fault. Only a node that turns out to have missed the command is corrected later.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 
 from node_runtime.protocol.fault_tracker import COMMAND_TIMEOUT_SECONDS
 from node_runtime.protocol.faults import FaultRule, Injection
-from votesync_cli.evidence.votelog.events import Event, Fault, Heal, Start
+from votesync_cli.evidence.votelog.events import Event, Fault, Heal, PeerDown, PeerUp, Start
 
 Link = tuple[int, int]  # from, to
 
@@ -68,6 +68,8 @@ class ActiveFaults:
             self._apply_fault(event, absent)
         elif isinstance(event, Heal):
             self._apply_heal(event)
+        elif isinstance(event, PeerDown | PeerUp):  # a node that was frozen may log these before it catches up on commands
+            return False
         else:
             return bool(self._awaited.get(event.node)) and self._correct_missed_commands(event)
         return True

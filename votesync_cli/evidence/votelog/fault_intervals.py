@@ -89,6 +89,9 @@ def _build_period(intervals: Sequence[FaultInterval], reports: Sequence[Fault | 
         return period._replace(end=expired[0], ending="expired")
     if any(interval.is_open for interval in intervals):
         return period._replace(ending="open")
+    if heals and heals[-1].late:  # it had ended while that node was frozen
+        timely = [heal.t for heal in heals if not heal.late]
+        return period._replace(end=max(timely, default=end), ending="healed")
     return period._replace(ending="healed") if heals else period
 
 

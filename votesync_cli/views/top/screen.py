@@ -133,7 +133,7 @@ class TopApp(Application):
         Application.CSS
         + """
     #headline { height: auto; }
-    #troubles { height: auto; max-height: 5; }
+    #troubles { height: auto; max-height: 7; }
     Nodes { height: auto; margin-top: 1; }
     Rounds { height: 2fr; min-height: 4; margin-top: 1; }
     #events { height: 1fr; min-height: 3; margin-top: 1; }
@@ -191,7 +191,7 @@ class TopApp(Application):
             return  # the app is closing, and some of its parts are gone already
         self.snapshot = snapshot
         self._set_text("#headline", top.headline_lines(snapshot))
-        self._set_text("#troubles", top.problem_lines(snapshot))
+        self._set_text("#troubles", top.problem_lines(snapshot, max_fault_lines=3))
         self.query_one(Nodes).draw(snapshot)
         self.query_one(Rounds).draw(snapshot)
         self.query_one("#events", Lines).show([DiagramRow(line) for line in top.event_lines(snapshot, None)])

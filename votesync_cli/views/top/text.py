@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import sys
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
@@ -12,7 +13,7 @@ from rich.console import Console
 from node_runtime.protocol.fault_tracker import list_faults
 from node_runtime.protocol.faults import FaultRule
 from votesync_cli.evidence.votelog.rounds import VoteView
-from votesync_cli.evidence.votelog.text import format_count, format_duration, format_time_of_day, sparkline
+from votesync_cli.evidence.votelog.text import format_count, format_duration, format_nodes, format_time_of_day, sparkline
 from votesync_cli.evidence.votelog.wording import merge_reports
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.result import PagePart, Table
@@ -79,11 +80,21 @@ def headline_lines(snapshot: ClusterSnapshot) -> list[str]:
     return headline
 
 
-def problem_lines(snapshot: ClusterSnapshot) -> list[str]:
-    """Return a line for each unhealthy node and each active fault, and the advice if no majority works."""
-    unhealthy = [f"node {node.node}: {node.why or 'not healthy'}" for node in snapshot.nodes if not node.healthy]
-    faults = [f"fault: {fault}" for fault in _describe_faults(snapshot.faults)]
-    return [*unhealthy, *faults, *filter(None, [snapshot.advice])]
+def problem_lines(snapshot: ClusterSnapshot, max_fault_lines: float = math.inf) -> list[str]:
+    """Return a line for each active fault and each reason why nodes are unhealthy, and the advice if no majority works.
+
+    More than `max_fault_lines` faults share one line, which begins with their number.
+    """
+    by_reason: dict[str, list[int]] = {}
+    for node in snapshot.nodes:
+        if not node.healthy:
+            by_reason.setdefault(node.why or "not healthy", []).append(node.node)
+    unhealthy = [f"{format_nodes(nodes)}: {why}" for why, nodes in by_reason.items()]
+    faults = _describe_faults(snapshot.faults)
+    fault_lines = [f"fault: {fault}" for fault in faults]
+    if len(faults) > max_fault_lines:
+        fault_lines = [f"{len(faults)} faults: {'; '.join(faults)}"]
+    return [*fault_lines, *unhealthy, *filter(None, [snapshot.advice])]
 
 
 def _describe_faults(rules: Iterable[tuple[int, FaultRule]]) -> list[str]:

@@ -55,6 +55,12 @@ def test_healing_some_kinds_leaves_the_others(lab, project):
     assert inject.heal_nodes(lab, project, []).changed is False
 
 
+def test_healing_the_cuts_names_the_partition_that_ends_with_them(lab, project):
+    fault(lab, project, "partition", "0")
+    fault(lab, project, "cut", "1:2")
+    assert inject.heal_nodes(lab, project, ["cut"]).page == ("Healed cut.", "That includes partition 0 / 1,2,3,4.")
+
+
 def test_healing_one_fault_leaves_an_equal_one(lab, project):
     for _ in range(2):
         fault(lab, project, "delay", "1", "80ms")

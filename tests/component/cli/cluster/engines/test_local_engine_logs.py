@@ -118,6 +118,17 @@ def test_follow_continues_with_a_recreated_service(local, launch, tmp_path):
     assert not follower.is_alive()
 
 
+def test_follow_keeps_the_order_of_a_log_whose_clock_is_set_back(tmp_path):
+    log = tmp_path / "a.log"
+    log.touch()
+
+    def append_and_end():
+        log.write_text("".join(_event(ts).strip() + "\n" for ts in (20.5, 15.5)))
+        return False
+
+    assert [line.ts for line in log_files.read_logs({"a": log}, None, append_and_end)] == [20.5, 15.5]
+
+
 def test_follow_reads_a_longer_file_that_replaced_the_current_one(tmp_path):
     log = tmp_path / "a.log"
     log.write_text("old\n")

@@ -26,7 +26,7 @@ from votesync_cli.views.top.snapshot import (
     build_snapshot,
     build_who_result,
 )
-from votesync_cli.views.top.text import describe_changes, lines, spoken
+from votesync_cli.views.top.text import describe_changes, lines, problem_lines, spoken
 
 
 def status(node: int, **more: Any) -> NodeStatus:
@@ -139,6 +139,16 @@ def partitioned() -> ClusterSnapshot:
 
 def picture(shown: ClusterSnapshot, width: int = 100, height: int = 40) -> list[str]:
     return lines(shown, Console(file=io.StringIO(), width=width, color_system=None), height, UTC)
+
+
+def test_faults_come_first_and_share_a_line_if_there_is_no_room():
+    rules = [{"kind": "delay", "from": [0], "to": [1], "amount": amount} for amount in (1, 2, 3)]
+    status = {"role": "follower", "healthy": False, "why": "no leader known"}
+    nodes = tuple(NodeStatus("n", node, "running", status | {"faults": [] if node else rules}) for node in range(3))
+    assert problem_lines(build_snapshot("demo", nodes, RoundMeter(), EPOCH), max_fault_lines=2)[:2] == [
+        "3 faults: delay 1 ms on 0 -> 1; delay 2 ms on 0 -> 1; delay 3 ms on 0 -> 1",
+        "nodes 0, 1 and 2: no leader known",
+    ]
 
 
 def test_a_partition_is_one_fault_and_one_event_and_cuts_its_links():
