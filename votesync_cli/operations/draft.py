@@ -18,8 +18,9 @@ from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.context import compose_file_path, compose_sources, read_project, resolve_project_name
 from votesync_cli.cluster.engines.docker.build_context import STANDALONE_IMAGE, find_shared_name, image_name, write_context
 from votesync_cli.cluster.project.compose.document import ComposeDocument
-from votesync_cli.cluster.project.compose.file import Authorship, authorship, load, read_text, render
+from votesync_cli.cluster.project.compose.file import Authorship, authorship, read_text, render
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, FILE_NAMES, ComposeSources
+from votesync_cli.cluster.project.first_members import load_project
 from votesync_cli.cluster.project.journals import find_marked_cluster, initial_member_count, is_compacted
 from votesync_cli.cluster.project.ownership import record_owner, require_own_data
 from votesync_cli.cluster.project.project_files import (
@@ -133,7 +134,7 @@ def _read_unchanged(
     """
     sources = compose_sources(global_options)
     try:
-        project = load(sources, global_options.project, text, starts_over=fresh)
+        project = load_project(sources, global_options.project, text, starts_over=fresh)
     except ComposeFileError:
         if requested and not stored:  # the file describes something else than a cluster
             raise _refuse_to_replace(_format_flags(requested), sources.main, text) from None
@@ -147,7 +148,7 @@ def _read_unchanged(
     unmet_in_file = unmet
     if unmet and project.overrides:
         with contextlib.suppress(ComposeFileError):  # the file may be incomplete without its overrides
-            alone = load(replace(sources, files=(sources.main,)), global_options.project, text)
+            alone = load_project(replace(sources, files=(sources.main,)), global_options.project, text)
             unmet_in_file = _find_unmet_options(alone, spec, unmet)
     if new := [name for name in unmet_in_file if not _is_repeated(name, requested[name], stored)]:
         raise _refuse_to_replace(_format_flags(new), sources.main, text)
@@ -177,7 +178,7 @@ def _format_flags(names: Iterable[str]) -> str:
 
 def _find_unmet_options(project: ComposeProject, spec: ClusterSpec, names: Iterable[str]) -> list[str]:
     """Return those of these options with which the project's services disagree."""
-    wanted = load(ComposeSources((project.file,), {}), project.name, render(spec))
+    wanted = load_project(ComposeSources((project.file,), {}), project.name, render(spec))
     return find_unmet_options(names, project, wanted)
 
 
@@ -211,10 +212,10 @@ def _render_project(
     has_compacted = not fresh and is_compacted(sources.directory / STATE_DIR_NAME)
     has_one_builder = _overrides_the_only_build(global_options)
     text = render(spec, is_compacted=has_compacted, has_one_builder=has_one_builder)
-    project = load(sources, global_options.project, text)
+    project = load_project(sources, global_options.project, text)
     if project.exposed_service is not None and not project.is_secured:  # an override file may publish the ports, too
         text = render(spec, is_exposed=True, is_compacted=has_compacted, has_one_builder=has_one_builder)
-        project = load(sources, global_options.project, text)
+        project = load_project(sources, global_options.project, text)
     return text, project
 
 
@@ -227,8 +228,8 @@ def _overrides_the_only_build(global_options: GlobalOptions) -> bool:
     if len(sources.files) == 1 or not sources.main.exists():
         return False
     try:
-        merged = load(sources, global_options.project)
-        alone = load(replace(sources, files=(sources.main,)), global_options.project)
+        merged = load_project(sources, global_options.project)
+        alone = load_project(replace(sources, files=(sources.main,)), global_options.project)
     except ComposeFileError:  # the new file does not depend on an old one that cannot be used
         return False
     is_shared = any(service.image == merged.image for service in merged.services[1:])

@@ -13,6 +13,7 @@ from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine, ServiceState, no_such_service_error
 from votesync_cli.cluster.project.compose import file as files
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, ComposeSources, find_sources
+from votesync_cli.cluster.project.first_members import load_project
 from votesync_cli.cluster.project.ownership import require_own_state
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import CommandFailed, UsageError, VotesyncError
@@ -71,7 +72,7 @@ def read_project(global_options: GlobalOptions) -> ComposeProject:
 
     Raises: UsageError, ComposeFileError, EnvironmentFault.
     """
-    return files.load(compose_sources(global_options), global_options.project)
+    return load_project(compose_sources(global_options), global_options.project)
 
 
 def read_project_or_empty(global_options: GlobalOptions) -> ComposeProject:

@@ -9,11 +9,23 @@ from __future__ import annotations
 from dataclasses import replace
 
 from node_runtime.protocol.config import FRESH_PEERS, parse_peers
+from votesync_cli.cluster.project.compose.file import load
+from votesync_cli.cluster.project.compose.sources import ComposeSources
 from votesync_cli.cluster.project.journals import has_votesync_data, initial_member_count
 from votesync_cli.cluster.project.services import ComposeProject, Service
 
 
-def resolve_fresh_peers(project: ComposeProject, *, starts_over: bool) -> ComposeProject:
+def load_project(
+    sources: ComposeSources, name: str | None = None, text: str | None = None, *, starts_over: bool = False
+) -> ComposeProject:
+    """Read a project as `load` does, with the PEERS that fit its data. With `starts_over`, that is about to be moved aside.
+
+    Raises: as `load`.
+    """
+    return _resolve_fresh_peers(load(sources, name, text), starts_over=starts_over)
+
+
+def _resolve_fresh_peers(project: ComposeProject, *, starts_over: bool) -> ComposeProject:
     """Return the project without FRESH_PEERS. They replace PEERS if the cluster is new, or has started with them."""
     fresh_peers = project.nodes[0].environment.get(FRESH_PEERS)
     if not fresh_peers or project.has_custom_nodes:

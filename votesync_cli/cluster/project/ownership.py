@@ -18,8 +18,8 @@ from typing import NamedTuple
 from node_runtime.file_system import identify_path, is_same_path
 from node_runtime.protocol.layout import MARKER_DIR, SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.advice import quote_word
-from votesync_cli.cluster.project.compose.file import load
 from votesync_cli.cluster.project.compose.sources import find_sources
+from votesync_cli.cluster.project.first_members import load_project
 from votesync_cli.cluster.project.journals import is_fresh
 from votesync_cli.cluster.project.path_text import decode_path, encode_path, read_start_directory
 from votesync_cli.cluster.project.project_files import (
@@ -188,7 +188,7 @@ def _list_owned_paths(project: ComposeProject, claim: _Claim) -> Iterator[Path]:
 def _load_claim(claim: _Claim) -> ComposeProject | None:
     """Return the project of a claim, or None if its compose files are missing or invalid."""
     try:
-        return load(replace(find_sources(claim.files[0], os.environ), files=claim.files))
+        return load_project(replace(find_sources(claim.files[0], os.environ), files=claim.files))
     except VotesyncError:
         return None
 

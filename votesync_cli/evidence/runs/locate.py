@@ -10,8 +10,9 @@ from node_runtime import platform
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.advice import format_command, format_command_line, quote_word
 from votesync_cli.cluster.engines.context import compose_sources
-from votesync_cli.cluster.project.compose.file import load, read_project_name
+from votesync_cli.cluster.project.compose.file import read_project_name
 from votesync_cli.cluster.project.compose.sources import FILE_NAMES, ComposeSources, find_sources
+from votesync_cli.cluster.project.first_members import load_project
 from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.same_entry import is_same_entry
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
@@ -49,7 +50,7 @@ def find_evidence_source(
             read_project_name(sources, global_options.project),
             relative_to_cwd(sources.directory / SHARED_DIR_NAME / OUTPUT_FILE),
         )
-    project = load(sources, global_options.project)
+    project = load_project(sources, global_options.project)
     if needs_votes and (runs := store.runs_of_removed_cluster(project)):
         print_progress(f"The cluster no longer exists. Reading its recorded run {runs[-1].name}.")
         return relative_to_cwd(runs[-1].path)
@@ -72,7 +73,7 @@ def _reject_mistaken_file(file: Path, sources: ComposeSources, name: str | None)
         command = format_command_line(f"verify {quote_word(str(file / OUTPUT_FILE))}")
         raise EnvironmentFault(problem, f"To check the file in it: {command}")
     try:
-        output = load(sources, name).output
+        output = load_project(sources, name).output
     except VotesyncError:  # without a compose file, `verify` looks in the default place
         output = sources.directory / SHARED_DIR_NAME / OUTPUT_FILE
     if output.is_file():
@@ -99,7 +100,7 @@ def find_other_project(global_options: GlobalOptions, file: Path) -> Path | None
 def _project_with(file: Path, sources: ComposeSources, name: str | None) -> ComposeProject | None:
     """Return the project of these files, if there is one and `file` is its shared file or a node's copy of it."""
     try:
-        project = load(sources, name)
+        project = load_project(sources, name)
     except VotesyncError:
         return None
     return project if any(is_same_entry(file, path) for path in project.outputs.values()) else None

@@ -22,7 +22,6 @@ from votesync_cli.cluster.project.compose.parser import is_active, read_service
 from votesync_cli.cluster.project.compose.sources import UTF16_BOMS, ComposeSources, normalize_newlines, read_bytes
 from votesync_cli.cluster.project.compose.validation import check_services, unknown_variables
 from votesync_cli.cluster.project.compose.variables import UnsetVariable, substitute_variables
-from votesync_cli.cluster.project.first_members import resolve_fresh_peers
 from votesync_cli.cluster.project.node_source import hash_files, read_source
 from votesync_cli.cluster.project.old_versions import add_version_guard
 from votesync_cli.cluster.project.services import (
@@ -159,12 +158,10 @@ def _escape_dollars(value: object) -> object:
     return value.replace("$", "$$") if isinstance(value, str) else value
 
 
-def load(
-    sources: ComposeSources, project: str | None = None, text: str | None = None, *, starts_over: bool = False
-) -> ComposeProject:
+def load(sources: ComposeSources, project: str | None = None, text: str | None = None) -> ComposeProject:
     """Read a project's compose files. `project` overrides its name; `text` is used in place of the main file's content.
 
-    With `starts_over`, the project's journals are about to be moved aside.
+    Commands call `first_members.load_project`, which also looks at the project's data.
 
     Raises: UsageError if there is no such file, ComposeFileError if one is invalid, EnvironmentFault if it cannot be read.
     """
@@ -175,7 +172,7 @@ def load(
         files = zip((path.name for path in sources.files), texts, strict=True)
         source = ComposeDocument(*files, environment=environment)
         built = _mark_own_images(source, _build_project(source, sources, name, environment))
-        return _add_source_hash(_disable_faults_if_exposed(resolve_fresh_peers(built, starts_over=starts_over)))
+        return _add_source_hash(_disable_faults_if_exposed(built))
     except ComposeFileError as error:
         if error.hint == fix_line_hint() and error.file != sources.main.name:
             error.hint = "Fix that line."  # `generate` rewrites only the first file
