@@ -5,7 +5,7 @@ A node that knows no leader cannot tell whether it is cut off or the others are 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 
 from node_runtime.errors import QUORUM_ADVICE, RECOVER_HINT
 from node_runtime.protocol.faults import FaultRule
@@ -28,8 +28,10 @@ def advise_on_cluster(nodes: Sequence[NodeStatus]) -> str:
         return ""
     stopped = [node for node in nodes if node.state in {*EXITED_STATES, "absent"}]
     paused = [node for node in nodes if node.state == "paused"]
-    has_faults = any(FaultRule.parse(row).kind in _BLOCKING_KINDS for node in nodes for row in node.faults)
-    can_elect = _is_majority([node for node in nodes if _reaches_majority(node, nodes)], nodes)
+    rules = [FaultRule.parse(row) for node in nodes for row in node.faults]
+    has_faults = any(rule.kind in _BLOCKING_KINDS for rule in rules)
+    cuts = {frozenset(link) for rule in rules if rule.kind == "cut" for link in rule.links}
+    can_elect = _is_majority([node for node in nodes if _reaches_majority(node, nodes, cuts)], nodes)
     steps = []
     if stopped and not can_elect:
         steps.append(f"Start the nodes with {format_command('up')}.")
@@ -42,13 +44,13 @@ def advise_on_cluster(nodes: Sequence[NodeStatus]) -> str:
     return add_project_flags(RECOVER_HINT)
 
 
-def _reaches_majority(node: NodeStatus, nodes: Sequence[NodeStatus]) -> bool:
-    """Return whether a node can vote, and is connected to enough nodes that answer to form a majority with them."""
+def _reaches_majority(node: NodeStatus, nodes: Sequence[NodeStatus], cuts: Container[frozenset[int]]) -> bool:
+    """Return whether a node can vote, and has uncut connections to enough nodes that answer to form a majority with them."""
     if node.status is None or node.get("role") == "recovering":
         return False
     links = node.get("peers") or {}
     peers = [peer for peer in nodes if peer.status is not None and links.get(str(peer.node), {}).get("connected")]
-    return _is_majority([node, *peers], nodes)
+    return _is_majority([node, *(peer for peer in peers if frozenset((node.node, peer.node)) not in cuts)], nodes)
 
 
 def _is_majority(part: Sequence[NodeStatus], nodes: Sequence[NodeStatus]) -> bool:

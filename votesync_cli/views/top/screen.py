@@ -33,9 +33,11 @@ from votesync_cli.views.tui.application import Application
 from votesync_cli.views.tui.reading import DiagramScreen, Keys, Lines, ResultScreen
 
 # Columns of the table of nodes and their widths. On narrow terminals, the last ones are left out.
-NODE_COLUMNS = {"node": 5, "role": 13, "term": 5, "round": 7, "written": 9, "no link": 9, "lag": 5, "vote": 12}
+NODE_COLUMNS = {"node": 5, "role": 14, "term": 5, "round": 7, "written": 9, "no link": 9, "lag": 5, "vote": 12}
 NUMBER_COLUMNS = frozenset({"term", "round", "written", "lag"})
 TIMELINE_ROUNDS = 20
+RESERVED_LINES = 10  # the heading of the nodes, the margins, the keys, and the smallest list of rounds
+MIN_PROBLEM_LINES = 3
 NAVIGATION_KEYS = (
     ("tab", "Switch between nodes, rounds and events"),
     ("↑ ↓ j k", "Move the cursor"),
@@ -54,9 +56,9 @@ def _style_pattern(style: str) -> str:
 STATUS_WORD_PATTERN = re.compile(f"{_style_pattern('good')}|{_style_pattern('bad')}")
 
 
-def _format_cell(column: str, text: str) -> str:
+def _format_cell(column: str, text: str, column_width: int) -> str:
     """Return a cell of the table of nodes, with numbers aligned right."""
-    width = NODE_COLUMNS[column] - 1
+    width = column_width - 1
     shown = text if len(text) <= width else f"{text[: width - 1]}…"
     return f"{shown:>{width}} " if column in NUMBER_COLUMNS else f"{shown:<{width}} "
 
@@ -85,15 +87,19 @@ class Nodes(Listing):
         """Show the nodes."""
         self.snapshot = snapshot
         self.selected &= {node.node for node in snapshot.nodes}
-        names = list(NODE_COLUMNS)
-        while sum(NODE_COLUMNS[name] for name in names) > self.size.width and len(names) > 3:
-            names.pop()
-        lines = []
+        widths = dict(NODE_COLUMNS)
+        while sum(widths.values()) > self.size.width and len(widths) > 3:
+            widths.popitem()
+        rows = []
         for node in snapshot.nodes:
-            cells = top.node_cells(snapshot, node)
-            cells["node"] = f"{'●' if node.node in self.selected else ' '}{node.node}"
-            lines.append("".join(_format_cell(name, cells[name]) for name in names))
-        self.set_lines(["".join(_format_cell(name, name.upper()) for name in names)], lines)
+            mark = "●" if node.node in self.selected else " "
+            rows.append(top.node_cells(snapshot, node) | {"node": f"{mark}{node.node}"})
+        if "no link" in widths:  # it may use what the other columns leave free
+            missing = max((len(row["no link"]) + 1 for row in rows), default=0) - widths["no link"]
+            widths["no link"] += max(0, min(missing, self.size.width - sum(widths.values())))
+        heading = {name: name.upper() for name in widths}
+        lines = ["".join(_format_cell(name, row[name], width) for name, width in widths.items()) for row in (heading, *rows)]
+        self.set_lines(lines[:1], lines[1:])
 
     def action_mark(self) -> None:
         """Select the node under the cursor, or deselect it."""
@@ -133,7 +139,7 @@ class TopApp(Application):
         Application.CSS
         + """
     #headline { height: auto; }
-    #troubles { height: auto; max-height: 7; }
+    #troubles { height: auto; }
     Nodes { height: auto; margin-top: 1; }
     Rounds { height: 2fr; min-height: 4; margin-top: 1; }
     #events { height: 1fr; min-height: 3; margin-top: 1; }
@@ -190,8 +196,10 @@ class TopApp(Application):
         if len(self.query("#headline, Nodes, #troubles, Rounds, #events")) < 5:
             return  # the app is closing, and some of its parts are gone already
         self.snapshot = snapshot
-        self._set_text("#headline", top.headline_lines(snapshot))
-        self._set_text("#troubles", top.problem_lines(snapshot, max_fault_lines=3))
+        headline = top.headline_lines(snapshot)
+        free_lines = max(MIN_PROBLEM_LINES, self.size.height - len(headline) - len(snapshot.nodes) - RESERVED_LINES)
+        self._set_text("#headline", headline)
+        self._set_text("#troubles", top.fit_problem_lines(snapshot, self.size.width, free_lines))
         self.query_one(Nodes).draw(snapshot)
         self.query_one(Rounds).draw(snapshot)
         self.query_one("#events", Lines).show([DiagramRow(line) for line in top.event_lines(snapshot, None)])

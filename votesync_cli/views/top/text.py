@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import math
 import sys
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from datetime import tzinfo
+from itertools import accumulate, chain
 
 from rich.console import Console
 
@@ -80,25 +80,30 @@ def headline_lines(snapshot: ClusterSnapshot) -> list[str]:
     return headline
 
 
-def problem_lines(snapshot: ClusterSnapshot, max_fault_lines: float = math.inf) -> list[str]:
-    """Return a line for each active fault and each reason why nodes are unhealthy, and the advice if no majority works.
-
-    More than `max_fault_lines` faults share one line, which begins with their number.
-    """
-    by_reason: dict[str, list[int]] = {}
+def problem_lines(snapshot: ClusterSnapshot) -> list[str]:
+    """Return the advice if no majority works, a line for each active fault, and one for each reason why nodes are unhealthy."""
+    faults = [f"fault: {fault}" for fault in _describe_faults(snapshot.faults)]
+    unhealthy: dict[str, list[int]] = {}
     for node in snapshot.nodes:
         if not node.healthy:
-            by_reason.setdefault(node.why or "not healthy", []).append(node.node)
-    unhealthy = [f"{format_nodes(nodes)}: {why}" for why, nodes in by_reason.items()]
-    faults = _describe_faults(snapshot.faults)
-    fault_lines = [f"fault: {fault}" for fault in faults]
-    if len(faults) > max_fault_lines:
-        fault_lines = [f"{len(faults)} faults: {'; '.join(faults)}"]
-    return [*fault_lines, *unhealthy, *filter(None, [snapshot.advice])]
+            unhealthy.setdefault(node.why or "not healthy", []).append(node.node)
+    reasons = [f"{format_nodes(nodes)}: {why}" for why, nodes in unhealthy.items()]
+    return [*filter(None, [snapshot.advice]), *faults, *reasons]
+
+
+def fit_problem_lines(snapshot: ClusterSnapshot, width: int, height: int) -> list[str]:
+    """Return the problems wrapped to a width. If they need more than `height` lines, the last one counts those left out."""
+    problems = [list(page.wrap_line(line, width)) for line in problem_lines(snapshot)]
+    if sum(map(len, problems)) <= height:
+        return list(chain.from_iterable(problems))
+    shown_count = sum(1 for line_count in accumulate(map(len, problems)) if line_count < height)
+    return [*chain.from_iterable(problems[:shown_count]), f"… and {len(problems) - shown_count} more; `status` lists all"]
 
 
 def _describe_faults(rules: Iterable[tuple[int, FaultRule]]) -> list[str]:
-    return [str(fault) for fault, _ in list_faults(rules)]
+    """Return each fault in words. Partitions and cuts come first, since a small screen may not have room for all."""
+    faults = sorted((fault for fault, _ in list_faults(rules)), key=lambda fault: (not fault.groups, fault.kind != "cut"))
+    return list(map(str, faults))
 
 
 def event_lines(snapshot: ClusterSnapshot, zone: tzinfo | None) -> list[str]:

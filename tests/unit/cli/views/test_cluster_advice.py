@@ -49,6 +49,7 @@ def test_a_working_majority_needs_no_advice(state):
         (("lonely", "exited", "exited"), ["up"]),
         (("electing", "paused", "exited"), ["up", "unpause all"]),
         (("cut off", "cut off", "cut off"), ["fault heal"]),
+        (("cut off", "cut off", "exited"), ["up", "fault heal"]),
         (("lonely", "silent", "silent"), ["recover"]),
         (("lonely", "lonely", "lonely"), ["recover"]),
     ],
@@ -61,3 +62,11 @@ def test_recover_is_never_advised_while_a_command_can_undo_the_outage():
     for states in product(STATES, repeat=3):
         if {"cut off", "exited", "paused"} & set(states):
             assert "recover" not in list_advised_commands(*states), states
+
+
+def test_top_shows_the_faults_before_the_nodes_and_counts_what_does_not_fit():
+    nodes = tuple(make_node(number, "cut off") for number in range(3))
+    snapshot = build_snapshot("p", nodes, RoundMeter(), 0.0)
+    lines = ["Heal the faults with `votesync fault heal`.", "fault: cut 0 -> 1", "nodes 0, 1 and 2: no leader known"]
+    assert top.fit_problem_lines(snapshot, 80, 3) == lines
+    assert top.fit_problem_lines(snapshot, 80, 2) == [lines[0], "… and 2 more; `status` lists all"]
