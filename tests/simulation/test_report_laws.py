@@ -85,7 +85,7 @@ def test_the_chart_labels_each_fault_and_outage_once(run, report):
 def test_the_outages_are_the_times_without_a_majority(run, report):
     blocked = {step for step in run.statuses if not has_majority(run, step)}
     assert {step for outage in report.outages for step in range(to_step(outage.start), to_step(outage.end))} == blocked
-    assert all(outage.cause.endswith("which left no majority.") for outage in report.outages)
+    assert all("which left no majority." in outage.cause for outage in report.outages)
     for start, _ in list_runs(blocked):
         first = next(outage for outage in report.outages if to_step(outage.start) == start)
         assert f"at {2 * start} s" in first.cause or run.members[start] != run.members[start - 1]

@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from votesync_cli.evidence.votelog.events import Event, Fault, Heal, Members, PeerDown, Start, Stop
 from votesync_cli.evidence.votelog.recording import ManualStop, Recording
+from votesync_cli.evidence.votelog.text import format_duration
 
 RECORDING_DELAY_US = 2_000_000  # a command is recorded when it has finished, which may be this long after its effect
 _PAST_TENSE = {"kill": "killed", "stop": "stopped", "restart": "restarted", "remove": "removed", "pause": "paused"}
@@ -53,6 +54,13 @@ class Downtime(NamedTuple):
         if not self.is_dated:
             return f"node {self.node} went down at an unknown time after its last event"
         return f"node {self.node} was {self.verb}"
+
+    def describe_at(self, t: int) -> str:
+        """Return the sentence for a display that begins at `t`, with how much earlier it began, and its whole length."""
+        text = self.text
+        if self.start < t:
+            text += f" {format_duration(t - self.start)} earlier" if self.command else " already"
+        return text if self.is_open else f"{text}, for {format_duration(self.end - self.start)}"
 
 
 @dataclass(slots=True)
@@ -101,8 +109,8 @@ def find_node_downtimes(recording: Recording, end: int) -> list[Downtime]:
         since = min(until, silence.last_event.t if start is None else start)
         command = silence.stop.command if silence.stop else ""
         downtime = Downtime(node, since, until, command, is_open, start is not None, isinstance(silence.last_event, Stop))
-        downtimes += _split_at_removal(downtime, removals)
-    return sorted(downtimes, key=lambda downtime: (downtime.start, downtime.node))
+        downtimes += _split_at_removal(downtime, removals, end)
+    return _drop_repeated_removals(sorted(downtimes, key=lambda downtime: (downtime.start, downtime.node)))
 
 
 def _find_silences(events: Iterable[Event]) -> Iterator[_Silence]:
@@ -149,11 +157,11 @@ def _find_pauses(recording: Recording, end: int) -> Iterator[Downtime]:
 
 
 class _Removal(NamedTuple):
-    """The time in which a node was no member."""
+    """The time in which a node was no member. It has no `end` if the node was not added again."""
 
     node: int
     start: int
-    end: float
+    end: int | None
 
 
 class MemberList(NamedTuple):
@@ -184,16 +192,30 @@ def _find_removals(events: Iterable[Event]) -> list[_Removal]:
         removals += [_Removal(node, removed_at.pop(node), t) for node in listed & removed_at.keys()]
         removed_at |= dict.fromkeys(members - listed, t)
         members = listed
-    return removals + [_Removal(node, t, inf) for node, t in removed_at.items()]
+    return removals + [_Removal(node, t, None) for node, t in removed_at.items()]
 
 
-def _split_at_removal(downtime: Downtime, removals: Iterable[_Removal]) -> list[Downtime]:
-    """Mark the part of a downtime in which the node was no member."""
+def _split_at_removal(downtime: Downtime, removals: Iterable[_Removal], run_end: int) -> list[Downtime]:
+    """Mark the part of a downtime in which the node was no member. That lasts until it is one again, even if it runs before."""
     for node, start, end in removals:
-        if node != downtime.node or start > downtime.end or end < downtime.end:
+        if node != downtime.node or start > downtime.end or (end is not None and end < downtime.end):
             continue
-        removed = downtime._replace(start=max(start, downtime.start), command="remove", is_dated=True)
+        until = max(run_end, downtime.end) if end is None else end
+        removed = Downtime(node, max(start, downtime.start), until, "remove", is_open=end is None)
         if start <= downtime.start or not downtime.is_dated:
             return [removed]
         return [downtime._replace(end=start, is_open=False), removed]
     return [downtime]
+
+
+def _drop_repeated_removals(downtimes: Iterable[Downtime]) -> list[Downtime]:
+    """Keep one downtime for each removal, although the node may have started and stopped again while it was no member."""
+    kept = []
+    seen: set[tuple[int, int]] = set()
+    for downtime in downtimes:
+        if downtime.command == "remove":
+            if (downtime.node, downtime.end) in seen:
+                continue
+            seen.add((downtime.node, downtime.end))
+        kept.append(downtime)
+    return kept

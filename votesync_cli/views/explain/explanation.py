@@ -164,10 +164,13 @@ def build_explanation(
         round_number = trace.round
         hold = _find_hold(trace, file_round.block if file_round else None)
         steps += _round_steps(trace, hold)
+    successor = _find_successor(recording, trace)
     faults: tuple[str, ...] = ()
     if steps:
         start = min(step.t for step in steps)
         end = max((step.t for step in steps if step.kind != "vote"), default=start)
+        if successor is not None:
+            end = max(end, successor.t)
         steps += _disruption_steps(recording, start, end)
         periods = find_fault_periods(recording, start, end)
         faults = tuple(dict.fromkeys(period.title for period in periods if period.start < period.end or start == end))
@@ -178,11 +181,21 @@ def build_explanation(
     why = list(_describe_position(round_number, file_round, message))
     if trace:
         why += _describe_decision(trace, hold, file_round, min((step.t for step in steps), default=0))
+    if trace and successor:
+        why += _describe_succession(trace, successor)
     why += _describe_longest_wait(waits)
     if faults:
         why.append(f"{'This fault was' if len(faults) == 1 else 'These faults were'} active meanwhile: {'; '.join(faults)}.")
     missing = tuple(_list_missing_evidence(recording, trace, message, file_round))
     return Explanation(question, round_number, file_round, message, trace, tuple(steps), waits, tuple(why), missing, faults)
+
+
+def _find_successor(recording: Recording, trace: RoundTrace | None) -> Leader | None:
+    """Return the election of the next leader, if no log says that the round was written. Such a round waits for it."""
+    ballot = trace.winner.ballot if trace and trace.winner and not trace.written else None
+    if ballot is None:  # without the leader's log, nothing says that it did not finish the round
+        return None
+    return next((event for event in recording.events if isinstance(event, Leader) and event.term > ballot.term), None)
 
 
 def _find_hold(trace: RoundTrace, block: Block | None) -> TurnHold | None:
@@ -298,12 +311,7 @@ def _disruption_steps(recording: Recording, start: int, end: int) -> Iterator[Ex
         is_known = downtime.command or (downtime.is_dated and downtime.start < start)  # otherwise an event above tells of it
         if not is_known or downtime.command == "remove" or downtime.start > end or downtime.end < start:
             continue
-        text = downtime.text
-        if downtime.start < start:
-            text += f" {format_duration(start - downtime.start)} earlier" if downtime.command else " already"
-        if not downtime.is_open:
-            text += f", for {format_duration(downtime.end - downtime.start)}"
-        yield ExplainedStep(max(downtime.start, start), "happening", downtime.node, text)
+        yield ExplainedStep(max(downtime.start, start), "happening", downtime.node, downtime.describe_at(start))
 
 
 # --- what it waited for ---
@@ -331,17 +339,24 @@ def _list_waits(
     # A stage may be logged after a later one. It counts as no later than that, so that the waits add up to the whole time.
     timed = [(name, min(t for _, t in logged[index:])) for index, (name, _) in enumerate(logged)]
     for (before, start), (name, end) in itertools.pairwise(timed):
+        meanwhile = [event for event in elections_and_stalls if start < event.t <= end]
         if (before, name) == ("sent", "acked"):
             text = "for its acknowledgement"
+        elif name == "acked" and before != "wrote":  # no log has the stages in between
+            text = f"to be {'decided and ' if before == 'proposed' else ''}written{_describe_election(meanwhile)}"
         else:
-            text = _describe_wait(name, trace, hold, [event for event in elections_and_stalls if start < event.t <= end])
+            text = _describe_wait(name, trace, hold, meanwhile)
         yield Wait(name, end - start, text)
 
 
-def _describe_wait(stage: str, trace: RoundTrace | None, hold: TurnHold | None, meanwhile: Sequence[Event]) -> str:
+def _describe_election(meanwhile: Sequence[Event]) -> str:
     elected = [event.node for event in meanwhile if isinstance(event, Leader)]
+    return f", during the election of node {elected[-1]}" if elected else ""
+
+
+def _describe_wait(stage: str, trace: RoundTrace | None, hold: TurnHold | None, meanwhile: Sequence[Event]) -> str:
     stalled = [event.writer for event in meanwhile if isinstance(event, Timeout)]
-    during_election = f", during the election of node {elected[-1]}" if elected else ""
+    during_election = _describe_election(meanwhile)
     match stage:
         case "proposed":
             return f"to be put into a round{during_election}"
@@ -404,6 +419,15 @@ def _describe_decision(trace: RoundTrace, hold: TurnHold | None, file_round: Fil
         yield f"Another version of it, proposed in term {terms}, was never decided and got replaced."
     if hold is not None:
         yield _describe_writers(trace, hold, file_round.block if file_round is not None else None)
+
+
+def _describe_succession(trace: RoundTrace, successor: Leader) -> Iterator[str]:
+    proposal = trace.winner
+    if proposal is not None and (start := proposed_at(proposal)) is not None:
+        yield (
+            f"No log says that node {proposal.leader} finished it in term {proposal.term}. The next leader, "
+            f"node {successor.node}, was elected {format_duration(successor.t - start)} after the proposal."
+        )
 
 
 def _describe_undecided(trace: RoundTrace) -> str:

@@ -140,12 +140,16 @@ def _find_lost_peers(incident: Incident, leader: int) -> set[int]:
 
 
 class MajorityLoss(NamedTuple):
-    """A time in which no voter could reach a majority. It took all the `causes`, and ended when the `remedies` ended."""
+    """A time in which no voter could reach a majority. It took all the `causes`, and ended when the `remedies` ended.
+
+    If some of the causes ended earlier, the `last_causes` kept it going.
+    """
 
     start: int
     end: int
     causes: tuple[Incident, ...]
-    remedies: tuple[Incident, ...]
+    last_causes: tuple[Incident, ...]
+    remedies: tuple[Incident, ...] = ()
 
 
 def find_majority_losses(incidents: Sequence[Incident], member_lists: Sequence[MemberList], end: int) -> Iterator[MajorityLoss]:
@@ -162,10 +166,13 @@ def find_majority_losses(incidents: Sequence[Incident], member_lists: Sequence[M
         active = [incident for incident in blocking if incident.span.start <= t < incident.span.end]
         has_majority = not voters or _has_majority(voters, active)
         if loss is None and not has_majority:
-            loss = MajorityLoss(t, end, _find_sufficient_causes(voters, active), ())
+            causes = _find_sufficient_causes(voters, active)
+            loss = MajorityLoss(t, end, causes, causes)
         elif loss is not None and has_majority:
             yield loss._replace(end=t, remedies=tuple(incident for incident in blocking if incident.span.end == t))
             loss = None
+        elif loss is not None and not all(cause in active for cause in loss.last_causes):
+            loss = loss._replace(last_causes=_find_sufficient_causes(voters, active))
     if loss is not None:
         yield loss
 

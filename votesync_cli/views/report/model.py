@@ -183,10 +183,9 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
     busy = _find_busy_time(recording, stats, client_stats)
     incidents, run_end = _find_incidents(recording, actions, busy[1])
     origin, end = _find_shown_time(recording, busy, incidents)
-    member_lists = list_members(recording.events)
-    outages = find_outages(stats, client_stats, incidents, member_lists, run_end)
+    outages = find_outages(stats, client_stats, incidents, recording.events, run_end)
     end = max([end, *(outage.end for outage in outages)])
-    facts = RunFacts(origin, busy, stats, evidence.clients, incidents, member_lists, outages)
+    facts = RunFacts(origin, busy, stats, evidence.clients, incidents, list_members(recording.events), outages)
 
     highlights = find_highlights(stats.rounds, recording.events, evidence.scan.failures, evidence.violations)
     highlights = draw_highlights(highlights, evidence.votes, evidence.violations)

@@ -11,7 +11,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
-from votesync_cli.evidence.votelog.downtimes import MemberList
+from votesync_cli.evidence.votelog.downtimes import list_members
+from votesync_cli.evidence.votelog.events import Election, Event
 from votesync_cli.views.report.clients import ClientSummary
 from votesync_cli.views.report.incidents import Incident, MajorityLoss, find_cause, find_majority_losses, find_voters
 from votesync_cli.views.report.vote_stats import RUN_ENDED, LeadershipPeriod, VoteStats
@@ -24,7 +25,8 @@ class Outage(NamedTuple):
     """A time without progress, and what the evidence says about it. `is_open` means that it lasted until the run ended.
 
     `deposed` is the leader whose leadership ended first, and `deposed_by` the reason, if known. `active` are all incidents
-    that overlap it. `elected` is the last leader that was elected in it.
+    that overlap it. `elected` is the last leader that was elected in it, and `forced` the last timer that `fault timeout`
+    made expire.
     """
 
     start: int
@@ -34,20 +36,25 @@ class Outage(NamedTuple):
     deposed: LeadershipPeriod | None
     deposed_by: Incident | None
     elected: LeadershipPeriod | None
+    forced: Election | None
     active: tuple[Incident, ...]
 
     @property
     def causes(self) -> list[Incident]:
         """The incidents that are known to have caused it."""
-        return [*filter(None, [self.deposed_by]), *(cause for loss in self.losses for cause in loss.causes)]
+        return [
+            *filter(None, [self.deposed_by]),
+            *(cause for loss in self.losses for cause in (*loss.causes, *loss.last_causes)),
+        ]
 
 
 def find_outages(
-    stats: VoteStats, clients: ClientSummary, incidents: Sequence[Incident], member_lists: Sequence[MemberList], end: int
+    stats: VoteStats, clients: ClientSummary, incidents: Sequence[Incident], events: Sequence[Event], end: int
 ) -> list[Outage]:
     """Return the outages up to `end`, in the order of time."""
-    written = (round_.end for round_ in stats.rounds if round_.state == "written" and round_.messages)
-    progress = sorted([*written, *clients.acks])
+    progress = _list_progress(stats, clients)
+    member_lists = list_members(events)
+    timeouts = [event for event in events if isinstance(event, Election) and event.forced]
     losses = list(find_majority_losses(incidents, member_lists, end))
     next_starts = [*(period.start for period in stats.leaderships[1:]), end]
     successions = [pair for pair in zip(stats.leaderships, next_starts, strict=False) if pair[0].why != RUN_ENDED]
@@ -66,10 +73,21 @@ def find_outages(
             deposed=deposed,
             deposed_by=deposed and find_cause(incidents, deposed, next_start, find_voters(member_lists, since)),
             elected=elected[-1] if elected else None,
+            forced=next((event for event in reversed(timeouts) if since < event.t <= until), None),
             active=tuple(each for each in incidents if each.span.start < until and each.span.end > since),
         )
         outages.append(outage)
     return outages
+
+
+def _list_progress(stats: VoteStats, clients: ClientSummary) -> list[int]:
+    """Return when messages were written, in order. Acknowledgements stand in for rounds that the vote logs lack.
+
+    If there are vote logs, a late acknowledgement does not count, since its message may have been written long before.
+    """
+    written = [round_.end for round_ in stats.rounds if round_.is_write_logged and round_.messages]
+    acks = (ack for ack, wait in zip(clients.acks, clients.waits, strict=True) if wait < MIN_OUTAGE_US or not written)
+    return sorted([*written, *acks])
 
 
 def _has_ended_in(period: LeadershipPeriod, next_start: int, since: int, until: int, run_end: int) -> bool:

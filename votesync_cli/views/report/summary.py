@@ -12,7 +12,7 @@ from votesync_cli.result import plural
 from votesync_cli.verify.verdict import Report, Status
 from votesync_cli.views.report.clients import ClientSummary
 from votesync_cli.views.report.incidents import Incident, find_cause, find_voters
-from votesync_cli.views.report.outages import Outage
+from votesync_cli.views.report.outages import MIN_OUTAGE_US, Outage
 from votesync_cli.views.report.vote_stats import LeadershipPeriod, VoteStats
 
 MAX_OUTAGES = 3  # shorter ones are only counted
@@ -87,13 +87,17 @@ def _describe_causes(outage: Outage, origin: int) -> Iterator[str]:
     earlier = _list_titles(incident for incident in outage.active if incident.span.start <= outage.start)
     if earlier and outage.causes and all(cause.span.start > outage.start + COMMAND_DELAY_US for cause in outage.causes):
         yield f"active at first: {_join(earlier, '; ')}"
-    if outage.deposed and outage.deposed_by and outage.deposed_by not in first_causes:
-        leader = outage.deposed.node
-        subject = "" if outage.deposed_by.downtimes and outage.deposed_by.span.nodes == (leader,) else f" node {leader}"
-        yield f"{_describe_start(outage.deposed_by, origin)}, and{subject} lost the lead"
+    if outage.deposed and outage.deposed_by:
+        is_before_loss = bool(outage.losses) and outage.deposed.end < outage.losses[0].start - COMMAND_DELAY_US
+        if is_before_loss or outage.deposed_by not in first_causes:
+            leader = outage.deposed.node
+            subject = "" if outage.deposed_by.downtimes and outage.deposed_by.span.nodes == (leader,) else f" node {leader}"
+            yield f"{_describe_start(outage.deposed_by, origin)}, and{subject} lost the lead"
     if first_causes:
-        yield f"{_join(_describe_start(cause, origin) for cause in first_causes)}, which left no majority"
+        yield from _describe_losses(outage, origin)
     if outage.causes:
+        if holds := _list_titles(incident for incident in outage.active if incident.span.kind == "hold"):
+            yield f"also active: {_join(holds, '; ')}"
         return
     if outage.deposed:
         yield f"node {outage.deposed.node} lost the lead ({outage.deposed.why})"
@@ -103,18 +107,33 @@ def _describe_causes(outage: Outage, origin: int) -> Iterator[str]:
         yield "no fault was active, and no node was down"
 
 
+def _describe_losses(outage: Outage, origin: int) -> Iterator[str]:
+    """Yield what took the majority away, and what kept it away in the end."""
+    first = outage.losses[0]
+    since = f" from {format_seconds(first.start - origin)} on" if first.start > outage.start + MIN_OUTAGE_US else ""
+    yield f"{_join(_describe_start(cause, origin) for cause in first.causes)}, which left no majority{since}"
+    later = [cause for cause in outage.losses[-1].last_causes if cause not in first.causes and cause.span.start < outage.end]
+    if later:
+        yield f"{_join(_describe_start(cause, origin) for cause in later)}, which left none either"
+
+
 def _list_titles(incidents: Iterable[Incident]) -> list[str]:
-    return [incident.span.title for incident in incidents if incident.span.kind != "removed"]
+    """Return the titles of incidents, the newest first. A removed node is no obstacle."""
+    return [incident.span.title for incident in incidents if incident.span.kind != "removed"][::-1]
 
 
 def _describe_recovery(outage: Outage, origin: int) -> str:
     if outage.is_open:
         return "it lasted until the end of the run"
     if outage.losses:
-        ended = list(outage.losses[-1].remedies)
+        candidates = list(outage.losses[-1].remedies)
+    elif outage.causes:
+        candidates = [*outage.causes, *(incident for incident in outage.active if incident.span.kind == "hold")]
     else:
-        ended = [incident for incident in outage.causes or outage.active if _has_ended_by(incident, outage.end)]
-    steps = [(incident.span.end, _describe_end(incident, origin)) for incident in ended]
+        candidates = list(outage.active)
+    steps = [(each.span.end, _describe_end(each, origin)) for each in candidates if _has_ended_by(each, outage.end)]
+    if forced := outage.forced:
+        steps.append((forced.t, f"node {forced.node} timed out on request at {format_seconds(forced.t - origin)}"))
     if leader := outage.elected:
         steps.append((leader.start, f"node {leader.node} was elected at {format_seconds(leader.start - origin)}"))
     if not steps:
@@ -189,7 +208,7 @@ def _describe_end(incident: Incident, origin: int) -> str:
     when = format_seconds(span.end - origin)
     if incident.period is None:
         was = "was" if len(span.nodes) == 1 else "were"
-        verbs = {"resumed": "ran again", "started": "started again", "added": "started again"}
+        verbs = {"resumed": "ran again", "started": "started again", "added": f"{was} added again"}
         return f"{format_nodes(span.nodes)} {verbs.get(span.ending, f'{was} {span.ending}')} at {when}"
     verb = {"healed": "was healed", "expired": "expired"}.get(span.ending, "ended")
     if incident.period.replaced_by is not None:

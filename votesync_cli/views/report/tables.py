@@ -28,7 +28,12 @@ MAX_LEADER_ROWS = 60
 MAX_HIGHLIGHT_ROWS = 60
 MAX_INCIDENT_ROWS = 100
 
-_ENDINGS = {"open": "lasted until the end", "down": "its nodes went down", "started": "started again", "added": "added again"}
+_ENDINGS = {
+    "open": "lasted until the end",
+    "down": "its nodes went down or left",
+    "started": "started again",
+    "added": "added again",
+}
 
 
 class Fact(NamedTuple):

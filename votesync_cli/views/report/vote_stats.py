@@ -20,7 +20,10 @@ RUN_ENDED = "the run ended"
 
 
 class RoundStats(NamedTuple):
-    """One round, from its proposal until it was written, or else decided."""
+    """One round, from its proposal until it was written, or else decided.
+
+    A round whose leader was lost is written by the next one. Then no log has that time, and `is_write_logged` is False.
+    """
 
     round: int
     start: int
@@ -34,6 +37,7 @@ class RoundStats(NamedTuple):
     attempts: int
     stalls: int
     refusals: int
+    is_write_logged: bool = True
 
     @property
     def duration_us(self) -> int:
@@ -127,6 +131,7 @@ def _summarize_round(view: RoundView, trace: RoundTrace) -> RoundStats | None:
         attempts=view.attempts,
         stalls=view.stalls,
         refusals=sum(1 for vote in trace.votes if not vote.ok),
+        is_write_logged=bool(trace.written),
     )
 
 

@@ -393,13 +393,17 @@ class _DiagramBuilder:
             start, end = self._clip(interval.start, interval.end)
             lane = self._lanes[interval.node]
             bands.append(Band(lane, start, end, interval.kind, interval.text, interval.fault.links, interval.is_open))
-        for period in find_fault_periods(self._recording, self._start, self._end):
-            start, end = self._clip(period.start, period.end)
-            self._diagram.faults.append(period._replace(start=start, end=end))
-        for down in find_node_downtimes(self._recording, self._end):
+        for period in find_fault_periods(self._recording, self._start, self._end + 1):
+            if period.start <= self._end:
+                start, end = self._clip(period.start, period.end)
+                ending = "open" if period.end > self._end else period.ending  # as far as the diagram goes
+                self._diagram.faults.append(period._replace(start=start, end=end, ending=ending))
+        run_end = max([self._end, *(event.t for event in self._recording.events[-1:])])
+        for down in find_node_downtimes(self._recording, run_end):
             if down.start <= self._end and down.end >= self._start and down.node in self._lanes:
                 start, end = self._clip(down.start, down.end)
-                bands.append(Band(self._lanes[down.node], start, end, down.kind, down.text, (), down.is_open, down))
+                is_open = down.is_open or (down.kind == "paused" and down.end > self._end)  # no event would end it
+                bands.append(Band(self._lanes[down.node], start, end, down.kind, down.text, (), is_open, down))
 
     def _clip(self, start: int, end: int) -> tuple[int, int]:
         """Return the part of a period that the diagram covers, in its times."""

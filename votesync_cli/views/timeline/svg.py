@@ -15,7 +15,7 @@ from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.evidence.votelog.text import format_duration
 from votesync_cli.evidence.votelog.timing import describe_turns
 from votesync_cli.views.timeline.axis import Axis
-from votesync_cli.views.timeline.diagram import PROCESS_STATES, Arrow, DiagramPoint, Timeline
+from votesync_cli.views.timeline.diagram import PROCESS_STATES, Arrow, Band, DiagramPoint, Timeline
 from votesync_cli.views.timeline.labels import ROW_HEIGHT, LabelledBar, place_bars
 
 # In pixels:
@@ -173,6 +173,7 @@ class _SvgDiagram:
         self._diagram = diagram
         self._axis = axis
         self.width = round(LEFT_MARGIN + axis.length + RIGHT_MARGIN)
+        self._lanes_end = self.width - 12
         self._faults_top = faults_top
         self._faults = place_bars(
             sorted(self._list_fault_bars(), key=attrgetter("left")), LEFT_MARGIN, self.width, MAX_FAULT_ROWS
@@ -188,12 +189,18 @@ class _SvgDiagram:
         return f'x="{x:.1f}" y="{self._top - 8}" width="{width:.1f}" height="{self.bottom - self._top + 8}"'
 
     def _list_fault_bars(self) -> Iterator[LabelledBar]:
+        """Yield the bars above the lanes. Those that last beyond the diagram reach as far as the lanes do."""
         for fault in self._diagram.faults:
-            yield LabelledBar("fault", self._x(fault.start), self._x(fault.end), fault.title, fault.title)
+            right = self._lanes_end if fault.is_open else self._x(fault.end)
+            yield LabelledBar("fault", self._x(fault.start), right, fault.title, fault.title)
         for band in self._diagram.bands:
             if band.downtime and not band.downtime.is_end_of_run:
                 label = f"node {band.downtime.node} {band.downtime.verb}"
-                yield LabelledBar("down", self._x(band.start), self._x(band.end), label, band.text)
+                yield LabelledBar("down", self._x(band.start), self._find_band_end(band), label, band.text)
+
+    def _find_band_end(self, band: Band) -> float:
+        goes_on = band.is_open or (band.downtime is not None and band.downtime.end > self._diagram.origin + band.end)
+        return self._lanes_end if goes_on else self._x(band.end)
 
     def _y(self, lane: int) -> int:
         return self._top + LANE_HEIGHT * lane + LANE_HEIGHT // 2
@@ -201,7 +208,7 @@ class _SvgDiagram:
     def draw_lanes(self) -> Iterator[str]:
         """Yield the lanes with their names, and a break sign wherever idle time was shortened."""
         for lane, name in enumerate(self._diagram.lanes):
-            yield f'<path class="lane" d="M{LEFT_MARGIN} {self._y(lane)}H{self.width - 12}"/>'
+            yield f'<path class="lane" d="M{LEFT_MARGIN} {self._y(lane)}H{self._lanes_end}"/>'
             yield f'<text x="16" y="{self._y(lane) + 4}">{escape(name)}</text>\n'
         labels: list[tuple[float, float]] = []  # the middle and half the width of each; the longest times come first
         for position, us in sorted(self._axis.breaks, key=itemgetter(1), reverse=True):
@@ -236,14 +243,15 @@ class _SvgDiagram:
         """Yield a labelled bar above the lanes for each fault and downtime, and shade the lanes of nodes that are down."""
         for fault in self._faults:
             yield fault.to_svg(self._faults_top) + "\n"
-        edges = {t for fault in self._diagram.faults for t in (fault.start, fault.end) if 0 < t < self._diagram.end}
+        edges = {fault.start for fault in self._diagram.faults if fault.start > 0}
+        edges |= {fault.end for fault in self._diagram.faults if not fault.is_open}
         for t in sorted(edges):
             yield f'<path class="edge" d="M{self._x(t)} {self._top - 8}V{self.bottom}"/>\n'
         for band in self._diagram.bands:
             if band.kind in PROCESS_STATES:
                 x = self._x(band.start)
                 y = self._y(band.lane) - LANE_HEIGHT * 0.25
-                size = f'width="{max(2.0, self._x(band.end) - x):.1f}" height="{LANE_HEIGHT // 2}"'
+                size = f'width="{max(2.0, self._find_band_end(band) - x):.1f}" height="{LANE_HEIGHT // 2}"'
                 yield f'<rect class="down" x="{x:.1f}" y="{y:.1f}" {size}><title>{escape(band.text)}</title></rect>\n'
 
     def draw_bars(self) -> Iterator[str]:

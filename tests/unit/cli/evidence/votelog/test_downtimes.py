@@ -69,11 +69,12 @@ def test_a_node_counts_as_removed_only_while_it_is_no_member():
     maker = FakeCluster(4)
     at(maker, 10).kill(3)
     at(maker, 20).log_event(0, "members", round=2, voters=[0, 1, 2], learners=[])
-    at(maker, 30).log_event(3, "start", nodes=4, pid=1, last=0, joins=True)
+    for second in (25, 30):
+        at(maker, second).log_event(3, "start", nodes=4, pid=1, last=0, joins=True)
     at(maker, 31).log_event(0, "members", round=3, voters=[0, 1, 2], learners=[3])
     at(maker, 40).kill(3)
     commands = [(10.1, "kill", 3), (40.1, "kill", 3)]
-    assert list_downtimes(maker, *commands) == [(3, 10, 20, "killed"), (3, 20, 30, "removed"), (3, 40, 100, "killed")]
+    assert list_downtimes(maker, *commands) == [(3, 10, 20, "killed"), (3, 20, 31, "removed"), (3, 40, 100, "killed")]
 
 
 def test_a_node_without_a_vote_log_is_down_between_the_commands():

@@ -10,7 +10,7 @@ from votesync_cli.evidence.votelog.blocks import RoundQuery, find_round
 from votesync_cli.evidence.votelog.recording import Recording
 from votesync_cli.evidence.votelog.text import format_duration
 from votesync_cli.views.explain.explanation import Explanation, build_explanation
-from votesync_cli.views.explain.lookup import explain_line, explain_message
+from votesync_cli.views.explain.lookup import explain_line, explain_message, explain_round
 from votesync_cli.views.page import page_in_words, render_page_text
 
 
@@ -187,3 +187,29 @@ def test_a_skewed_clock_does_not_move_a_nodes_events():
     recording = maker.recording()
     assert [event.t for event in recording.events] == [event["mono"] for event in maker.merged_events()]
     assert recording.wall_clock_events == 0
+
+
+def test_a_round_that_its_leader_did_not_finish_is_explained_up_to_the_next_election():
+    maker = FakeCluster(3)
+    maker.round(0)
+    maker.kill_leader_mid_round(decided=False)
+    number = maker.index
+    maker.now += 5_000_000
+    maker.fault(1, "cut", 20_000_000)
+    maker.elect(1)
+    maker.round(1)
+    explanation = explain_round("", number, maker.index_votes(), maker.file_lines())
+    assert explanation.faults == ("cut 1 -> 0",)
+    assert "node 1 was elected leader of term 2" in [step.text for step in explanation.steps]
+    assert any(why.endswith("The next leader, node 1, was elected 25.0s after the proposal.") for why in explanation.why)
+
+
+def test_a_message_whose_round_has_no_logged_decision_has_not_waited_for_its_acknowledgement():
+    maker = FakeCluster(3)
+    proposal = maker.propose([maker.send(1)])
+    maker.vote(proposal)
+    maker.now += 20_000_000
+    maker.elect(1)
+    maker.log_history("1", "ok", seq=1, round=proposal.index, offset=0)
+    explanation = explain_message("", ("1", 1), maker.index_votes(), maker.history_lines, maker.file_lines())
+    assert explanation.longest_wait.text == "to be decided and written, during the election of node 1"

@@ -175,3 +175,38 @@ def test_an_outage_may_last_until_the_run_ends_but_the_shutdown_is_none(tmp_path
     maker.kill(1)
     maker.log_event(2, "stop", after=8 * SECOND)
     assert maker.report(tmp_path / "lost").story[1].endswith("which left no majority. It lasted until the end of the run.")
+
+
+def test_a_late_acknowledgement_does_not_split_an_outage_and_later_causes_are_named(tmp_path):
+    maker = FakeCluster(3)
+    message = maker.send(0)
+    maker.run_overlapping_rounds(1, [message])
+    maker.kill(1)
+    maker.kill(2)
+    wait(maker, 2)
+    maker.log_history("0", "ok", seq=1, round=maker.index, offset=0)
+    wait(maker, 3)
+    maker.log_event(0, "fault", fault="cut", detail={"kind": "cut", "from": [0], "to": [1]})
+    wait(maker, 1)
+    maker.start(1)
+    wait(maker, 4)
+    maker.start(2)
+    maker.round(0)
+    (outage,) = maker.report(tmp_path).outages
+    assert outage.cause == (
+        "Node 1 went down at 0 s and node 2 went down at 0 s, which left no majority. "
+        'The fault "cut 0 -> 1" began at 5 s, which left none either.'
+    )
+    assert outage.ending == "It ended after node 2 started again at 10 s."
+
+
+def test_held_timers_and_a_forced_timeout_explain_a_long_election(tmp_path):
+    maker = FakeCluster(3)
+    maker.round(0)
+    maker.log_event(1, "fault", fault="hold", detail={"kind": "hold", "from": [1]})
+    maker.kill(0)
+    maker.log_event(1, "election", after=14 * SECOND, pre=True, forced=True)
+    maker.elect(1)
+    (outage,) = maker.report(tmp_path).outages
+    assert outage.cause == "Node 0 went down at 0 s, and lost the lead. Also active: hold the election timer of 1."
+    assert outage.ending == "It ended after node 1 timed out on request at 14 s and node 1 was elected at 14 s."

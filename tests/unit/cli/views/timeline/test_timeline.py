@@ -12,6 +12,7 @@ from rich.console import Console
 
 from tests.support import snapshots
 from tests.support.run_builders import FakeCluster, sample_run, verdict_rows
+from votesync_cli.evidence.votelog.recording import ManualStop
 from votesync_cli.views.terminal import UNLIMITED_WIDTH
 from votesync_cli.views.timeline.axis import Axis
 from votesync_cli.views.timeline.diagram import STALE_WRITE_TEXT, WHOLE_RUN, DiagramScope, Timeline, Violation, draw_timeline
@@ -289,3 +290,22 @@ def test_the_plain_output_matches_its_snapshot():
     shown = "\n".join(spoken(drawn())) + "\n"
     assert shown.isascii()
     snapshots.assert_matches("timeline_plain", shown)
+
+
+def test_a_kill_or_pause_that_reaches_beyond_the_chosen_rounds_keeps_its_time_and_length():
+    maker = FakeCluster()
+    maker.round(0)
+    killed_at = maker.now
+    maker.kill(3)
+    maker.now += 6_000_000
+    number = maker.round(0, silent={4})
+    maker.now += 32_000_000
+    maker.start(3)
+    recording = maker.recording()
+    recording.stops = [ManualStop(killed_at, maker.now, 3, "kill")]
+    recording.paused = [(killed_at, killed_at + 9_000_000, 4)]
+    lines = list(spoken(draw_timeline(recording, DiagramScope(number, number))))
+    assert lines[:2] == [
+        "at 0.0000 seconds: node 3 was killed 6.00 seconds earlier, for 38.0 seconds",
+        "at 0.0000 seconds: node 4 was paused 6.00 seconds earlier, for 9.00 seconds",
+    ]
