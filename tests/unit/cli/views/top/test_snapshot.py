@@ -141,12 +141,15 @@ def picture(shown: ClusterSnapshot, width: int = 100, height: int = 40) -> list[
     return lines(shown, Console(file=io.StringIO(), width=width, color_system=None), height, UTC)
 
 
-def test_faults_come_first_and_share_a_line_if_there_is_no_room():
-    rules = [{"kind": "delay", "from": [0], "to": [1], "amount": amount} for amount in (1, 2, 3)]
+def test_partitions_and_cuts_come_first_among_the_faults():
+    rules = [{"kind": "delay", "from": [0], "to": [1], "amount": amount} for amount in (1, 2)]
+    rules.append({"kind": "cut", "from": [0], "to": [2]})
     status = {"role": "follower", "healthy": False, "why": "no leader known"}
     nodes = tuple(NodeStatus("n", node, "running", status | {"faults": [] if node else rules}) for node in range(3))
-    assert problem_lines(build_snapshot("demo", nodes, RoundMeter(), EPOCH), max_fault_lines=2)[:2] == [
-        "3 faults: delay 1 ms on 0 -> 1; delay 2 ms on 0 -> 1; delay 3 ms on 0 -> 1",
+    assert problem_lines(build_snapshot("demo", nodes, RoundMeter(), EPOCH))[1:] == [
+        "fault: cut 0 -> 2",
+        "fault: delay 1 ms on 0 -> 1",
+        "fault: delay 2 ms on 0 -> 1",
         "nodes 0, 1 and 2: no leader known",
     ]
 
