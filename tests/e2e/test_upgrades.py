@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 
-from tests.e2e.docker.docker_cluster import find_installed_compose
+from tests.e2e.docker.docker_cluster import format_compose_up
 from tests.e2e.workspace import Workspace
 from tests.released.versions import PRODUCT, ROOT, code_of
 from tests.support.files import find_files
@@ -144,7 +144,7 @@ def test_a_cluster_that_compose_has_started_is_upgraded_one_node_at_a_time(proje
         pytest.skip("Compose starts containers")
     environment = project.environment | {"PYTHONPATH": str(code_of(version, tmp_path / "old"))}
     generate = project.command("generate", "--nodes", "3", "--messages", "1000000", "--rate", "10")
-    for command in generate, [*find_installed_compose(), "up", "-d"]:
+    for command in generate, format_compose_up():
         subprocess.run(command, cwd=project.directory, env=environment, check=True)
     project.await_writes()
     project.upgrade()

@@ -59,6 +59,12 @@ def find_installed_compose():
     return ["docker-compose"]
 
 
+def format_compose_up(*services):
+    """The command with which Compose starts services. It asks no registry for an image that it can build."""
+    compose = find_installed_compose()
+    return [*compose, "up", "-d", *(["--pull", "never"] if compose == ["docker", "compose"] else []), *services]
+
+
 @contextlib.contextmanager
 def count_fewest_running(cluster, services):
     """Yield an object whose `count` is, after the block, the fewest of these services that ran at any moment of it.

@@ -11,7 +11,7 @@ from itertools import product
 
 import pytest
 
-from tests.e2e.docker.docker_cluster import containers, count_fewest_running, docker, find_installed_compose
+from tests.e2e.docker.docker_cluster import containers, count_fewest_running, docker, format_compose_up
 from tests.released.user_projects import CHANGES, LAST_RELEASES, NODES, OPTIONS, OWN_IMAGE_RECIPE, UserProject, list_projects
 from tests.released.versions import code_of
 from tests.support.waiting import LIMIT, until
@@ -26,9 +26,12 @@ FOR_EVERY_CHANGE = [
 PROJECTS = [
     project for release in LAST_RELEASES for change in (*CHANGES, "comment") for project in list_projects(release, change)
 ]
+# In these, no service builds the image of the client, so 0.7.0 would ask a registry for it in vain.
+WITHOUT_IMAGE = {UserProject("0.7.0", *row) for row in product(("override", "edit"), ("image", "own build"), ("first", "all"))}
 TABLE = [
     pytest.param(*row, marks=() if row in FOR_EVERY_CHANGE else pytest.mark.long, id=f"{row[0]}-{row[1]}")
     for row in product(PROJECTS, ("up", "compose"))
+    if row[0] not in WITHOUT_IMAGE
 ]
 # The fields of `docker inspect` in which the keys of the table arrive.
 HOST_FIELDS = "Memory", "PidsLimit", "ReadonlyRootfs", "ExtraHosts", "UsernsMode"
@@ -64,7 +67,6 @@ def test_up_takes_over_a_project_that_compose_or_a_release_has_started(make_imag
     code = code_of(LAST_RELEASES[project.release], tmp_path / "release")
     cluster = make_cluster("users")
     cluster.variables |= {"COMPOSE_PROFILES": "lab", "OWN_USER": f"{os.getuid()}:4321"}
-    compose = find_installed_compose()
 
     def run(*command):
         environment = cluster.environment | {"PYTHONPATH": str(code)}
@@ -78,7 +80,7 @@ def test_up_takes_over_a_project_that_compose_or_a_release_has_started(make_imag
         )
         cluster.variables["OWN_CONTEXT"] = str(tmp_path / "context")
     project.apply(cluster.directory)
-    started = run(*cluster.command(*UP)) if starter == "up" else run(*compose, "up", "-d")
+    started = run(*cluster.command(*UP)) if starter == "up" else run(*format_compose_up())
     if started.returncode != 0:
         assert (project, starter) not in FOR_EVERY_CHANGE, started.stderr
         pytest.skip(f"this did not work with {project.release}: {started.stderr[-200:]}")
@@ -97,7 +99,7 @@ def test_up_takes_over_a_project_that_compose_or_a_release_has_started(make_imag
 
     ids = list_container_ids(cluster)
     assert "Everything is up to date" in cluster.cli(*UP).stdout
-    again = run(*compose, "up", "-d", *NODES)
+    again = run(*format_compose_up(*NODES))
     assert again.returncode == 0, again.stderr
     assert list_container_ids(cluster) == ids, again.stderr
     cluster.cli("verify")
