@@ -103,6 +103,7 @@ add_user() {
     ln -s "$ROOT/.compose/bin/docker-compose" "$USER_HOME/.docker/cli-plugins"
     ln -sf "$ROOT/.compose/bin/docker-compose" /usr/bin/docker-compose
   fi
+  printf '[safe]\ndirectory = "%s"\n' "$ROOT" >"$USER_HOME/.gitconfig" # tests ask git about the checkout, which is root's
   chown -R "$ID:$ID" "$USER_HOME" "$RUNTIME_DIR"
   chmod 700 "$RUNTIME_DIR"
 }

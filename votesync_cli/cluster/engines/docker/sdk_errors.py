@@ -67,7 +67,8 @@ class _Translation(NamedTuple):
 
 _TRANSLATIONS = (
     _Translation(
-        r"(?:Bind for |listen tcp\S* |exposing port TCP )\S*?:(?P<port>\d+)\b.*?(?:already allocated|already in use)",
+        r"(?:Bind for |listen tcp\S* |exposing port TCP |failed to bind host port (?:for )?)"
+        r"\S*?:(?P<port>\d+)\b(?!\]).*?(?:already allocated|already in use)",
         "Port {port} is already in use.",
         "{port_hint} `send` and `status` need no published port.",
     ),

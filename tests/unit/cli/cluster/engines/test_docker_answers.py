@@ -7,6 +7,7 @@ from votesync_cli.cluster.engines.docker.build_output import explain_failed_buil
 from votesync_cli.cluster.engines.docker.container_facts import read_container_facts
 from votesync_cli.cluster.engines.docker.image_identity import choose_manifest, identify_container_image
 from votesync_cli.cluster.engines.docker.pull import PullProgress
+from votesync_cli.cluster.engines.docker.sdk_errors import error_from_text
 from votesync_cli.cluster.project.services import Build
 
 # --- pulls ---
@@ -128,6 +129,15 @@ def test_the_engine_is_blamed_only_if_the_dockerfile_cannot_be_the_cause(tmp_pat
     error = explain_failed_build(text, next(iter(split_steps(output)), None), "img", Build(tmp_path), is_ours=is_ours)
     assert text in error.message
     assert hint in error.hint
+
+
+# --- ports ---
+
+
+@pytest.mark.parametrize("address", ["127.0.0.1", "[::1]"])
+def test_a_current_docker_names_the_port_that_is_taken(address):
+    text = f"failed to bind host port for {address}:10001:172.18.0.3:5000/tcp: address already in use"
+    assert error_from_text(text, "start a node").message == "Port 10001 is already in use."
 
 
 # --- images and containers ---
