@@ -157,13 +157,12 @@ def build_gradescope_results(rows: list[Row], counted: list[str], verdict: str) 
 
 
 def list_testable_promises(arguments: list[str]) -> list[str]:
-    """Return the promises that `grade` can exercise with these arguments; all, if it is going to refuse its arguments."""
-    parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
-    for option in "--only", "--scenario", "--engine":
-        parser.add_argument(option)
+    """Return the promises that `grade` can exercise with these arguments. Exit if they name an unknown level or scenario."""
+    parser = argparse.ArgumentParser(usage=argparse.SUPPRESS, add_help=False, allow_abbrev=False)
+    parser.add_argument("--only", choices=LEVELS)
+    parser.add_argument("--scenario", choices=SCENARIOS)
+    parser.add_argument("--engine")
     options, _ = parser.parse_known_args(arguments[1:])
-    if options.only not in (None, *LEVELS) or options.scenario not in (None, *SCENARIOS):
-        return list(PROMISES)
     names = select_scenarios(options.only, options.scenario)
     if options.engine == "docker":
         names = [name for name in names if name != "full-disk"]  # the disk of a container cannot be filled
@@ -317,6 +316,8 @@ def main() -> int:
             table[folder] = task.result()
             write_table(results / "grades.csv", [table[graded] for graded in sorted(table)])
             print(f"{folder.name}: {table[folder]['outcome']}", flush=True)
+            if table[folder]["outcome"] == "not graded":
+                print(f"{folder.name}: {table[folder]['notes']}", file=sys.stderr, flush=True)
     finally:
         pool.shutdown(cancel_futures=True)  # after Ctrl-C, which has reached the running gradings too
     if any(row["outcome"] == "not graded" for row in table.values()):

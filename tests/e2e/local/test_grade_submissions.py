@@ -128,12 +128,18 @@ def test_a_promise_that_no_selected_scenario_tests_is_refused_before_anybody_is_
         ("one-writer", "--scenario one-client", True),
         ("recovery", "--engine local --scenario full-disk", False),
         ("recovery", "--engine docker --scenario full-disk", True),
-        ("minority", "--scenario dead-nod", False),  # `grade` refuses it, and suggests the right name
     ],
 )
 def test_the_options_of_grade_decide_which_promises_can_be_required(promise, options, is_refused):
     explain_untestable = runpy.run_path(str(SCRIPT))["explain_untestable"]
     assert bool(explain_untestable([promise], ["python node.py", *options.split()])) == is_refused
+
+
+@pytest.mark.parametrize(("option", "choice"), [("--only=clam", "calm"), ("--scenario=dead-nod", "dead-node")])
+def test_a_mistyped_level_or_scenario_is_refused_with_the_choices(option, choice, capsys):
+    with pytest.raises(SystemExit, match="2"):
+        runpy.run_path(str(SCRIPT))["explain_untestable"]([], ["python node.py", option])
+    assert choice in capsys.readouterr().err
 
 
 def test_without_required_promises_only_those_count_that_are_tested_or_broken():
@@ -163,6 +169,7 @@ def test_an_error_of_grade_is_not_held_against_the_student_and_its_reason_is_in_
     done, rows = grade_folder(tmp_path, *options)
     assert (done.returncode, rows["al"]["outcome"]) == (1, "not graded")
     assert reason in read_reason(tmp_path)
+    assert reason in done.stderr
 
 
 @pytest.mark.parametrize(("kills_script", "reason"), [(False, "killed by signal 9"), (True, "stopped before it had a result")])

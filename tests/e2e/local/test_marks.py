@@ -32,7 +32,7 @@ FILE_LOCK = """
 
     def receive("""
 DEFERS = "self.request < (clock, sender)"
-# Each bug is an example, a part of it, and what replaces that part.
+# Each bug is an example, and parts of it, each followed by what replaces it.
 BUGS = {
     "file-lock": ("central_lock", "\n    def receive(", FILE_LOCK),
     "grants-every-request": ("central_lock", "send(self.queue[0], ", "send(self.queue[-1], "),
@@ -40,6 +40,13 @@ BUGS = {
     "both-wait-on-a-tie": ("ricart_agrawala", DEFERS, "self.request[0] <= clock"),
     "both-enter-on-a-tie": ("ricart_agrawala", DEFERS, "self.request[0] < clock"),
     "never-yields": ("ricart_agrawala", DEFERS, "True"),
+    "file-lock-that-talks": ("central_lock", "\n    def receive(", FILE_LOCK, "import fcntl", 'import fcntl; send(0, "grant")'),
+    "no-lock-and-an-open-file": (
+        "ricart_agrawala",
+        *("await self.agreed.get()", "pass"),
+        *('with OUTPUT.open("ab") as file:', "with contextlib.nullcontext(KEPT_OPEN) as file:"),
+        *("\n\nclass Lock:", 'KEPT_OPEN = OUTPUT.open("ab", buffering=0)\n\n\nclass Lock:'),
+    ),
     "never-returns-a-vote": ("maekawa", 'if "refusal" in self.answers.values():', "if False:"),
     "writes-without-permission": ("timestamp_vote", "if place > 0:", "if False:"),
     "acknowledges-early": ("raft", "[-MAJORITY]", "[-1]"),
@@ -47,10 +54,12 @@ BUGS = {
 
 
 def submit_bug(directory, bug):
-    example, part, replacement = BUGS[bug]
+    example, *changes = BUGS[bug]
     source = (EXAMPLES / f"{example}.py").read_text("utf-8")
-    assert source.count(part) == 1, f"{example}.py has changed"
-    (submit(directory, bug) / "node.py").write_text(source.replace(part, replacement), "utf-8")
+    for part, replacement in zip(changes[::2], changes[1::2], strict=True):
+        assert source.count(part) == 1, f"{example}.py has changed"
+        source = source.replace(part, replacement)
+    (submit(directory, bug) / "node.py").write_text(source, "utf-8")
 
 
 def grade_one(directory, *options):
@@ -74,7 +83,7 @@ def test_the_guide_offers_the_options_of_the_autograder():
 
 def test_the_table_has_every_example_and_a_bug_in_each(tmp_path):
     assert {path.stem for path in EXAMPLES.glob("*.py")} == {*CORRECT, "naive"}
-    assert {example for example, _, _ in BUGS.values()} == set(CORRECT)
+    assert {example for example, *_ in BUGS.values()} == set(CORRECT)
     for bug in BUGS:
         submit_bug(tmp_path, bug)
 

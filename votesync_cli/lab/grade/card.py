@@ -170,7 +170,9 @@ class ScoreCard:
         if self.are_nodes_silent:
             notes.append(SILENT_NODES_NOTE)
         if deadlocked := self._list_deadlocked_scenarios():
-            notes.append(f"Possible deadlock in {', '.join(deadlocked)}: clients waited while the nodes were silent.")
+            notes.append(
+                f"Possible deadlock in {', '.join(deadlocked)}: the nodes made no progress and sent each other nothing."
+            )
         notes += [f"Not exercised: {row.promise}, because {row.doubt}." for row in self.rows if row.doubt and not row.broken]
         for reason, names in self._group_unexercised_scenarios().items():
             notes.append(f"Not exercised: {', '.join(names)}, because {reason}.")

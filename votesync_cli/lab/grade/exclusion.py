@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import pairwise
 
 from votesync_cli.evidence.votelog.sections import CriticalSection, is_marker_without_time
 from votesync_cli.lab.grade.trial import Trial
@@ -53,6 +54,30 @@ def explain_untested_exclusion(trial: Trial) -> str:
 
 
 def explain_doubt(trial: Trial) -> str:
+    """Say why the run looks as if the nodes' messages did not keep them apart, although none met; "" if it does not."""
+    return _explain_quick_handovers(trial) or _explain_split(trial)
+
+
+def _explain_quick_handovers(trial: Trial) -> str:
+    """Say so if nodes entered sooner after another one had left than a message could have told them; "" if they did not.
+
+    The links do not delay the end of a connection, from which a coordinator may learn of a release. So one node may do that.
+    """
+    if not trial.link_delay or not trial.peer_messages or explain_missing_sections(trial):
+        return ""
+    origin = trial.origin
+    sections = sorted(section for section in trial.sections if section.has_left and section.start >= origin)
+    limit = 0.75 * trial.link_delay * 1e6  # the rest allows for times that are printed in milliseconds
+    quick = {later.node for first, later in pairwise(sections) if first.node != later.node and later.start - first.end < limit}
+    if len(quick) < 2:
+        return ""
+    return (
+        f"nodes entered less than {trial.link_delay * 1000:g} ms after another one had left, although every message took "
+        "that long. Enter only when a message has given the permission, and use no file lock"
+    )
+
+
+def _explain_split(trial: Trial) -> str:
     """Say why it is unknown whether nodes that wrote on both sides of a partition exclude each other; "" if none did.
 
     Nodes that really are separated cannot know of each other, so their sections overlap as soon as one lasts long enough.

@@ -30,6 +30,7 @@ MAX_SENT = 4
 MAX_REPLIES = 2
 LINES_BEFORE = 4  # that a node printed before a violation
 LINES_AFTER = 1
+SLOW_FAULT = 250_000  # microseconds to inject a fault, above which both the request and its completion are shown
 PRINT_DELAY = 500_000  # microseconds after a violation in which an error may still be about it
 
 
@@ -226,6 +227,10 @@ def _fault_steps(trial: Trial, start: int, end: int) -> Iterator[Step]:
     """Yield the faults that were active between two moments, or else the last one before them."""
     active = [fault for fault in trial.faults if fault.is_active(start, end)]
     for fault in active or [fault for fault in trial.faults if fault.began < start][-1:]:
-        yield Step(fault.began, "fault", fault.what)
+        if fault.applied - fault.began > SLOW_FAULT:
+            yield Step(fault.began, "fault", f"{fault.what}: requested")
+            yield Step(fault.applied, "fault", f"{fault.what}: in effect by now")
+        else:
+            yield Step(fault.began, "fault", fault.what)
         if fault.ended is not None and fault.ended <= end:
             yield Step(fault.ended, "fault", f"{fault.what}: ended")

@@ -78,4 +78,4 @@ class FaultLog:
                 self.faults[index] = replace(fault, ended=now_mono())
         if command not in _REPAIRS:
             ended = None if seconds is None else now_mono() + round(seconds * 1e6)
-            self.faults.append(TrialFault(command, done.text or words, began, ended, bool(done.text), done.victims))
+            self.faults.append(TrialFault(command, done.text or words, began, ended, bool(done.text), done.victims, now_mono()))

@@ -109,6 +109,7 @@ def _violations(trial: Trial, promise: str) -> Iterator[FailureReport]:
 def _failed_rules(trial: Trial, promise: str) -> Iterator[FailureReport]:
     """Yield the violations that `verify` has found. Messages may be missing only because the nodes still wait to write them."""
     waits = [awaited for awaited in trial.phase_outcomes if promise == named.NO_LOSS and _may_be_waiting(trial, awaited)]
+    waits = [awaited for awaited in waits if not _has_skipped_messages(trial, awaited)]
     stall = _observe_stall(trial, waits[0]) if waits else None
     for verdict in _verdicts(trial, promise):
         if verdict.status is Status.FAIL and verdict.counterexample is not None:
@@ -139,7 +140,7 @@ def _unanswered(trial: Trial, awaited: PhaseOutcome) -> Iterator[FailureReport]:
     what = f"message {message.seq} of client {message.session} {_describe_outcome(message, awaited)}"
     expected = _ACCEPTED_MESSAGE_RULE if awaited.has_all_answers else expected_answer(trial, message)
     stall = _observe_stall(trial, awaited)
-    if message.is_rejected:  # the answer itself is wrong, so the messages between the nodes would only distract
+    if message.is_rejected or _has_skipped_messages(trial, awaited):  # something is wrong, but the nodes have not stopped
         yield describe_violation(trial, what, [message], expected=expected, stall=replace(stall, nodes=(), log=None))
         return
     failure_report = describe_violation(trial, what, [message], expected=expected, stall=stall)
@@ -150,6 +151,15 @@ def _unanswered(trial: Trial, awaited: PhaseOutcome) -> Iterator[FailureReport]:
     else:
         hint = trial.hint or named.WAITING_HINTS[awaited.proves]
         yield replace(failure_report, hint=hint if stall.is_silent else f"{hint} {MORE_TIME_HINT}")
+
+
+def _has_skipped_messages(trial: Trial, awaited: PhaseOutcome) -> bool:
+    """Return whether the file has a later message of a client than one that was acknowledged and is missing."""
+    if not awaited.has_all_answers:
+        return False
+    acknowledged = {(message.session, message.seq) for message in trial.messages if message.answered is not None}
+    written = acknowledged.difference(awaited.late)
+    return any((session, seq + 1) in written for session, seq in awaited.late)
 
 
 def _late_messages(trial: Trial, awaited: PhaseOutcome) -> list[TrialMessage]:
@@ -163,6 +173,7 @@ def _observe_stall(trial: Trial, awaited: PhaseOutcome) -> Stall:
         nodes = {message.answerer for message in late if message.answerer is not None}
     else:
         nodes = {node for message in late if not message.is_rejected for node in message.awaited_nodes}
+    nodes -= {node for fault in trial.faults if fault.command == "kill" and fault.ended is None for node in fault.victims}
     return Stall(nodes, trial.origin, awaited.until, awaited.patience, trial.peer_log, has_answers=awaited.has_all_answers)
 
 

@@ -15,6 +15,7 @@ from votesync_cli.lab.grade.promises import ANSWERED, CLOCKS, MINORITY, RECOVERY
 from votesync_cli.lab.grade.setup import GradeSetup
 
 LEVELS = ("calm", "rough", "cruel")
+LINK_DELAY_MS = 40
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +70,8 @@ class Scenario:
     """`summary` is what happens, in one sentence. `seeds` is how many there are to try.
 
     `needs_json`: it is about sequence numbers or lines, which the text protocol does not have.
-    `needs_links`: it has a meaning only for custom nodes.
+    `needs_links`: it has a meaning only for custom nodes. `link_delay`: the seconds that every message between the nodes takes
+    at least, from before the first message of a client.
     """
 
     level: str
@@ -78,6 +80,7 @@ class Scenario:
     seeds: int = 3
     needs_json: bool = False
     needs_links: bool = False
+    link_delay: float = 0.0
 
     @property
     def promises(self) -> tuple[str, ...]:
@@ -131,7 +134,8 @@ SCENARIOS = {
     "equal-times": Scenario(
         "calm",
         "All messages have the same time, and the links are slow, so that all nodes want to write at once.",
-        (Phase(("delay all 40ms",), behavior="ties", faults_first=True),),
+        (Phase((f"delay all {LINK_DELAY_MS}ms",), behavior="ties", faults_first=True),),
+        link_delay=LINK_DELAY_MS / 1000,
     ),
     "clocks": Scenario("rough", "The clients' clocks are years apart, and jump.", (Phase(proves=CLOCKS, behavior="skewed"),)),
     "retry": Scenario(

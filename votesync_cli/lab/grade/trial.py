@@ -78,7 +78,7 @@ class TrialFault:
     """A fault that was injected with `command`. `ended` is None if it lasted until the end of the run.
 
     `had_effect` is whether there was anything to disturb, such as a message on the link that was cut. `victims` are
-    the nodes that cannot be expected to answer their clients meanwhile.
+    the nodes that cannot be expected to answer their clients meanwhile. It took effect between `began` and `applied`.
     """
 
     command: str
@@ -87,6 +87,7 @@ class TrialFault:
     ended: int | None = None
     had_effect: bool = True
     victims: tuple[int, ...] = ()
+    applied: int = 0
 
     def is_active(self, start: int, end: int) -> bool:
         """Return whether it was active at some time between two moments."""
@@ -155,6 +156,7 @@ class Trial:
     peer_log: PeerLog | None = None  # None if it was not read, or the nodes have no links
     sections: tuple[CriticalSection, ...] = ()
     splits: tuple[SplitWriting, ...] = ()
+    link_delay: float = 0.0  # as in `Scenario`
     nodes: int = DEFAULT_NODES
     wrong_last_seqs: tuple[WrongLastSeq, ...] = ()
     peer_messages: int | None = None  # how many the nodes sent each other; None if nobody counted them

@@ -314,3 +314,21 @@ def test_sections_of_nodes_that_never_talk_do_not_show_that_messages_keep_them_a
 def test_whatever_is_not_exercised_has_a_reason_and_nothing_else_has(tmp_path, changes):
     for finding in judge_trial(replace(make_trial(tmp_path, GOOD, FIRST, SECOND_ONE), **changes)):
         assert bool(finding.reason) == (finding.grade is Grade.NOT_EXERCISED), finding
+
+
+@pytest.mark.parametrize(
+    ("entries", "link_delay", "is_in_doubt"),
+    [
+        ([(0, 0), (5, 1), (10, 2)], 0.04, True),
+        ([(0, 0), (5, 1), (10, 2)], 0.0, False),
+        ([(0, 0), (41, 1), (82, 2)], 0.04, False),
+        ([(0, 0), (5, 0), (50, 1), (55, 1)], 0.04, False),  # a node keeps the lock
+        ([(0, 1), (5, 0), (50, 2), (55, 0)], 0.04, False),  # a coordinator sees connections end
+        ([(-20, 0), (-15, 1), (-10, 2), (50, 0)], 0.04, False),  # before the links were slow
+    ],
+)
+def test_nodes_that_take_turns_faster_than_a_message_travels_raise_a_doubt(tmp_path, entries, link_delay, is_in_doubt):
+    sections = tuple(CriticalSection(1000 * at, 1000 * at + 100, node) for at, node in entries)
+    run = make_trial(tmp_path, GOOD, FIRST, SECOND_ONE)
+    finding = one_writer(run, sections=sections, link_delay=link_delay, peer_messages=6)
+    assert (finding.is_in_doubt, finding.grade is Grade.KEPT) == (is_in_doubt, not is_in_doubt)

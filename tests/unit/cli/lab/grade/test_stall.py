@@ -16,7 +16,7 @@ from votesync_cli.lab.grade.judge import Grade, PromiseGrade, judge_trial
 from votesync_cli.lab.grade.promises import PROMISES
 from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.lab.grade.stall import MAX_MESSAGES, PeerLog, Stall
-from votesync_cli.lab.grade.trial import PhaseOutcome
+from votesync_cli.lab.grade.trial import PhaseOutcome, TrialFault
 
 
 def peer_message(seconds, source, target, kind, fate=""):
@@ -115,6 +115,25 @@ def test_nodes_that_answer_first_and_then_deadlock_are_shown_in_the_same_way(tmp
     shown = judge(trial, "no-loss").counterexample
     assert "nodes 0 and 1 each have acknowledged a message that is not in the file" in text_of(shown)
     assert shown.suggests_deadlock
+
+
+@pytest.mark.parametrize("protocol", ["json", "text"])
+def test_nodes_that_skip_a_message_and_write_the_next_one_have_not_stalled(tmp_path, protocol):
+    messages = [sent_message("c0", seq, seq / 10, seq / 10 + 0.01) for seq in (1, 2, 3)]
+    awaited = PhaseOutcome("answered", 3, 10 * SECOND, 10.0, (("c0", 1), ("c0", 3)), has_all_answers=True)
+    trial = make_trial(tmp_path, round_bytes(messages[1]), *messages)
+    findings = judge_trial(replace(trial, phase_outcomes=(awaited,), peer_log=STALL.log, protocol=protocol))
+    broken = ScenarioResult("any-text", 1, findings).broken
+    assert "no-loss" in broken
+    for shown in broken.values():
+        assert (shown.suggests_deadlock, shown.hint, "silence" in text_of(shown)) == (False, "", False)
+
+
+def test_a_killed_node_is_not_waiting_and_a_slow_kill_shows_when_it_was_complete(tmp_path):
+    kill = TrialFault("kill", "kill 0", 0, victims=(0,), applied=4 * SECOND)
+    shown = text_of(judge(stalled_trial(tmp_path, "minority", faults=(kill,)), "minority").counterexample)
+    for line in "0.00 s  kill 0: requested", "4.00 s  kill 0: in effect by now", "s  node 1 has an unanswered client":
+        assert line in shown
 
 
 def test_the_card_notes_a_possible_deadlock(tmp_path):
