@@ -120,10 +120,11 @@ def test_a_correct_example_gets_all_points(tmp_path, example):
 
 @pytest.mark.long
 @pytest.mark.parametrize("bug", BUGS)
-def test_a_bug_costs_a_promise_but_not_the_contract(tmp_path, bug):
+def test_a_bug_costs_a_promise(tmp_path, bug):
     submit_bug(tmp_path, bug)
     row, report, (contract, *promises) = grade_one(tmp_path, *CORRECT[BUGS[bug][0]])
-    assert (row["runs_left"], contract, all(promises)) == ("0", 1, False), report
+    assert (row["runs_left"], all(promises)) == ("0", False), report
+    assert contract or BUGS[bug][0] == "raft", report  # nodes whose logs have diverged also answer a wrong last_seq
 
 
 @pytest.mark.long

@@ -22,7 +22,7 @@ def test_a_python_file_stands_for_its_command_and_tells_its_theory():
 def test_every_example_says_what_an_entry_costs():
     programs = sorted((ROOT / "examples" / "nodes").glob("*.py"))
     entrants = list_contenders([str(program) for program in programs])
-    assert len(entrants) == 7
+    assert len(entrants) == 1 + len(programs)  # and votesync itself
     assert all(0 < len(one.theory) < 12 for one in entrants)
 
 
