@@ -51,7 +51,7 @@ CHECK_FRAMES = r"""() => {
       for (const id of numbers(ids)) require(stateOf(nodes[id]) === state, 'a process');
     });
     const listed = [...document.querySelectorAll('#fault-list b')].map((title) => title.textContent);
-    forEach(/(?:is split[a-z ]*|fault begins): (.*?)(?= replaces|;|\.(?: |$))/g, (title) => {
+    forEach(/(?:network is split[a-z ]*|fault begins): (.*?)(?= replaces|;|\.(?: |$))/g, (title) => {
       require(listed.includes(title), 'a fault in the list');
     });
     forEach(/fault is healed: (.*?)(?=;|\.(?: |$))/g, (title) => require(!listed.includes(title), 'a healed fault'));
