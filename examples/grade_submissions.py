@@ -33,6 +33,10 @@ os.initgroups(user.pw_name, user.pw_gid)
 os.setgid(user.pw_gid)
 os.setuid(user.pw_uid)
 os.environ.update(HOME=user.pw_dir, USER=user.pw_name, LOGNAME=user.pw_name)
+for module in (os, sys.modules["votesync_cli"]):
+    directory = os.path.dirname(module.__file__)
+    if not os.access(directory, os.R_OK | os.X_OK):
+        sys.exit(f"The user {user.pw_name} cannot read {directory}. Install Python and votesync where every user can.")
 main()
 """
 
