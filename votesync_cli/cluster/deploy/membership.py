@@ -119,7 +119,7 @@ def change_members(
     """
     wanted = {node.id: f"{node.name}:{node.environment.get('CLUSTER_PORT') or PEER_PORT + node.id}" for node in project.nodes}
     progress = ""
-    problem = "no leader answers"
+    problem = ""
     still_lost = set(lost)
     previous_ids = {*lost, *leaving}
     cannot_lead: set[int] = set()
@@ -147,11 +147,19 @@ def change_members(
                 else:
                     cannot_lead.clear()
         check()
+    raise _explain_timeout(engine, project, progress, problem, has_leader=members is not None)
+
+
+def _explain_timeout(engine: Engine, project: ComposeProject, progress: str, refusal: str, *, has_leader: bool) -> TimedOut:
+    """Return the error for a change of members that got as far as `progress`. `refusal` is the leader's last one, or ""."""
     hint = "Run the command again to continue, or allow more time with --timeout."
-    if members is None:
+    if any(node.faults for node in query_node_statuses(engine, project, 1.0)):
+        hint = f"Injected faults may be the cause: see {format_command('fault list')}, and end them. {hint}"
+    if not has_leader:
         hint += f" {add_project_flags(RECOVER_HINT)}"
-    problem = add_project_flags(problem.rstrip("."))
-    raise TimedOut(f"The change of members is not complete: {progress or 'waiting for a leader'} ({problem}).", hint)
+        refusal = refusal or "no leader answers"
+    reason = f" ({add_project_flags(refusal.rstrip('.'))})" if refusal else ""
+    return TimedOut(f"The change of members is not complete: {progress or 'waiting for a leader'}{reason}.", hint)
 
 
 def _retire_removed_nodes(project: ComposeProject, node_ids: Collection[int], retire: Callable[[int], None]) -> None:

@@ -321,3 +321,13 @@ def test_a_replacement_that_was_interrupted_behind_the_removal_goes_on(monkeypat
     monkeypatch.setattr(membership, "_request_change", lambda *_: "")
     membership.change_members(None, generated(tmp_path), [None, None], retired.append, lost=[2])
     assert retired == [2]
+
+
+def test_a_change_of_members_that_a_fault_blocks_does_not_blame_the_leader(monkeypatch, project):
+    engine = MemoryEngine(project, project.nodes, faults=[{"kind": "cut"}])
+    monkeypatch.setattr(membership, "_fetch_members", lambda *_: members(0, 1, learner=2))
+    monkeypatch.setattr(membership, "_request_change", lambda *_: "")
+    with pytest.raises(TimedOut) as caught:
+        membership.change_members(engine, project, [None], lambda _: None)
+    assert caught.value.message.endswith("Node 2 is catching up before it may vote.")
+    assert "fault list" in caught.value.hint
