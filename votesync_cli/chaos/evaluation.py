@@ -182,8 +182,8 @@ def timeline_rows(
     """Yield rows for the faults, the notable events of the vote logs, and the votes behind the counterexamples."""
     for outcome in outcomes:
         if not outcome.skipped:
-            yield TimelineRow(outcome.begun, "chaos", f"{outcome.fault} starts at {', '.join(map(str, outcome.nodes))}")
-            yield TimelineRow(outcome.ended, "chaos", f"{outcome.fault} ends")
+            yield TimelineRow(outcome.begun, "chaos", f"{outcome.title} starts")
+            yield TimelineRow(outcome.ended, "chaos", f"{outcome.title} ends")
     fault_news = FaultNews()
     for event in sorted(logs, key=attrgetter("ts")):
         if isinstance(event, ClusterEvent) and event.is_news and not fault_news.is_repeated(event):

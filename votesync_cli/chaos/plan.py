@@ -51,7 +51,15 @@ class PlannedFault:
 
     @property
     def text(self) -> str:
-        """The fault in words."""
+        """The fault in words, for JSON and records, where the writer is called `holder`."""
+        return self._describe(self.target)
+
+    @property
+    def label(self) -> str:
+        """The fault in words, for people, as long as its nodes are not chosen."""
+        return self._describe("writer" if self.target == "holder" else self.target)
+
+    def _describe(self, target: str) -> str:
         detail = {
             "delay": f" {self.amount:g} ± {self.jitter:g} ms",
             "rate": f" {self.amount:g} Mbit/s",
@@ -60,7 +68,7 @@ class PlannedFault:
             "cut": f" ({self.way})",
             **dict.fromkeys(_PERCENTAGE_KINDS, f" {self.amount:g} %"),
         }
-        return f"{self.kind} {self.target}{detail.get(self.kind, '')}"
+        return f"{self.kind} {target}{detail.get(self.kind, '')}"
 
 
 def draw_chaos_plan(seed: int, seconds: float, nodes: int, clients: int, kinds: Sequence[str]) -> tuple[PlannedFault, ...]:
@@ -86,7 +94,7 @@ def without_roles(faults: Sequence[PlannedFault]) -> tuple[PlannedFault, ...]:
 
 def schedule_table(faults: Sequence[PlannedFault]) -> Table:
     """Return a table with one row per fault."""
-    rows = tuple((f"{fault.at:.2f} s", fault.text, f"{fault.lasts:.2f} s") for fault in faults)
+    rows = tuple((f"{fault.at:.2f} s", fault.label, f"{fault.lasts:.2f} s") for fault in faults)
     return Table(("at", "fault", "for"), rows, frozenset({"at", "for"}))
 
 

@@ -24,6 +24,7 @@ class Outcome:
     ended: float
     mono: tuple[int, int]
     skipped: str = ""
+    title: str = ""  # as displays name it, with its nodes; `fault` has the words of the plan
 
     def to_json(self) -> dict[str, Any]:
         """Return the object for `--json` and for the record of a run."""

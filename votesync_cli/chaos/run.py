@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from node_runtime import platform
 from node_runtime.client.history import now_mono
+from node_runtime.protocol.faults import FaultRule
 from votesync_cli.advice import format_command
 from votesync_cli.chaos.fault_parser import FAULT_KINDS
 from votesync_cli.chaos.inject import add_identity, nodes_with_role, send_to_all_nodes
@@ -38,6 +39,7 @@ class _ActiveFault(NamedTuple):
     targets: tuple[Service, ...]
     begun: float
     begun_mono: int
+    title: str = ""  # empty until it is injected
 
 
 @dataclass(slots=True)
@@ -118,15 +120,13 @@ class ChaosRun:
                     self._skip(fault, "the target is already down")
                 return
             self._active[fault.number] = _ActiveFault(targets, self.read_time(), now_mono())
-            self._inject(fault, targets)
+            title = self._inject(fault, targets)
         except VotesyncError as error:
             self._active.pop(fault.number, None)
             self._skip(fault, error.message)
             return
-        print_progress(
-            f"{fault.at:7.2f} s  {fault.text} -> {', '.join(service.display_name for service in targets)}, "
-            f"for {fault.lasts:g} s"
-        )
+        self._active[fault.number] = self._active[fault.number]._replace(title=title)
+        print_progress(f"{fault.at:7.2f} s  {title}, for {fault.lasts:g} s")
 
     def _choose_targets(self, fault: PlannedFault) -> tuple[Service, ...]:
         """Return the services that a fault affects, without those that this run has already taken down."""
@@ -140,8 +140,8 @@ class ChaosRun:
         targets = (services[index] for index in select_targets(fault, roles, len(services)))
         return tuple(service for service in targets if service.name not in self._down)
 
-    def _inject(self, fault: PlannedFault, targets: Sequence[Service]) -> None:
-        """Inject a fault into all targets at the same time.
+    def _inject(self, fault: PlannedFault, targets: Sequence[Service]) -> str:
+        """Inject a fault into all targets at the same time, and return the name by which all displays show it.
 
         Raises: VotesyncError if that failed for all of them.
         """
@@ -150,8 +150,9 @@ class ChaosRun:
         if fault.kind in FAULT_KINDS:
             target_ids = [service.id for service in targets]
             node_ids = [node.id for node in project.nodes]
-            send_to_all_nodes(engine, project, add_identity(fault.kind, fault_requests(fault, target_ids, node_ids)))
-            return
+            requests = add_identity(fault.kind, fault_requests(fault, target_ids, node_ids))
+            send_to_all_nodes(engine, project, requests)
+            return FaultRule.parse(requests[0]).title
         actions: dict[str, Callable[..., None]] = {"pause": engine.pause, "stop": partial(engine.stop, timeout=5.0)}
         take_down = actions.get(fault.kind, engine.kill)
         names = [service.name for service in targets]
@@ -160,6 +161,8 @@ class ChaosRun:
         stopped, errors = query_in_parallel(names, partial(take_down, project))
         if not stopped:
             raise errors[names[0]]
+        verb = "kill" if fault.kind == "client" else fault.kind
+        return f"{verb} {', '.join(service.display_name for service in targets)}"
 
     def _end(self, fault: PlannedFault) -> None:
         if fault.number not in self._active:
@@ -186,14 +189,15 @@ class ChaosRun:
         self._down.pop(name, None)
 
     def _record_end(self, number: int) -> None:
-        targets, begun, mono = self._active.pop(number)
+        targets, begun, mono, title = self._active.pop(number)
         nodes = tuple(service.id for service in targets)
-        self._record(Outcome(number, self.plan[number - 1].text, nodes, begun, self.read_time(), (mono, now_mono())))
+        text = self.plan[number - 1].text
+        self._record(Outcome(number, text, nodes, begun, self.read_time(), (mono, now_mono()), title=title))
 
     def _skip(self, fault: PlannedFault, reason: str) -> None:
         now = self.read_time()
         mono = now_mono()
-        print_progress(f"{fault.at:7.2f} s  {fault.text} skipped: {reason}")
+        print_progress(f"{fault.at:7.2f} s  {fault.label} skipped: {reason}")
         self._record(Outcome(fault.number, fault.text, (), now, now, (mono, mono), reason))
 
     def _record(self, outcome: Outcome) -> None:

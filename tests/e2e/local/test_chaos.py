@@ -1,6 +1,7 @@
 """`votesync chaos` on the local engine: the three verdicts, and what it leaves behind."""
 
 import json
+import re
 
 import pytest
 
@@ -37,7 +38,7 @@ def test_a_lost_message_fails_the_run_with_a_timeline(make_cluster):
     done = cluster.cli("chaos", "--seed", "2", "--for", "4s", "--kinds", "kill,pause", code=1)
     assert "no-loss" in done.stdout
     assert "Timeline:" in done.stdout
-    assert " starts at " in done.stdout
+    assert re.search(r"chaos +(kill|pause) node \d[^\n]* starts", done.stdout)
     assert done.stdout.splitlines()[-1].startswith("FAIL: seed 2")
 
 

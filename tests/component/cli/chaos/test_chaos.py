@@ -10,7 +10,7 @@ import pytest
 
 from tests.support.memory_engine import MemoryEngine
 from tests.support.waiting import LIMIT, until
-from votesync_cli.chaos.evaluation import ClientTraffic, describe_progress, wait_for_recovery
+from votesync_cli.chaos.evaluation import ClientTraffic, describe_progress, timeline_rows, wait_for_recovery
 from votesync_cli.chaos.plan import PlannedFault
 from votesync_cli.chaos.run import ChaosRun
 from votesync_cli.cluster.engines.base import NodeStatus
@@ -49,6 +49,27 @@ def test_each_fault_hits_its_targets_and_is_undone(project, kind, target, calls)
     assert all_run(engine)
     assert [outcome.skipped for outcome in chaos.outcomes] == [""]
     assert [json.loads(line)["step"] for line in chaos.outcome_log.read_text().splitlines()] == [1]
+
+
+@pytest.mark.parametrize(
+    ("kind", "target", "title", "in_json"),
+    [
+        ("partition", "holder", "partition 0,1,3,4 / 2", "partition holder"),
+        ("cut", "leader", "cut every link of 1", "cut leader (both)"),
+        ("drop", "all", "drop 10 % on every link", "drop all 10 %"),
+        ("fsync", "one", "fsync +10 ms on the journal of 4", "fsync one +10 ms"),
+        ("stop", "holder", "stop node 2", "stop holder"),
+        ("client", "one", "kill client 4", "client one"),
+    ],
+)
+def test_a_fault_is_printed_as_the_displays_name_it_and_recorded_as_it_was_planned(project, kind, target, title, in_json):
+    chaos, _ = run(project, step(1, kind, target, lasts=0.01))
+    lines = []
+    with redirect_progress(lines.append):
+        chaos.execute()
+    assert [line.strip() for line in lines] == [f"0.00 s  {title}, for 0.01 s"]
+    assert [row.what for row in timeline_rows(chaos.outcomes, [], [])] == [f"{title} starts", f"{title} ends"]
+    assert json.loads(chaos.outcome_log.read_text())["fault"] == in_json
 
 
 def test_link_faults_are_sent_to_every_node_and_healed_at_the_end(project):
