@@ -65,7 +65,7 @@ class FaultDone:
 def inject_fault(
     engine: Engine, project: ComposeProject, words: Sequence[str], seconds: float | None, seed: int | None
 ) -> FaultDone:
-    """Inject a fault into every running node. A new partition replaces the previous one.
+    """Inject a fault into every running node. A new partition replaces the previous one; an endless cut is not repeated.
 
     Raises: UsageError, CommandFailed if the cluster allows no faults or a node refuses.
     """
@@ -82,7 +82,9 @@ def inject_fault(
     if seconds is not None:
         options["for_ms"] = seconds * 1000
     requests = [request | options for request in identify_requests(injection)]
-    applied, unreached = send_to_all_nodes(engine, project, requests)
+    is_endless_cut = injection.kind == "cut" and seconds is None
+    repeated = _find_same_cut(engine, project, FaultRule.parse(requests[0])) if is_endless_cut else None
+    applied, unreached = repeated or send_to_all_nodes(engine, project, requests)
     if injection.kind in TIMER_KINDS:  # only the named nodes matter
         unreached = {name: why for name, why in unreached.items() if project.service(name).id in injection.groups[0]}
     duration = "" if seconds is None else f" for {seconds:g} s"
@@ -90,6 +92,8 @@ def inject_fault(
     text = injection.describe(titles.__getitem__, ", ")
     if not applied:
         lines = ["No node accepted the fault."]
+    elif repeated:
+        lines = [f"The {text} is already active."]
     elif injection.kind == "partition":
         down = {node.id for node in project.nodes if node.name in unreached}
         lines = [f"Partitioned the cluster{duration}:", *_describe_partition(injection, titles, down)]
@@ -104,6 +108,18 @@ def inject_fault(
     else:
         lines = [f"Injected {text}{duration}."]
     return FaultDone(injection.describe(), applied, unreached, (*lines, *_describe_unreached(project, unreached)), seconds)
+
+
+def _find_same_cut(engine: Engine, project: ComposeProject, cut: FaultRule) -> tuple[tuple[int, ...], dict[str, str]] | None:
+    """If each running node that a cut concerns has it already, without an end, return what `send_to_all_nodes` would."""
+    answers, unreached = _ask_running(engine, project, partial(_fetch_rules, engine, project))
+    concerned = tuple(node for node in cut.nodes if node in answers)
+
+    def has_cut(node: int) -> bool:
+        rules = map(FaultRule.parse, answers[node])
+        return any((rule.title, rule.links, rule.left_ms) == (cut.title, cut.links, None) for rule in rules)
+
+    return (concerned, unreached) if concerned and all(map(has_cut, concerned)) else None
 
 
 def _check_timer_control(engine: Engine, project: ComposeProject) -> None:

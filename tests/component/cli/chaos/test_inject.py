@@ -37,6 +37,22 @@ def test_a_partition_leaves_cuts_of_single_links_alone(lab, project):
     assert lab.reached(project, 0) == {2, 3}
 
 
+def test_a_repeated_cut_stays_one_fault(lab, project):
+    first, second = (inject.inject_fault(lab, project, ["cut", "0:2"], None, None) for _ in range(2))
+    assert second.page == ("The cut node 0 -> node 2 is already active.",)
+    assert list(second.to_json()) == list(first.to_json())
+    assert inject.active_faults(lab, project).page[0].rows == (("cut 0 -> 2", "0,2", "never"),)
+
+
+def test_a_cut_is_injected_again_if_it_would_expire_or_a_node_has_missed_it(lab, project):
+    inject.inject_fault(lab, project, ["cut", "0:1"], 600, None)
+    assert fault(lab, project, "cut", "0:1") == ("Cut node 0 -> node 1.",)
+    lab.pause(project, "cluster_sync_3")
+    fault(lab, project, "cut", "0:2")
+    lab.unpause(project, "cluster_sync_3")
+    assert fault(lab, project, "cut", "0:2") == ("Cut node 0 -> node 2.",)
+
+
 def test_a_partition_without_a_majority_is_a_warning(lab, project):
     assert "so nothing can be decided" in fault(lab, project, "partition", "0,1/2,3/4")[-1]
     lab.kill(project, "cluster_sync_5")
