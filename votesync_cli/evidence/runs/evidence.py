@@ -345,6 +345,15 @@ class RunEvidence:
         return sorted(actions, key=lambda action: action.time_on_axis(base))
 
     def saved_verdict(self) -> list[dict[str, Any]]:
-        """Return the verdict in the form of `verify --json`. While the file may still change, return only a failure."""
+        """Return the verdict in the form of `verify --json`. While the file may still change, return only a failure.
+
+        Any other verdict has `is_outdated` in its totals if the file has grown since the check.
+        """
         verdict = self.read_verdict()
-        return verdict.rows if self.directory or verdict.word == "FAIL" else []
+        if verdict.word == "FAIL":
+            return verdict.rows
+        if not self.directory:
+            return []
+        return [
+            row | {"is_outdated": row.get("size", self.size) < self.size} if "verdict" in row else row for row in verdict.rows
+        ]

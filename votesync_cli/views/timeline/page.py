@@ -30,6 +30,7 @@ MAX_FAULT_ROWS = 8  # above the lanes; further faults only shade the lanes of th
 ROW_MESSAGES = 10  # the index of the messages in the row of a round
 SAME_REPAIR_US = 200_000  # events of one node that are closer than this belong to one repair
 NOT_CHECKED_VERDICT = {"verdict": "", "text": "Not checked yet: votesync verify", "rules": []}
+OUTDATED_VERDICT: dict[str, Any] = {"verdict": "", "text": "The file has grown since its last check: votesync verify"}
 
 
 class ShownMessage(NamedTuple):
@@ -163,6 +164,8 @@ def describe_verdict(rows: Sequence[Mapping[str, Any]]) -> dict[str, Any] | None
     summary = summarize(rows)
     if summary is None:
         return None
+    if any(row.get("is_outdated") for row in rows):
+        return OUTDATED_VERDICT | {"before": f"Earlier: {summary.text}", "rules": rules}
     first_failed = next((row for row in rows if row.get("status") == "FAIL"), {})
     locations = (first_failed.get("counterexample") or {}).get("places", ())
     quotes = [(f"{place.get('source', 'line')} {place.get('line') or ''}", _describe_quote(place)) for place in locations]

@@ -100,3 +100,13 @@ def test_a_stored_pass_is_kept_but_is_no_evidence(tmp_path, run):
     totals = json.loads(votesync(tmp_path, "verify", "--run", "latest", "--json").stdout.splitlines()[-1])
     assert "majority" in totals["not_checked"]
     assert "majority" not in read_verdict(run).rows[-1]["not_checked"]
+
+
+@pytest.mark.parametrize(("word", "shown"), [("PASS", ""), ("INCONCLUSIVE", ""), ("FAIL", "FAIL")])
+def test_the_page_shows_a_verdict_on_a_shorter_file_as_outdated_unless_it_failed(run, word, shown):
+    rule = {"rule": "framing", "status": "FAIL" if word == "FAIL" else "PASS", "detail": ""}
+    add_check(run, "verify", rule, {"verdict": word, "size": 10, "blocks": 1, "rounds": 1})
+    on_page = describe_verdict(RunEvidence.from_recorded_run(run).saved_verdict())
+    assert on_page["verdict"] == shown
+    assert ("has grown" in on_page["text"]) == ("1 block in 1 round" in on_page.get("before", "")) == (word != "FAIL")
+    assert collect_verdicts(run) == {"PASS"}, "after a check of the whole file"
