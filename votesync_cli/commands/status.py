@@ -9,7 +9,7 @@ from node_runtime.protocol.faults import FaultRule
 from votesync_cli.advice import add_project_flags
 from votesync_cli.cluster.engines.base import NodeStatus
 from votesync_cli.cluster.project.kept_files import describe_kept_files
-from votesync_cli.cluster.project.state import ORDINARY_STATES, Intent
+from votesync_cli.cluster.project.state import ORDINARY_STATES, Intent, ProjectState
 from votesync_cli.commands.options import TimeoutOption
 from votesync_cli.evidence.lag import count_lag
 from votesync_cli.evidence.votelog.text import describe_damaged_part, describe_role, format_nodes
@@ -34,7 +34,9 @@ def status(global_options: GlobalOptions, timeout: TimeoutOption = STATUS_TIMEOU
     project, nodes, diagnosis = query_cluster(global_options, timeout)
     warnings = [describe_kept_files(project), project.insecure_warning]
     problem = ""
-    if diagnosis.prevents(Intent.WAIT):
+    if diagnosis.state is ProjectState.ELECTIONS_HELD and any(node.status for node in nodes):
+        problem = f"{diagnosis.explanation} {advise_on_cluster(nodes) or diagnosis.next_step}"
+    elif diagnosis.prevents(Intent.WAIT):
         problem = str(diagnosis)
     elif diagnosis.state not in ORDINARY_STATES:
         warnings.append(str(diagnosis))

@@ -9,6 +9,7 @@ from collections.abc import Container, Sequence
 
 from node_runtime.errors import QUORUM_ADVICE, RECOVER_HINT
 from node_runtime.protocol.faults import FaultRule
+from node_runtime.status import HOLD_ADVICE, HOLD_REASON
 from votesync_cli.advice import add_project_flags, format_command
 from votesync_cli.cluster.engines.base import EXITED_STATES, NodeStatus
 from votesync_cli.evidence.lag import find_leader
@@ -18,7 +19,7 @@ _BLOCKING_KINDS = frozenset({"cut", "drop", "delay", "rate"})  # these faults ca
 
 def explain_health(node: NodeStatus) -> str:
     """Return why a node that answers is not healthy, without the advice that it gives from its own view."""
-    return str(node.get("why") or "").removesuffix(f"; {QUORUM_ADVICE}")
+    return str(node.get("why") or "").removesuffix(f"; {QUORUM_ADVICE}").replace(HOLD_ADVICE, HOLD_REASON)
 
 
 def advise_on_cluster(nodes: Sequence[NodeStatus]) -> str:
@@ -39,6 +40,9 @@ def advise_on_cluster(nodes: Sequence[NodeStatus]) -> str:
         steps.append(f"Resume the nodes with {format_command('unpause all')}.")
     if has_faults:
         steps.append(f"Heal the faults with {format_command('fault heal')}.")
+    if any(HOLD_ADVICE in str(node.get("why")) for node in nodes):
+        timeout, heal = format_command("fault timeout NODE"), format_command("fault heal hold")
+        steps.append(f"Begin an election with {timeout}, or let the timers run with {heal}.")
     if steps or can_elect or any(node.get("leader") is not None for node in nodes):
         return " ".join(steps)
     return add_project_flags(RECOVER_HINT)

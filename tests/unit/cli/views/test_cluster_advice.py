@@ -6,6 +6,7 @@ from itertools import product
 import pytest
 
 from node_runtime.errors import QUORUM_ADVICE
+from node_runtime.status import HOLD_ADVICE
 from votesync_cli.cluster.engines.base import NodeStatus
 from votesync_cli.commands.status import status_table
 from votesync_cli.views.top import text as top
@@ -21,6 +22,8 @@ def make_node(number, state):
         return NodeStatus(f"n{number}", number, "running" if state == "silent" else state, None, "no answer")
     peers = {str(peer): {"connected": state != "lonely"} for peer in range(3) if peer != number}
     status = {"role": "candidate", "healthy": False, "why": f"no leader known; {QUORUM_ADVICE}", "peers": peers}
+    if state == "held":
+        status["why"] = f"no leader known; {HOLD_ADVICE}"
     if state in ("leader", "follower"):
         status |= {"role": state, "healthy": True, "why": "", "leader": 0}
     return NodeStatus(f"n{number}", number, "running", status | {"faults": [CUT] if state == "cut off" else []})
@@ -50,6 +53,8 @@ def test_a_working_majority_needs_no_advice(state):
         (("electing", "paused", "exited"), ["up", "unpause all"]),
         (("cut off", "cut off", "cut off"), ["fault heal"]),
         (("cut off", "cut off", "exited"), ["up", "fault heal"]),
+        (("held", "held", "exited"), ["fault timeout NODE", "fault heal hold"]),
+        (("held", "exited", "exited"), ["up", "fault timeout NODE", "fault heal hold"]),
         (("lonely", "silent", "silent"), ["recover"]),
         (("lonely", "lonely", "lonely"), ["recover"]),
     ],
