@@ -781,13 +781,13 @@ class Heal(ClusterEvent):
     detail: FaultRule | None = None
     late: bool = False
     severity = "good"
-    phrase = "{e.title} healed"
-    sentence = past = "fault healed: {e.title}"
+    phrase = "{e.title} {e.ending}"
+    sentence = past = "fault {e.ending}: {e.title}"
 
     # `FaultTracker` sets these:
     active_rules = Fault.active_rules
     is_replaced = False
-    has_expired = False
+    ending = "healed"  # or "expired"
 
     @property
     def title(self) -> str:

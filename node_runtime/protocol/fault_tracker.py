@@ -104,7 +104,7 @@ class FaultTracker:
             return
         is_announced = any(old.injection == rule.injection for old in newest.replaces)
         # Up to 0.7.0, a replacement shows only in that the node heals the old partition right after it got the new one.
-        is_inferred = not event.has_expired and event.mono - newest.mono < SAME_COMMAND_SECONDS * 1e6
+        is_inferred = event.ending == "healed" and event.mono - newest.mono < SAME_COMMAND_SECONDS * 1e6
         if is_inferred and not is_announced:
             self._note_replaced(newest.detail, [rule])
         if is_announced or is_inferred:
@@ -147,7 +147,8 @@ class FaultTracker:
         if matching:
             active.remove(matching[0])
             event.detail = matching[0].rule
-        event.has_expired = named.left_ms == 0 if named else bool(matching) and matching[0].expires <= due
+        has_expired = named.left_ms == 0 if named else bool(matching) and matching[0].expires <= due
+        event.ending = "expired" if has_expired else "healed"
 
 
 class FaultNews:
@@ -172,7 +173,7 @@ class FaultNews:
         told_at = self._told_at.get(event.occurrence)
         if told_at is not None:
             # A node may miss the command that heals a fault, and get a later one.
-            is_new_command = isinstance(event, Heal) and not (event.has_expired or event.late)
+            is_new_command = isinstance(event, Heal) and event.ending == "healed" and not event.late
             if not is_new_command or event.ts - told_at <= COMMAND_TIMEOUT_SECONDS:
                 return True
         self._told_at[event.occurrence] = event.ts

@@ -47,6 +47,10 @@ class Planned:
     def is_repetition(self):
         return bool(self.replaces) and all(sorted(old.sides) == sorted(self.sides) for old in self.replaces)
 
+    @property
+    def has_expired(self):
+        return self.lasts is not None and self.end == self.start + self.lasts
+
     def holders(self, step):
         return {node for node in NODES if (node, step) in self.held}
 
@@ -244,7 +248,7 @@ class Run:
                 subject += f"; it replaces {' and '.join(sorted(old.title for old in fault.replaces))}"
             news.append((fault.start, "fault", subject))
             if fault.end < END and fault.holders(fault.end - 1) and not fault.is_replaced:
-                news.append((fault.end, "heal", fault.title))
+                news.append((fault.end, "heal", f"{fault.title} (expired)" if fault.has_expired else fault.title))
         return sorted(news)
 
     def list_periods(self):

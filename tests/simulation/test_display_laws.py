@@ -33,13 +33,15 @@ def normalize(text):
 
 def read_news(timed_lines):
     """Read (microseconds, line) pairs as a user does, in the form of `list_news`."""
-    kinds = {"fault injected": "fault", "fault healed": "heal", "lost node": "peer_down"}
+    kinds = {"fault injected": "fault", "fault healed": "heal", "fault expired": "heal", "lost node": "peer_down"}
     news = []
     for us, line in timed_lines:
         if match := re.search(rf"({'|'.join(kinds)})( again)?:? ([^:]*)", normalize(line)):
             subject, *replaced = re.split(r"; it replaces | and (?=cut|partition)", match[3])
             if replaced:
                 subject += f"; it replaces {' and '.join(sorted(replaced))}"
+            if match[1] == "fault expired":
+                subject += " (expired)"
             news.append((round(us / STEP_US), kinds[match[1]], f"again {subject}" if match[2] else subject))
     return sorted(news)
 
@@ -93,7 +95,7 @@ def test_the_text_log_of_a_node_tells_each_change_of_its_faults_once(run):
             narrator = Narrator()
         told += [(event["mono"] - 1_000_000, line) for line in narrator.narrate(event) if "fault" in line]
     own = {normalize(fault.title) for fault in run.faults if 0 in fault.nodes}
-    expected = [each for each in list_news(run, "fault", "heal") if each[2].removeprefix("again ").partition(";")[0] in own]
+    expected = [each for each in list_news(run, "fault", "heal") if re.sub(r"^again |;.*| \(expired\)", "", each[2]) in own]
     assert read_news(told) == expected
 
 

@@ -130,11 +130,13 @@ def test_each_command_gets_one_caption_which_names_no_other_fault(page):
             assert {*TITLE.findall(caption)} <= {fault.title for fault in (*begun, *ended, *replaced)}
         final = [captions[-1] for captions in moments]
         beginnings = [caption for caption in final if re.search("is split|begins?", caption)]
-        endings = [caption for caption in final if "healed" in caption]
+        endings = [caption for caption in final if re.search("healed|expired", caption)]
         assert len(beginnings) == min(1, len(begun))
         assert min(1, len(ended)) <= len(endings) <= min(len(ended), 1 + run.removals.count(step))  # a removal may come between
         assert all(fault.title in beginnings[0] for fault in begun)
         assert len(ended) > 2 or sorted(TITLE.findall(" ".join(endings))) == sorted(fault.title for fault in ended)
+        assert ("expired" in " ".join(endings)) == any(fault.has_expired for fault in ended)
+        assert ("healed" in " ".join(endings)) == any(not fault.has_expired for fault in ended)
         for fault in (fault for fault in begun if fault.replaces):
             assert ("as before" if fault.is_repetition else "replaces") in beginnings[0]
         assert sum("emoved from the cluster" in caption for caption in final) == run.removals.count(step)

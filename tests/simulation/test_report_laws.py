@@ -95,7 +95,9 @@ def test_the_outages_are_the_times_without_a_majority(run, report):
 
 
 def test_the_report_has_no_words_for_the_rules_of_single_nodes(report):
-    assert not re.search(r"(cut|delay|drop) from \d|nodes? [\d, and]+: fault (injected|healed)", render_markdown(report))
+    assert not re.search(
+        r"(cut|delay|drop) from \d|nodes? [\d, and]+: fault (injected|healed|expired)", render_markdown(report)
+    )
 
 
 def test_a_diagram_shows_each_fault_once_above_the_lanes(run):

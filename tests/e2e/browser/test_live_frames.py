@@ -54,7 +54,9 @@ CHECK_FRAMES = r"""() => {
     forEach(/(?:network is split[a-z ]*|fault begins): (.*?)(?= replaces|;|\.(?: |$))/g, (title) => {
       require(listed.includes(title), 'a fault in the list');
     });
-    forEach(/fault is healed: (.*?)(?=;|\.(?: |$))/g, (title) => require(!listed.includes(title), 'a healed fault'));
+    forEach(/fault (?:is healed|has expired): (.*?)(?=;|\.(?: |$))/g, (title) => {
+      require(!listed.includes(title), 'a fault that has ended');
+    });
     const isSplit = listed.some((title) => title.startsWith('partition'));
     require(isSplit === Boolean(document.querySelector('#ring .side')), 'the sides of a partition');
     forEach(/Node (\d+) proposes/g, (id) => require(nodes[id].isCrowned, 'the proposer'));

@@ -99,6 +99,8 @@ def test_with_held_timers_the_chosen_node_is_elected_and_the_hold_survives_a_res
     others = [node for node in range(5) if node != old]
     until(lambda: all("is silent; its election timer is held" in faulty.status(node)["why"] for node in others), "they say why")
     assert {faulty.status(node)["term"] for node in others} == {term}
+    shown = " ".join(faulty.cli("status", code=1).stdout.split())
+    assert (shown.count("fault timeout NODE"), shown.count("fault heal")) == (1, 1)
 
     chosen = max(others, key=lambda node: faulty.status(node)["last"])
     assert faulty.cli("fault", "timeout", str(chosen)).stdout == f"Made node {chosen} time out.\n"
@@ -195,18 +197,18 @@ def test_a_partition_stays_one_fault_through_a_cut_and_a_restart(make_cluster):
     cluster.cli("fault", "partition", "2")
     cluster.cli("fault", "cut", "2", "--for", "100ms")
     log = cluster.project.state_dir / "local" / cluster.name / "cluster_sync_3.log"
-    until(lambda: "fault healed" in log.read_text(), "the cut expires")
+    until(lambda: "fault expired" in log.read_text(), "the cut expires")
     cluster.cli("kill", "2")
     cluster.cli("start", "2")
     until(lambda: "fault continues" in log.read_text(), "the node has its fault again")
     assert [
         line.partition(", ends")[0]
         for line in log.read_text().splitlines()
-        if re.search("fault (injected|healed|continues)", line)
+        if re.search("fault (injected|healed|expired|continues)", line)
     ] == [
         "fault injected: partition 2 / 0,1",
         "fault injected: cut every link of 2",
-        "fault healed: cut every link of 2",
+        "fault expired: cut every link of 2",
         "node 2: fault continues after the restart: partition 2 / 0,1",
     ]
     (report,) = cluster.rows("report")

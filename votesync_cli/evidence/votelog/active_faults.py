@@ -42,10 +42,14 @@ class ActiveFault:
 
 @dataclass(frozen=True, slots=True)
 class FaultHistory:
-    """How many faults have begun, and which have lately `ended`. A fault that comes or goes with its nodes does neither."""
+    """How many faults have begun, and which have lately `ended`. A fault that comes or goes with its nodes does neither.
+
+    `expired` has those of the ended faults whose time was up.
+    """
 
     begun_count: int = 0
     ended: tuple[Injection | None, ...] = ()
+    expired: tuple[Injection | None, ...] = ()
 
 
 class ActiveFaults:
@@ -102,6 +106,8 @@ class ActiveFaults:
         if event.detail is None:
             return
         injection = event.detail.injection
+        if event.ending == "expired" and injection in self._faults:
+            self.history = replace(self.history, expired=(*self.history.expired[-_REMEMBERED:], injection))
         self._end(injection, event.t)
         if all(rule.injection != injection for rule in event.active_rules):
             self._reported[event.node].pop(injection, None)

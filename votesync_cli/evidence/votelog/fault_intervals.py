@@ -85,7 +85,7 @@ def _build_period(intervals: Sequence[FaultInterval], reports: Sequence[Fault | 
     heals = [report for report in reports if isinstance(report, Heal)]
     end = max(interval.end for interval in intervals)
     period = FaultPeriod(first.detail, first.t, end, tuple(sorted({interval.node for interval in intervals})), "down")
-    if expired := [heal.t for heal in heals if heal.has_expired]:  # a frozen node logs that only when it runs again
+    if expired := [heal.t for heal in heals if heal.ending == "expired"]:  # a frozen node logs that late
         return period._replace(end=expired[0], ending="expired")
     if any(interval.is_open for interval in intervals):
         return period._replace(ending="open")

@@ -71,8 +71,12 @@ def describe_fault_changes(before: ClusterState, after: ClusterState) -> Iterato
             has = "has" if len(fault.nodes) == 1 else "have"
             yield f"{format_nodes(sorted(fault.nodes))} still {has} a fault: {fault.rule.title}"
     ended = {*after.fault_history.ended} - {old.injection for fault in begun for old in fault.replaces}
-    if healed := [fault for fault in _subtract_faults(before, after) if fault.rule.injection in ended]:
+    gone = [fault for fault in _subtract_faults(before, after) if fault.rule.injection in ended]
+    expired = [fault for fault in gone if fault.rule.injection in after.fault_history.expired]
+    if healed := [fault for fault in gone if fault not in expired]:
         yield _name_faults(healed, "is healed", "are healed")
+    if expired:
+        yield _name_faults(expired, "has expired", "have expired")
 
 
 def _subtract_faults(state: ClusterState, other: ClusterState) -> list[ActiveFault]:
