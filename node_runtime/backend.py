@@ -31,7 +31,7 @@ from node_runtime.core.steps import (
 from node_runtime.disk.faulty import FaultyDisks
 from node_runtime.disk.shared_file import SharedFile
 from node_runtime.effects import Executor
-from node_runtime.errors import QUORUM_ADVICE, FileDiskError
+from node_runtime.errors import HOLD_ADVICE, QUORUM_ADVICE, FileDiskError
 from node_runtime.event_log import EventLog
 from node_runtime.metrics import NodeStats, render_metrics
 from node_runtime.net.admin import AdminServer
@@ -44,7 +44,6 @@ from node_runtime.protocol.client_lines import ok_line
 from node_runtime.protocol.config import Address, NodeConfig
 from node_runtime.protocol.messages import KEY_SIZE, MAX_NODES, NodeId, RoundMessage
 from node_runtime.status import (
-    HOLD_ADVICE,
     build_status,
     check_health,
     describe_members,

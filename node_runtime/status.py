@@ -10,9 +10,6 @@ from node_runtime.core.members import is_uninvited, members_below_level, silent_
 from node_runtime.core.state import Candidate, CoreState, Leader
 from node_runtime.protocol.messages import ANY_JOURNAL, NodeId
 
-HOLD_REASON = "its election timer is held"
-HOLD_ADVICE = f"{HOLD_REASON}: run `votesync fault timeout NODE` or `votesync fault heal hold`"
-
 _STARTUP_TICKS = 10_000_000  # how long the nodes of a cluster may take to start and elect their first leader
 _MAX_WAITING_WRITERS = 16  # listed in the status
 

@@ -7,9 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Container, Sequence
 
-from node_runtime.errors import QUORUM_ADVICE, RECOVER_HINT
+from node_runtime.errors import HOLD_ADVICE, HOLD_REASON, QUORUM_ADVICE, RECOVER_HINT
 from node_runtime.protocol.faults import FaultRule
-from node_runtime.status import HOLD_ADVICE, HOLD_REASON
 from votesync_cli.advice import add_project_flags, format_command
 from votesync_cli.cluster.engines.base import EXITED_STATES, NodeStatus
 from votesync_cli.evidence.lag import find_leader

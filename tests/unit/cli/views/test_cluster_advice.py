@@ -5,8 +5,7 @@ from itertools import product
 
 import pytest
 
-from node_runtime.errors import QUORUM_ADVICE
-from node_runtime.status import HOLD_ADVICE
+from node_runtime.errors import HOLD_ADVICE, QUORUM_ADVICE
 from votesync_cli.cluster.engines.base import NodeStatus
 from votesync_cli.commands.status import status_table
 from votesync_cli.views.top import text as top
