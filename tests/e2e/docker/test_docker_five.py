@@ -209,13 +209,13 @@ def test_following_continues_after_the_restart_of_a_node(five, engine):
 @pytest.mark.long
 def test_compose_lists_what_votesync_started_and_finds_nothing_to_change(five):
     names = {service.name for service in five.project.services}
-    assert set(five.compose("ps", "--services").split()) == names
+    assert set(five.compose("ps", "--all", "--services").split()) == names
     nodes = [node.name for node in five.project.nodes]
     until(lambda: all(five.inspect(name)["State"]["Health"]["Status"] == "healthy" for name in nodes), "the nodes are healthy")
-    assert five.compose("ps").count("Up (healthy)") == 5
+    assert five.compose("ps").count("(healthy)") == 5
     before = {name: five.inspect(name)["Id"] for name in names}
     output = five.compose("up", "-d")
-    assert output.count("is up-to-date") == 5
+    assert output.count("is up-to-date") + output.count(" Running") == 5  # the words of Compose v1, and of later versions
     assert {name: five.inspect(name)["Id"] for name in names} == before, "no container was recreated"
 
 
