@@ -161,8 +161,8 @@ class ChaosRun:
         stopped, errors = query_in_parallel(names, partial(take_down, project))
         if not stopped:
             raise errors[names[0]]
-        verb = "kill" if fault.kind == "client" else fault.kind
-        return f"{verb} {', '.join(service.display_name for service in targets)}"
+        action = "kill" if fault.kind == "client" else fault.kind
+        return f"{action} {', '.join(service.display_name for service in targets)}"
 
     def _end(self, fault: PlannedFault) -> None:
         if fault.number not in self._active:

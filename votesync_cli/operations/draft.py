@@ -107,7 +107,7 @@ def draft_compose_file(
     first = None if fresh else _initial_node_count(global_options, stored, spec)
     spec = replace(spec, first=first, generation=generation)
     if old_text is not None and is_protected:
-        is_repeated = all(value == stored.get(name, SETTINGS[name].default) for name, value in requested.items())
+        is_repeated = all(_is_stored(name, value, stored) for name, value in requested.items())
         if author != "edited" or not is_repeated or _find_reset_settings(stored, spec, requested):
             raise _refuse_to_replace(_format_flags(options.keys() & OPTIONS), sources.main, old_text)
         project = _read_unchanged(global_options, old_text, stored, options, fresh=fresh)
@@ -160,8 +160,11 @@ def _read_unchanged(
 
 def _is_repeated(name: str, value: object, stored: Mapping[str, Any]) -> bool:
     """Return whether a file was generated with this value of an option. The number of nodes has to be the real one."""
-    if name == "nodes" or not stored:
-        return False
+    return name != "nodes" and bool(stored) and _is_stored(name, value, stored)
+
+
+def _is_stored(name: str, value: object, stored: Mapping[str, Any]) -> bool:
+    """Return whether the stored settings have this value. One that they leave out has its default."""
     return bool(value == stored.get(name, SETTINGS[name].default))
 
 

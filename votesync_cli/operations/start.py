@@ -14,7 +14,7 @@ from votesync_cli.advice import format_command
 from votesync_cli.cluster.deploy.client_groups import announce_client_group
 from votesync_cli.cluster.deploy.membership import change_members
 from votesync_cli.cluster.deploy.plan import Operation, effective_operations, plan, plan_recreation
-from votesync_cli.cluster.deploy.recreation import Cause, Recreation, find_recreation
+from votesync_cli.cluster.deploy.recreation import Cause, Recreation, find_recreations
 from votesync_cli.cluster.deploy.rolling_update import disruptive_steps, roll_update
 from votesync_cli.cluster.deploy.rollout import Rollout
 from votesync_cli.cluster.engines import selection
@@ -197,13 +197,10 @@ def _find_recreations(
     engine: Engine, project: ComposeProject, names: Collection[str], observed: Sequence[ServiceState]
 ) -> dict[str, Recreation]:
     """Return why services have to be recreated, by name, when those with these `names` are about to be started."""
-    existing = {each.service: each for each in observed}
     # If Compose has created a container, only its image shows that a standalone project's source was edited since.
     has_composed = any(each.container_facts.is_from_compose for each in observed if each.service in names)
     image_ids = engine.prepare_images(project, dry_run=True) if project.source_dir and has_composed else {}
-    services = [service for service in project.services if service.name in existing]
-    found = {each.name: find_recreation(each, existing[each.name], image_ids.get(each.image, "")) for each in services}
-    return {name: recreation for name, recreation in found.items() if recreation is not None}
+    return find_recreations(project, observed, image_ids)
 
 
 def _plan_recreations(

@@ -15,7 +15,7 @@ from node_runtime.output_lock import REFUSING
 from node_runtime.recovery.quorum import Quorum
 from votesync_cli.advice import format_command
 from votesync_cli.chaos.inject import read_stored_faults
-from votesync_cli.cluster.deploy.recreation import Cause, Recreation, find_recreation
+from votesync_cli.cluster.deploy.recreation import Cause, find_recreations
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, NodeStatus, ServiceState
 from votesync_cli.cluster.engines.node_status import query_node_statuses
@@ -134,13 +134,6 @@ def _ran_custom_nodes(project: ComposeProject, observed: Sequence[ServiceState])
     return bool(settings.get("node") or settings.get("node_image"))
 
 
-def _find_recreations(project: ComposeProject, observed: Sequence[ServiceState]) -> dict[str, Recreation]:
-    """Return why services other than clients have to be recreated, by their names. Their images are not compared."""
-    existing = {each.service: each for each in observed if each.role != "client"}
-    found = {each.name: find_recreation(each, existing[each.name]) for each in project.services if each.name in existing}
-    return {name: recreation for name, recreation in found.items() if recreation is not None}
-
-
 def _survey_services(
     survey: Survey, engine: Engine, project: ComposeProject, observed: Sequence[ServiceState], statuses: Sequence[NodeStatus]
 ) -> Survey:
@@ -154,7 +147,7 @@ def _survey_services(
     has_election = any(node.get("role") in {"leader", "candidate"} for node in statuses)
     misplaced = tuple(service.service for service in observed if service.is_misplaced)
     running = {service.service for service in observed if service.state == "running"}
-    recreations = _find_recreations(project, observed)
+    recreations = find_recreations(project, [each for each in observed if each.role != "client"], image_ids={})
     healthy = [node for node in statuses if node.is_healthy and _reaches_majority(node)]
     refusing = tuple(node.node for node in statuses if node.get("role") == REFUSING)
     writers = {each.id for each in observed if each.role == "node" and each.state in ACTIVE_STATES}.difference(refusing)

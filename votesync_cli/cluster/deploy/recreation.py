@@ -6,12 +6,12 @@ changed its container since. The cause never decides how a node is replaced: the
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from enum import Enum, auto
 
 from votesync_cli.cluster.engines.base import ContainerFacts, ServiceState
-from votesync_cli.cluster.project.services import Service
+from votesync_cli.cluster.project.services import ComposeProject, Service
 
 
 class Cause(Enum):
@@ -59,6 +59,16 @@ def find_recreation(service: Service, existing: ServiceState, image_id: str = ""
     if not existing.config_hash:
         return Recreation(Cause.UNKNOWN, "Compose created it, and no Compose on this machine can compare its settings")
     return None
+
+
+def find_recreations(
+    project: ComposeProject, observed: Iterable[ServiceState], image_ids: Mapping[str, str]
+) -> dict[str, Recreation]:
+    """Return why observed services have to be recreated, by their names. Only the images in `image_ids` are compared."""
+    existing = {each.service: each for each in observed}
+    services = [service for service in project.services if service.name in existing]
+    found = {each.name: find_recreation(each, existing[each.name], image_ids.get(each.image, "")) for each in services}
+    return {name: recreation for name, recreation in found.items() if recreation is not None}
 
 
 def _describe_changes(service: Service, container: ContainerFacts) -> Iterator[str]:

@@ -162,7 +162,7 @@ def _read_recipe(project: ComposeProject, build: Build) -> _Recipe:
     if not base or len(build.args) > 1 or build.dockerfile or build.stage:
         return _Recipe(build, _UNKNOWN_CONTENT)
     source = context_files() if is_managed else read_source(build.context)
-    if source == context_files():
+    if is_managed or source == context_files():
         return _Recipe(build, hash_files(source), is_ours=True, shared_name=image_name(base))
     if source[DOCKERFILE] == STANDALONE_DOCKERFILE.encode():
         return _Recipe(build, hash_files(source), is_ours=True)
