@@ -1,4 +1,4 @@
-# Written by votesync, digest fcaa7ce71024fb77. Edit it as you like: `votesync up` and `docker compose up` run what it says.
+# Written by votesync, digest 261c0de933128d42. Edit it as you like: `votesync up` and `docker compose up` run what it says.
 # Nodes vote on the order of the messages; clients send them; the result is shared_data/output.txt.
 # More variables of a node: ELECTION_MIN_MS, ELECTION_MAX_MS, HEARTBEAT_MS, TURN_TIMEOUT_MS, ACK_TIMEOUT_MS,
 # ROUNDS_IN_FLIGHT, ROUND_MESSAGES, WRITER_TURNS, QUEUE_MESSAGES, SEGMENT_BYTES, CHECKPOINT_BYTES, FAULTS, SEED.
@@ -12,12 +12,12 @@ x-votesync:
   clients: null
   messages: 50
   in_flight: 1
-  writer: "turns"
   base_image: "python:3.12-slim"
   publish: null
-  logs: "text"
   standalone: true
   pinned: true
+  writer: "turns"
+  logs: "text"
   round_window_ms: 200.0
   election_min_ms: 400.0
   election_max_ms: 800.0
@@ -72,8 +72,8 @@ x-node-environment: &node-environment
   DATA_DIR: "/data"
   WRITER: "turns"
   FAULTS: "1"
-  LOGS: "text"
   OPEN_READS: "1"
+  LOGS: "text"
   ROUND_WINDOW_MS: "200"
 
 x-client: &client
@@ -86,8 +86,8 @@ x-client-environment: &client-environment
   NODES: "0=cluster_sync_1:5000,1=cluster_sync_2:5001,2=cluster_sync_3:5002,3=cluster_sync_4:5003,4=cluster_sync_5:5004"
   CLIENTS: "5"
   MESSAGES: "50"
-  WATCH_RATE: "1"
   IN_FLIGHT: "1"
+  WATCH_RATE: "1"
   SHARED_DIR: "/shared"
   LOGS: "text"
 

@@ -205,9 +205,8 @@ class VirtualCluster:
             peers,
             str(directory / "shared"),
             str(directory / str(number)),
-            policy,
             seed=number,
-            tunables=Tunables(segment_bytes=1 << 20),
+            tunables=Tunables(writer=policy.name.lower(), segment_bytes=1 << 20),
             tls=None if self._authority is None else self._authority.node_certificate(number),
         )
         clock = Clock(lambda: loop.now)

@@ -49,7 +49,7 @@ def open_node(
     core.state.file.last_message = find_last_message(file.read, log.round(log.decided).end, prefix.size)
     damaged = tuple([file_range for file_range in prefix.bad_ranges if file_range.end <= log.base.end])
     core.state.compaction = Compaction(
-        config.tunables.checkpoint_bytes, config.keep == "recent", journal.checkpoints.last_two, damaged
+        config.tunables.checkpoint_bytes, config.tunables.keep == "recent", journal.checkpoints.last_two, damaged
     )
     return core, journal, file
 

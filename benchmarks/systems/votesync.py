@@ -17,8 +17,8 @@ from typing import Any
 from benchmarks.procs import Processes, child_environment, free_ports, python
 from benchmarks.systems.base import CLOSED, MEMBERS, PIPELINED, Measure, Meter, Mode, Span, collect, measurement
 from node_runtime.net import admin_client
-from node_runtime.protocol.config import Address, NodeConfig
-from node_runtime.protocol.messages import NodeId, Policy
+from node_runtime.protocol.config import Address, NodeConfig, Tunables
+from node_runtime.protocol.messages import NodeId
 
 _FORMED_S = 60.0
 
@@ -145,7 +145,7 @@ def _configs(directory: Path, nodes: int, writer: str) -> dict[int, NodeConfig]:
             peers=peers,
             shared_dir=str(directory / "shared_data"),
             data_dir=str(directory / "data" / f"node{node}"),
-            policy=Policy[writer.upper()],
+            tunables=Tunables(writer=writer),
         )
         configs[int(node)] = config
         Path(config.data_dir).mkdir(parents=True)

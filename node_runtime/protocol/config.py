@@ -12,7 +12,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, fields, replace
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple, get_args, get_type_hints
 
 from node_runtime.errors import ConfigError
 from node_runtime.protocol.blocks import find_text_problem, is_session
@@ -58,19 +58,31 @@ class TlsFiles(NamedTuple):
     key: str
 
 
-def _tunable(default: float, minimum: float, maximum: float, help_text: str = "") -> Any:
-    """Declare a field of `Tunables`. If it has a help text, `votesync up` offers it as an option."""
-    return field(default=default, metadata={"range": (minimum, maximum), "help": help_text})
+def _tunable(default: float | bool | str, minimum: float = 0, maximum: float = 1e9, *, help: str = "") -> Any:
+    """Declare a field of `Tunables`. The limits are those of a number. With `help`, `votesync up` offers it as an option."""
+    return field(default=default, metadata={"range": (minimum, maximum), "help": help})
 
 
 @dataclass(frozen=True, slots=True)
 class Tunables:
-    """The numeric settings of a node. Each is read from the environment variable of the same name, such as ELECTION_MIN_MS."""
+    """The settings that a user chooses for all nodes. Each is read from the variable of the same name, such as HEARTBEAT_MS.
 
-    round_window_ms: float = _tunable(10.0, 0, 60_000, "How long a round waits for messages")
-    election_min_ms: float = _tunable(400.0, 10, 600_000, "Shortest election timeout")
-    election_max_ms: float = _tunable(800.0, 20, 600_000, "Longest election timeout")
-    heartbeat_ms: float = _tunable(80.0, 1, 100_000, "Interval between the leader's heartbeats")
+    The type of a field is `int`, `float`, `bool`, `str`, or a `Literal` of lower-case words.
+    """
+
+    writer: Literal["turns", "winner"] = _tunable(
+        "turns", help="Who writes a round: each node its own messages (turns), or one node all of them (winner)"
+    )
+    keep: Literal["all", "recent"] = _tunable(
+        "all", help="Keep whole journals (all), or delete what is older than a checkpoint (recent, needs --copies)"
+    )
+    logs: Literal["json", "text"] = _tunable(
+        "json", help="What services print: the vote log (json), or sentences, with the vote log kept in a file (text)"
+    )
+    round_window_ms: float = _tunable(10.0, 0, 60_000, help="How long a round waits for messages")
+    election_min_ms: float = _tunable(400.0, 10, 600_000, help="Shortest election timeout")
+    election_max_ms: float = _tunable(800.0, 20, 600_000, help="Longest election timeout")
+    heartbeat_ms: float = _tunable(80.0, 1, 100_000, help="Interval between the leader's heartbeats")
     turn_timeout_ms: float = _tunable(250.0, 1, 100_000)  # how long the leader waits for a writer before it writes itself
     ack_timeout_ms: float = _tunable(5000.0, 10, 3_600_000)  # how long a message may wait before its client gets an error
     rounds_in_flight: int = _tunable(4, 1, 64)  # how many rounds the leader may have under way at once
@@ -97,6 +109,7 @@ def scale_timeouts(tunables: Tunables, members: int) -> Tunables:
 
 
 TUNABLES = {tunable.name.upper(): tunable for tunable in fields(Tunables)}
+_TUNABLE_TYPES = get_type_hints(Tunables)
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,7 +126,6 @@ class NodeConfig:
     peers: Mapping[NodeId, Address]
     shared_dir: str
     data_dir: str
-    policy: Policy = Policy.TURNS  # which nodes write a round to the file
     faults_allowed: bool = False
     seed: int | None = None
     tunables: Tunables = Tunables()
@@ -121,15 +133,23 @@ class NodeConfig:
     token_file: str | None = None
     has_copy: bool = False  # `shared_dir` is not shared: this node writes a complete output.txt of its own there
     marks_dir: str | None = None  # for the files that record which nodes have had a journal; None means `shared_dir`
-    keep: str = "all"  # which journal segments to keep: "all", or "recent" to delete those before a checkpoint
     generation: int = 0  # how often the cluster was recovered after the loss of its majority
-    cluster_id: str | None = None  # tells clients this cluster from others of the same name
-    text_logs: bool = False  # print sentences, and keep the vote log in `data_dir`
+    cluster_id: str | None = None  # lets clients distinguish this cluster from others of the same name
     open_reads: bool = False  # whether clients at any address may read without a token; otherwise only those on loopback may
     # The log stores the address of each member. If a port is taken at a later start, the local engine chooses another one, and
     # passes the current addresses here.
     addresses: Mapping[NodeId, Address] | None = None
     fresh_peers: Mapping[NodeId, Address] | None = None  # the first members of a new cluster, if they differ from `peers`
+
+    @property
+    def policy(self) -> Policy:
+        """Which nodes write a round to the file."""
+        return Policy[self.tunables.writer.upper()]
+
+    @property
+    def text_logs(self) -> bool:
+        """Whether the node prints sentences, and keeps the vote log in `data_dir`."""
+        return self.tunables.logs == "text"
 
     @property
     def marker_dir(self) -> str:
@@ -159,9 +179,9 @@ class NodeConfig:
         if not _CLUSTER.match(cluster):
             raise ConfigError("CLUSTER", cluster, "lower-case letters, digits, - and _, starting with a letter or digit")
         has_copy = _read_choice(env, "FILE", ("shared", "copies")) == "copies"
-        keep = _read_choice(env, "KEEP", ("all", "recent"))
-        if keep == "recent" and not has_copy:
-            raise ConfigError("KEEP", keep, "all, unless each node has its own copy of the file (FILE=copies)")
+        tunables = read_tunables(env)
+        if tunables.keep == "recent" and not has_copy:
+            raise ConfigError("KEEP", tunables.keep, "all, unless each node has its own copy of the file (FILE=copies)")
         return cls(
             node=node,
             cluster=cluster,
@@ -170,17 +190,14 @@ class NodeConfig:
             peers=peers,
             shared_dir=_read_path(env, "SHARED_DIR", "/shared"),
             data_dir=_read_path(env, "DATA_DIR", "/data"),
-            policy=Policy[_read_choice(env, "WRITER", ("turns", "winner")).upper()],
             faults_allowed=_read_boolean(env, "FAULTS"),
             seed=_read_integer(env, "SEED", 0, 0, 2**63) if "SEED" in env else None,
-            tunables=read_tunables(env),
+            tunables=tunables,
             tls=tls_files(env),
             token_file=env.get("CLIENT_TOKEN_FILE") or None,
             has_copy=has_copy,
-            keep=keep,
             generation=_read_integer(env, "GENERATION", 0, 0, 2**31),
             cluster_id=env.get("CLUSTER_ID") or None,
-            text_logs=_has_text_logs(env),
             open_reads=_read_boolean(env, "OPEN_READS"),
             marks_dir=_read_path(env, "MARKS_DIR", "") if env.get("MARKS_DIR") else None,
             addresses=parse_peers("ADDRESSES", env["ADDRESSES"]) if env.get("ADDRESSES") else None,
@@ -198,14 +215,12 @@ class NodeConfig:
             "PEERS": format_peers(self.peers),
             "SHARED_DIR": self.shared_dir,
             "DATA_DIR": self.data_dir,
-            "WRITER": self.policy.name.lower(),
+            "WRITER": self.tunables.writer,
         }
         if self.fresh_peers is not None:
             env[FRESH_PEERS] = format_peers(self.fresh_peers)
         if self.has_copy:
             env["FILE"] = "copies"
-        if self.keep != "all":
-            env["KEEP"] = self.keep
         if self.generation:
             env["GENERATION"] = str(self.generation)
         if self.cluster_id is not None:
@@ -216,8 +231,6 @@ class NodeConfig:
             env["ADDRESSES"] = format_peers(self.addresses)
         if self.faults_allowed:
             env["FAULTS"] = "1"
-        if self.text_logs:
-            env["LOGS"] = "text"
         if self.open_reads:
             env["OPEN_READS"] = "1"
         if self.seed is not None:
@@ -229,7 +242,7 @@ class NodeConfig:
         for variable, tunable in TUNABLES.items():
             value = getattr(self.tunables, tunable.name)
             if value != tunable.default:
-                env[variable] = str(value).removesuffix(".0")
+                env[variable] = format_variable(value)
         return env
 
 
@@ -241,7 +254,7 @@ KEPT_LOG_FILE = "votes.log"  # in the data directory of a node, or of the links,
 
 def _has_text_logs(env: Mapping[str, str]) -> bool:
     """Return whether a service prints sentences instead of JSON. Raises: ConfigError."""
-    return _read_choice(env, "LOGS", ("json", "text")) == "text"
+    return bool(read_tunable(env, "LOGS") == "text")
 
 
 def parse_peers(variable: str, text: str) -> dict[NodeId, Address]:
@@ -371,22 +384,41 @@ def _read_path(env: Mapping[str, str], name: str, default: str) -> str:
     return text
 
 
-def _read_choice(env: Mapping[str, str], name: str, choices: tuple[str, str]) -> str:
+def _read_choice(env: Mapping[str, str], name: str, choices: tuple[str, ...]) -> str:
     text = env.get(name, choices[0])
     if text.lower() not in choices:
         raise ConfigError(name, text, " or ".join(choices))
     return text.lower()
 
 
+def format_variable(value: object) -> str:
+    """Return the value of a setting as the text of an environment variable."""
+    if isinstance(value, bool):
+        return "true" if value else "false"
+    if isinstance(value, float):
+        return str(value).removesuffix(".0")
+    return str(value)
+
+
+def read_tunable(env: Mapping[str, str], variable: str) -> Any:
+    """Return the value that an environment gives to one field of `Tunables`, or else its default. Raises: ConfigError."""
+    tunable = TUNABLES[variable]
+    if variable not in env:
+        return tunable.default
+    kind = _TUNABLE_TYPES[tunable.name]
+    if kind is str:
+        return env[variable]
+    if kind is bool:
+        return _read_boolean(env, variable)
+    if kind in (int, float):
+        minimum, maximum = tunable.metadata["range"]
+        return _read_number(env, variable, None, minimum, maximum, whole=kind is int)
+    return _read_choice(env, variable, get_args(kind))
+
+
 def read_tunables(env: Mapping[str, str]) -> Tunables:
-    """Return the numeric settings in an environment. Raises: ConfigError."""
-    values: dict[str, Any] = {}
-    for variable, tunable in TUNABLES.items():
-        if variable in env:
-            minimum, maximum = tunable.metadata["range"]
-            is_integer = isinstance(tunable.default, int)
-            values[tunable.name] = _read_number(env, variable, None, minimum, maximum, whole=is_integer)
-    tunables = Tunables(**values)
+    """Return the tunables in an environment. Raises: ConfigError."""
+    tunables = Tunables(**{tunable.name: read_tunable(env, variable) for variable, tunable in TUNABLES.items()})
     if tunables.election_max_ms <= tunables.election_min_ms:
         raise ConfigError("ELECTION_MAX_MS", tunables.election_max_ms, "more than ELECTION_MIN_MS")
     if tunables.heartbeat_ms * 2 > tunables.election_min_ms:

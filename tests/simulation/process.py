@@ -17,7 +17,7 @@ from node_runtime.effects import Executor
 from node_runtime.errors import DiskError, FileDiskError, JournalError
 from node_runtime.node import PAUSE_THRESHOLD_TICKS
 from node_runtime.protocol.config import Address, NodeConfig, Tunables
-from node_runtime.protocol.messages import ANY_JOURNAL, LEVEL, NodeId, PeerMessage, Policy, Round
+from node_runtime.protocol.messages import ANY_JOURNAL, LEVEL, NodeId, PeerMessage, Round
 from node_runtime.startup import open_node
 from tests.simulation.checkers import Violation
 from tests.simulation.disk import SimDisk
@@ -449,6 +449,8 @@ class SimNode:
         plan = self.world.plan
         peers = {node: Address("127.0.0.1", 6000 + node) for node in range(plan.nodes)}
         tunables = Tunables(
+            writer=plan.writer,
+            keep=plan.keep,
             round_window_ms=plan.round_window_ms,
             rounds_in_flight=plan.rounds_in_flight,
             round_messages=plan.round_messages,
@@ -471,10 +473,8 @@ class SimNode:
             peers,
             shared_dir,
             "/data",
-            Policy[plan.writer.upper()],
             seed=seed,
             tunables=tunables,
             has_copy=plan.copies,
             marks_dir=marks_dir,
-            keep=plan.keep,
         )

@@ -8,12 +8,12 @@ from collections.abc import Collection, Iterable, Iterator
 from datetime import UTC, datetime, timedelta
 from inspect import Parameter
 from pathlib import Path
-from typing import Annotated, Any, get_type_hints
+from typing import Annotated, Any
 
 import typer
 
-from node_runtime.protocol.config import TUNABLES
-from votesync_cli.cluster.project.spec import OPTIONS, ClusterSpec, flag_of
+from node_runtime.protocol.config import TUNABLES, format_variable
+from votesync_cli.cluster.project.spec import OPTIONS, SETTING_TYPES, flag_of
 from votesync_cli.commands import completions
 from votesync_cli.durations import parse_duration
 from votesync_cli.errors import UsageError, nearest
@@ -21,9 +21,9 @@ from votesync_cli.errors import UsageError, nearest
 SECONDS_PER_YEAR = 31_536_000
 _NODE_HELP = "A node's id or service name, a role (leader, follower, writer, minority, majority, all), or clients."
 
-# The section of `--help` for each setting of a cluster. All others are under "Tuning".
+# The section of `--help` for each setting of a cluster, in the order of the help. All others follow under "Tuning".
 _HELP_SECTIONS = {
-    **dict.fromkeys(("nodes", "clients", "messages", "rate", "logs", "base_image"), "Options"),
+    **dict.fromkeys(("nodes", "clients", "messages", "rate", "base_image", "logs"), "Options"),
     **dict.fromkeys(("writer", "copies", "keep"), "The file and the journals"),
     **dict.fromkeys(("publish", "listen", "tls", "insecure", "faults"), "Access and security"),
     **dict.fromkeys(("node", "node_image", "node_protocol"), "Nodes of your own"),
@@ -125,6 +125,14 @@ ForceOption = Annotated[
 ]
 
 
+def _format_usage(name: str) -> str:
+    """Return the flags of a node's tunable, followed by the unit of its value if it is a duration."""
+    flag = flag_of(name)
+    if SETTING_TYPES[name] is bool:
+        return f"{flag}/--no-{flag.removeprefix('--')}"
+    return f"{flag} MS" if name.endswith("_ms") else flag
+
+
 class ClusterOptions(dict[str, Any]):
     """The settings of `ClusterSpec` that were given. As a parameter of a command, it expands to one option per setting."""
 
@@ -138,17 +146,20 @@ class ClusterOptions(dict[str, Any]):
     @staticmethod
     def parameters() -> Iterator[Parameter]:
         """Yield the options as signature parameters, which is how Typer reads them."""
-        types = get_type_hints(ClusterSpec)
-        for name, setting in OPTIONS.items():
-            flags = setting.metadata.get("usage", f"{flag_of(name)} MS").split()
+        for name in dict.fromkeys([*_HELP_SECTIONS, *OPTIONS]):
+            setting = OPTIONS[name]
+            flags = (setting.metadata.get("usage") or _format_usage(name)).split()
             metavar = flags.pop() if len(flags) > 1 else None
-            default = f"; default: {setting.default}".removesuffix(".0") if setting.default else ""
+            default = flag_of(name) if setting.default is True else format_variable(setting.default)
+            ending = f"; default: {default}." if setting.default else "."
             option = typer.Option(
                 *flags,
                 metavar=metavar,
-                help=f"{setting.metadata['help']}{default}.",
+                help=setting.metadata["help"] + ending,
                 case_sensitive=False,
                 rich_help_panel=_HELP_SECTIONS.get(name, "Tuning"),
                 callback=_check_node_command if metavar == "COMMAND" else None,
             )
-            yield Parameter(name, Parameter.KEYWORD_ONLY, default=None, annotation=Annotated[types[name] | None, option])
+            yield Parameter(
+                name, Parameter.KEYWORD_ONLY, default=None, annotation=Annotated[SETTING_TYPES[name] | None, option]
+            )

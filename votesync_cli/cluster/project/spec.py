@@ -10,11 +10,11 @@ import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass, field, fields
 from itertools import dropwhile, permutations, takewhile
-from typing import Any, Literal, get_type_hints
+from typing import Any, Literal, get_origin, get_type_hints
 
 from node_runtime.errors import ConfigError
-from node_runtime.protocol.config import Address, NodeConfig, TlsFiles, Tunables, format_links, format_peers
-from node_runtime.protocol.messages import MAX_NODES, Policy
+from node_runtime.protocol.config import Address, NodeConfig, TlsFiles, Tunables, format_links, format_peers, format_variable
+from node_runtime.protocol.messages import MAX_NODES
 from votesync_cli.advice import format_command
 from votesync_cli.errors import UsageError, check_range
 
@@ -23,7 +23,7 @@ PEER_PORT = 6000
 LOOPBACK = "127.0.0.1"
 TLS_DIR = "/tls"  # where services see their certificates
 LINKS_SERVICE = "links"  # the name of the service
-MAX_CUSTOM_NODES = 16  # nodes: each has a link to every other one
+MAX_CUSTOM_NODES = 16  # lower than MAX_NODES, because the proxy has a link for each pair of nodes
 MAX_CLUSTER_NAME = 63  # characters
 DEFAULT_BASE_IMAGE = "python:3.12-slim"
 WATCH_RATE = 1.0  # messages per second and client: slow enough to watch
@@ -34,7 +34,7 @@ _PROJECT = re.compile(r"[a-z0-9][a-z0-9_-]*\Z")
 _NODE_SERVICE = re.compile(r"cluster_sync_([0-9]{1,9})\Z")
 _NODE_NUMBER = re.compile(r"[0-9]{1,9}\Z")
 _ADDRESS = re.compile(r"\d{1,3}(\.\d{1,3}){3}\Z")
-_VARIABLE = re.compile(r"[A-Z]+(?:_[A-Z]+)+")  # a node's, such as ELECTION_MIN_MS
+_VARIABLE = re.compile(r"[A-Z]+(?:_[A-Z]+)+")  # the name of a node's variable, such as ELECTION_MIN_MS
 _ASSIGNMENT = re.compile(r"[A-Za-z_][A-Za-z0-9_]*=")
 _IMAGE = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/:@-]*\Z")
 
@@ -66,9 +66,12 @@ def _list_peers(count: int) -> dict[int, Address]:
     return {node: Address(node_service_name(node), PEER_PORT + node) for node in range(count)}
 
 
-def _option(default: object, usage: str, help: str) -> Any:
-    """Declare a setting that is an option of `up` and `generate`. `usage` has its flags and the name of its value."""
-    return field(default=default, metadata={"usage": usage, "help": help})
+def _option(default: object, usage: str, help: str, *, client_variable: str = "") -> Any:
+    """Declare an option of `up` and `generate`. One that is simply a variable of the nodes belongs in `Tunables` instead.
+
+    `usage` has its flags and the name of its value. The clients get the value in `client_variable`, if one is named.
+    """
+    return field(default=default, metadata={"usage": usage, "help": help, "client_variable": client_variable})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -81,16 +84,13 @@ class ClusterSpec(Tunables):
     cluster: str
     nodes: int = _option(5, "--nodes -N N", "Number of nodes, 1 to 64")
     clients: int | None = _option(None, "--clients N", "Number of clients; default: one per node")
-    messages: int = _option(50, "--messages N", "Messages per client")
+    messages: int = _option(50, "--messages N", "Messages per client", client_variable="MESSAGES")
     rate: float | None = _option(
         None,
         "--rate R",
         "Messages per second and client, 0: no limit; default: 1 until `votesync wait`, or 0 with --messages or --in-flight",
     )
-    in_flight: int = _option(1, "--in-flight N", "Unacknowledged messages per client")
-    writer: Literal["turns", "winner"] = _option(
-        "turns", "--writer", "Who writes a round: each node its own messages (turns), or one node all of them (winner)"
-    )
+    in_flight: int = _option(1, "--in-flight N", "Unacknowledged messages per client", client_variable="IN_FLIGHT")
     base_image: str = _option(
         DEFAULT_BASE_IMAGE, "--base-image IMAGE", "Any image with Python 3.11 or newer (or VOTESYNC_BASE_IMAGE)"
     )
@@ -108,16 +108,13 @@ class ClusterSpec(Tunables):
     copies: bool = _option(
         False, "--copies/--shared", "Give each node a copy of the file, or let all share one; default: --shared"
     )
-    keep: Literal["all", "recent"] = _option(
-        "all", "--keep", "Keep whole journals (all), or delete what is older than a checkpoint (recent, needs --copies)"
-    )
-    logs: Literal["json", "text"] = _option(
-        "json", "--logs", "What services print: the vote log (json), or sentences, with the vote log kept in a file (text)"
-    )
     node: str | None = _option(None, "--node COMMAND", 'A node of your own: "python my_node.py"; default: votesync\'s')
     node_image: str | None = _option(None, "--node-image IMAGE", "An image that runs a node of your own (Docker)")
     node_protocol: Literal["json", "text"] = _option(
-        "json", "--node-protocol", "What a node of your own speaks to clients: JSON Lines, or the original assignment's text"
+        "json",
+        "--node-protocol",
+        "What a node of your own speaks to clients: JSON Lines, or the original assignment's text",
+        client_variable="NODE_PROTOCOL",
     )
     node_dir: str = "."
     private_dirs: bool = False  # whether each node of your own runs in a copy of `node_dir`, which the caller has made
@@ -145,8 +142,6 @@ class ClusterSpec(Tunables):
                 raise UsageError("Nodes of your own cannot have copies of the file.", "Omit --copies: they share one file.")
         if self.standalone and self.node_image is not None:
             raise UsageError("A standalone project builds its own image, so it cannot have --node-image.", "Use --node.")
-        if self.logs not in ("json", "text"):
-            raise UsageError(f"--logs cannot be {self.logs!r}.", "It must be json or text.")
         if self.keep == "recent" and not self.copies:
             raise UsageError(
                 "--keep recent requires that each node has its own copy of the file.", "Add --copies, or use --keep all."
@@ -161,11 +156,8 @@ class ClusterSpec(Tunables):
         except ConfigError as error:
             # The node's error names variables, which users know as options.
             expected = _VARIABLE.sub(lambda name: f"{flag_of(name[0])} ({getattr(self, name[0].lower()):g})", error.takes)
-            raise UsageError(
-                f"{flag_of(error.variable)} cannot be {_format_value(error.got)}.", f"It must be {expected}."
-            ) from None
-        except KeyError:
-            raise UsageError(f"--writer cannot be {self.writer!r}.", "It must be turns or winner.") from None
+            value = repr(error.got) if error.variable.lower() in _CHOICES else _format_value(error.got)
+            raise UsageError(f"{flag_of(error.variable)} cannot be {value}.", f"It must be {expected}.") from None
 
     def _check_access(self) -> None:
         if self.listen is not None and not _ADDRESS.match(self.listen):
@@ -229,15 +221,12 @@ class ClusterSpec(Tunables):
             fresh_peers=None if self.first in (None, self.nodes) else _list_peers(self.nodes),
             shared_dir=f"/shared/node_{node}" if self.copies else "/shared",
             data_dir="/data",
-            policy=Policy[self.writer.upper()],
             faults_allowed=self.allows_faults,
             tunables=self,
-            keep=self.keep,
             generation=self.generation,
             tls=tls_files,
             token_file=token_file,
             open_reads=self._is_local and not self.is_secured,
-            text_logs=self.logs == "text",
             has_copy=self.copies,
             marks_dir="/shared/.votesync" if self.copies else None,  # the markers must survive the loss of a copy
         )
@@ -247,20 +236,18 @@ class ClusterSpec(Tunables):
         """Return the environment of a client."""
         nodes = {node: Address(node_service_name(node), CLIENT_PORT + node) for node in range(self.nodes)}
         rate_variable = "WATCH_RATE" if self.rate is None else "RATE"
+        stored = self.settings()
         environment = {
             "ID": str(client),
             "CLUSTER": self.cluster,
             "NODES": format_peers(nodes),
             "CLIENTS": str(self.client_count),
-            "MESSAGES": str(self.messages),
+            **{variable: format_variable(stored[name]) for name, variable in CLIENT_VARIABLES.items() if name in stored},
             rate_variable: f"{self.effective_rate:g}",
-            "IN_FLIGHT": str(self.in_flight),
             "SHARED_DIR": "/shared",
         }
         if self.logs == "text":
             environment["LOGS"] = "text"
-        if self.node_protocol == "text":
-            environment["NODE_PROTOCOL"] = "text"
         if self.is_secured:
             environment["TLS_CA"] = f"{TLS_DIR}/ca.pem"
             environment["CLIENT_TOKEN_FILE"] = f"{TLS_DIR}/token"
@@ -338,8 +325,11 @@ SETTINGS = {
     if setting.name not in {"image", "uid", "gid"}
 }
 OPTIONS = {name: setting for name, setting in SETTINGS.items() if setting.metadata.get("help")}
+SETTING_TYPES = get_type_hints(ClusterSpec)
+CLIENT_VARIABLES = {name: variable for name, option in OPTIONS.items() if (variable := option.metadata.get("client_variable"))}
+_CHOICES = {name for name, kind in SETTING_TYPES.items() if get_origin(kind) is Literal}
 _ALWAYS_STORED = {"nodes", "clients", "messages", "in_flight", "writer", "base_image", "publish"}
-_ALWAYS_STORED |= {tunable.name for tunable in fields(Tunables)} & OPTIONS.keys()
+_ALWAYS_STORED |= {"round_window_ms", "election_min_ms", "election_max_ms", "heartbeat_ms"}
 
 
 def _format_value(value: object) -> str:
@@ -370,6 +360,7 @@ def build_spec(
     if values["rate"] is None and any(options.get(name) is not None for name in ("messages", "in_flight")):
         values["rate"] = 0.0
     try:
+        values |= {name: values[name].lower() for name in _CHOICES}  # the options and the nodes also accept capitals
         return ClusterSpec(cluster=cluster, image=image, uid=uid, gid=gid, **values)
     except (TypeError, AttributeError, ValueError):
         _check_option_types(options)
@@ -383,10 +374,9 @@ def _check_option_types(options: Mapping[str, Any]) -> None:
     """Raise a UsageError for the first option whose value has the wrong type, as a keyword of `Cluster` may."""
     import msgspec
 
-    types = get_type_hints(ClusterSpec)
     for name, value in options.items():
         try:
-            msgspec.convert(value, types[name] | None)
+            msgspec.convert(value, SETTING_TYPES[name] | None)
         except msgspec.ValidationError as error:
             raise UsageError(f"The setting {name} cannot be {value!r}.", f"{error}.") from None
 

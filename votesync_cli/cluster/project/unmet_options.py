@@ -1,12 +1,12 @@
-"""Compares options with the services of a project. Its stored settings cannot tell, since anybody may edit either."""
+"""Compares options with the services of a project. The stored settings are not enough, since users edit the services."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable
-from dataclasses import fields
 
-from node_runtime.protocol.config import Tunables
+from node_runtime.protocol.config import TUNABLES, format_variable, read_tunable
 from votesync_cli.cluster.project.services import ComposeProject, Service
+from votesync_cli.cluster.project.spec import CLIENT_VARIABLES, OPTIONS
 
 _Reader = Callable[[ComposeProject], Iterable[Hashable]]
 
@@ -23,15 +23,15 @@ def _read_values(name: str, project: ComposeProject) -> set[Hashable]:
 
 
 def _read_variable(service: Service, variable: str, default: object = "") -> float | str:
-    text = service.environment.get(variable) or str(default)
+    text = service.environment.get(variable) or format_variable(default)
     try:
         return float(text)
     except ValueError:
         return text.lower()
 
 
-def _read_from_nodes(variable: str, default: object = "") -> _Reader:
-    return lambda project: (_read_variable(node, variable, default) for node in project.nodes)
+def _read_from_nodes(variable: str) -> _Reader:
+    return lambda project: (read_tunable(node.environment, variable) for node in project.nodes)
 
 
 def _read_from_clients(variable: str, default: object = "") -> _Reader:
@@ -39,13 +39,13 @@ def _read_from_clients(variable: str, default: object = "") -> _Reader:
 
 
 def _read_first_ports(project: ComposeProject) -> Iterable[int | None]:
-    """Yield for each node the port on which node 0 is published, if all are published in a row."""
+    """Yield for each node the value of --publish that would give it its published port."""
     for node in project.nodes:
         yield node.ports[0].published - node.id if node.ports else None
 
 
 def _read_commands(project: ComposeProject) -> Iterable[Hashable]:
-    """Yield each node's command, with the stored one, which alone tells which variables were given in front of it."""
+    """Yield each node's command together with the stored --node. Only the latter has the variables in front of the command."""
     return ((node.command, repr(project.settings.get("node"))) for node in project.nodes)
 
 
@@ -53,13 +53,7 @@ def _read_commands(project: ComposeProject) -> Iterable[Hashable]:
 _READERS: dict[str, _Reader] = {
     "nodes": lambda project: [len(project.nodes)],
     "clients": lambda project: [len(project.clients)],
-    "messages": _read_from_clients("MESSAGES"),
     "rate": _read_from_clients("RATE"),
-    "in_flight": _read_from_clients("IN_FLIGHT", 1),
-    "node_protocol": _read_from_clients("NODE_PROTOCOL", "json"),
-    "writer": _read_from_nodes("WRITER", "turns"),
-    "keep": _read_from_nodes("KEEP", "all"),
-    "logs": _read_from_nodes("LOGS", "json"),
     "faults": lambda project: [_read_variable(project.links or node, "FAULTS", 0) for node in project.nodes],
     "base_image": lambda project: [project.base_image],
     "copies": lambda project: [project.has_copies],
@@ -69,5 +63,6 @@ _READERS: dict[str, _Reader] = {
     "listen": lambda project: [node.ports[0].host or "0.0.0.0" if node.ports else None for node in project.nodes],
     "node": _read_commands,
     "node_image": lambda project: [node.image for node in project.nodes],
-    **{tunable.name: _read_from_nodes(tunable.name.upper(), tunable.default) for tunable in fields(Tunables)},
+    **{tunable.name: _read_from_nodes(variable) for variable, tunable in TUNABLES.items()},
+    **{name: _read_from_clients(variable, OPTIONS[name].default) for name, variable in CLIENT_VARIABLES.items()},
 }

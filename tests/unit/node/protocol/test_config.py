@@ -11,6 +11,7 @@ from node_runtime.protocol.config import TUNABLES, Address, NodeConfig, TlsFiles
 from node_runtime.protocol.messages import ANY_JOURNAL, Invite, Member, Policy
 
 PEERS = "0=cluster_sync_1:6000,1=cluster_sync_2:6001,2=[::1]:6002"
+NUMBERS = {variable: tunable for variable, tunable in TUNABLES.items() if tunable.type in ("int", "float")}
 LEAST = {"ID": "1", "PEERS": PEERS}
 
 
@@ -90,8 +91,8 @@ def configs(draw):
     count = draw(st.integers(1, 9))
     hosts = st.sampled_from(["cluster_sync_1", "10.0.0.7", "::1", "a-b.c"])
     peers = {node: Address(draw(hosts), draw(st.integers(1, 65535))) for node in range(count)}
-    values = {}
-    for tunable in TUNABLES.values():
+    values = {"writer": draw(st.sampled_from(["turns", "winner"])), "logs": draw(st.sampled_from(["json", "text"]))}
+    for tunable in NUMBERS.values():
         name, (least, most) = tunable.name, tunable.metadata["range"]
         if name in {"election_min_ms", "election_max_ms", "heartbeat_ms"}:
             continue
@@ -105,7 +106,6 @@ def configs(draw):
         peers,
         "/shared",
         "/data dir",
-        draw(st.sampled_from(Policy)),
         draw(st.booleans()),
         draw(st.none() | st.integers(0, 2**63)),
         Tunables(**values),
@@ -138,7 +138,7 @@ def test_defaults_are_left_out_of_the_environment():
     }
 
 
-@pytest.mark.parametrize("variable", sorted(TUNABLES))
+@pytest.mark.parametrize("variable", sorted(NUMBERS))
 def test_each_tunable_has_its_variable_and_its_bounds(variable):
     name, (least, most) = variable.lower(), TUNABLES[variable].metadata["range"]
     assert least <= getattr(Tunables(), name) <= most

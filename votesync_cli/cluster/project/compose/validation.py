@@ -14,19 +14,20 @@ from node_runtime.file_system import identify_path
 from node_runtime.protocol.config import TUNABLES, Address, LinksConfig, LoadConfig, NodeConfig, format_peers
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.services import Service
+from votesync_cli.cluster.project.spec import CLIENT_VARIABLES
 
-_NODE_VARIABLES = (
-    "ID CLUSTER BIND PORT CLUSTER_PORT PEERS SHARED_DIR DATA_DIR WRITER FAULTS SEED FILE KEEP MARKS_DIR GENERATION"
-    " TLS_CA TLS_CERT TLS_KEY CLIENT_TOKEN_FILE LOG_BYTES OPEN_READS LOGS FRESH_PEERS"
+# The variables that the services read, apart from those that a setting declares.
+_OTHER_NODE_VARIABLES = (
+    "ID CLUSTER BIND PORT CLUSTER_PORT PEERS SHARED_DIR DATA_DIR FAULTS SEED FILE MARKS_DIR GENERATION"
+    " TLS_CA TLS_CERT TLS_KEY CLIENT_TOKEN_FILE LOG_BYTES OPEN_READS FRESH_PEERS"
 )
-_CLIENT_VARIABLES = (
-    "ID CLUSTER NODES MESSAGES RATE WATCH_RATE IN_FLIGHT SHARED_DIR SESSION TEXT TIMEOUT TLS_CA CLIENT_TOKEN_FILE LOG_BYTES"
-    " NODE_PROTOCOL CLIENTS LOGS"
+_OTHER_CLIENT_VARIABLES = (
+    "ID CLUSTER NODES RATE WATCH_RATE SHARED_DIR SESSION TEXT TIMEOUT TLS_CA CLIENT_TOKEN_FILE LOG_BYTES CLIENTS LOGS"
 )
 _LINKS_VARIABLES = "NODES PEERS LINKS DATA_DIR FAULTS PROBE LOGS"
 _VARIABLES = {
-    "node": {*_NODE_VARIABLES.split(), *TUNABLES},
-    "client": {*_CLIENT_VARIABLES.split()},
+    "node": {*_OTHER_NODE_VARIABLES.split(), *TUNABLES},
+    "client": {*_OTHER_CLIENT_VARIABLES.split(), *CLIENT_VARIABLES.values()},
     "links": {*_LINKS_VARIABLES.split()},
 }
 

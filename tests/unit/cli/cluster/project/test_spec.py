@@ -4,10 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node_runtime.protocol.config import TUNABLES, LoadConfig, NodeConfig
+from node_runtime.protocol.config import LoadConfig, NodeConfig
 from votesync_cli.cluster.project.spec import (
-    OPTIONS,
-    SETTINGS,
     ClusterSpec,
     build_spec,
     client_service_name,
@@ -75,8 +73,8 @@ def test_limits_are_reported_with_option_names_and_all_digits(wrong, hint):
     assert caught.value.hint == hint
 
 
-UNUSED = {"logs", "copies", "listen", "tls", "insecure", "faults", "first", "generation", "keep", "standalone", "pinned"}
-UNUSED |= {variable.lower() for variable in TUNABLES} - OPTIONS.keys()
+ALWAYS_STORED = {"cluster", "nodes", "clients", "messages", "in_flight", "writer", "base_image", "publish"}
+ALWAYS_STORED |= {"round_window_ms", "election_min_ms", "election_max_ms", "heartbeat_ms"}
 
 
 @pytest.mark.parametrize(
@@ -110,10 +108,9 @@ def test_options_override_stored_settings_which_override_defaults():
     assert (spec.nodes, spec.messages, spec.rate, spec.uid, spec.gid) == (7, 3, 0.0, 1, 2)
     again = build_spec(spec.settings(), {}, cluster="c", image="i", uid=1, gid=2)
     assert again == spec
-    of_own_nodes = {"node", "node_image", "node_dir", "node_protocol", "probe", "private_dirs"}
-    assert set(spec.settings()) == set(SETTINGS) - UNUSED - of_own_nodes, "what is not used is left out"
+    assert set(spec.settings()) == ALWAYS_STORED | {"rate"}, "what is not used is left out"
     other = build_spec(spec.settings(), {"node": "python my_node.py"}, cluster="c", image="i", uid=1, gid=2)
-    assert set(other.settings()) == set(SETTINGS) - UNUSED - {"node_protocol", "probe", "private_dirs"}
+    assert set(other.settings()) == ALWAYS_STORED | {"rate", "node", "node_image", "node_dir"}
 
 
 @pytest.mark.parametrize(
@@ -141,6 +138,11 @@ def test_a_cluster_of_which_nothing_is_asked_can_be_watched(stored, asked, pace)
 def test_an_option_of_the_wrong_type_is_named_instead_of_the_compose_file(name, value):
     with pytest.raises(UsageError, match=f"{name} cannot be {value!r}"):
         build_spec({}, {"rate": 0, "tls": None, name: value}, cluster="c", image="i", uid=1, gid=2)
+
+
+def test_a_choice_may_have_capitals():
+    spec = build_spec({"logs": "Text"}, {"writer": "WINNER"}, cluster="c", image="i", uid=1, gid=2)
+    assert (spec.node_environment(0)["WRITER"], spec.client_environment(0)["LOGS"]) == ("winner", "text")
 
 
 def test_damaged_settings_are_a_usage_error():
@@ -176,7 +178,7 @@ def test_what_to_keep_reaches_the_node_and_outlasts_the_next_up():
     identity = {"cluster": "c", "image": "i", "uid": 1, "gid": 1}
     first = build_spec({}, ClusterOptions(copies=True, keep="recent", checkpoint_bytes=1024), **identity)
     config = NodeConfig.from_env(build_spec(first.settings(), {}, **identity).node_environment(0))
-    assert (config.keep, config.tunables.checkpoint_bytes) == ("recent", 1024)
+    assert (config.tunables.keep, config.tunables.checkpoint_bytes) == ("recent", 1024)
     assert not {"KEEP", "CHECKPOINT_BYTES"} & ClusterSpec(cluster="c").node_environment(0).keys()
     with pytest.raises(TypeError, match="kept"):
         ClusterOptions(kept="recent")

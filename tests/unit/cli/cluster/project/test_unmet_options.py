@@ -2,18 +2,18 @@
 
 from dataclasses import replace
 from pathlib import Path
+from typing import get_args
 
 import pytest
 
 from votesync_cli.cluster.project.compose.file import load, render
 from votesync_cli.cluster.project.compose.sources import ComposeSources
-from votesync_cli.cluster.project.spec import OPTIONS, ClusterSpec
+from votesync_cli.cluster.project.spec import OPTIONS, SETTING_TYPES, ClusterSpec
 from votesync_cli.cluster.project.unmet_options import find_unmet_options
 
-# A value other than the default, for the options whose default is not a number.
-VALUES = {"clients": 2, "rate": 3.0, "writer": "winner", "base_image": "a:1", "publish": 7000, "listen": "0.0.0.0"}
-VALUES |= {"tls": True, "insecure": True, "faults": False, "copies": True, "keep": "recent", "logs": "text"}
-VALUES |= {"node": "python a.py", "node_image": "a:1", "node_protocol": "text"}
+# A value for each option whose default is None.
+VALUES = {"clients": 2, "rate": 3.0, "publish": 7000, "listen": "0.0.0.0", "faults": False}
+VALUES |= {"node": "python a.py", "node_image": "a:1"}
 PREREQUISITES = {"insecure": {"listen": "0.0.0.0"}, "keep": {"copies": True}, "node_protocol": {"node": "a"}}
 
 
@@ -21,10 +21,22 @@ def build_project(spec):
     return load(ComposeSources((Path("/lab/compose.yml"),), {}), "lab", render(spec))
 
 
+def choose_other_value(name):
+    default = OPTIONS[name].default
+    if default is None:
+        return VALUES[name]
+    if choices := get_args(SETTING_TYPES[name]):
+        return next(choice for choice in choices if choice != default)
+    if isinstance(default, bool):
+        return not default
+    return default + ("x" if isinstance(default, str) else 1)
+
+
 @pytest.mark.parametrize("name", OPTIONS)
 def test_an_option_is_unmet_if_only_the_stored_settings_have_it(name):
     spec = ClusterSpec(cluster="lab", **PREREQUISITES.get(name, {}))
-    value = VALUES[name] if name in VALUES else OPTIONS[name].default + 1
-    wanted = build_project(replace(spec, **{name: value}))
-    assert find_unmet_options([name], replace(build_project(spec), settings=wanted.settings), wanted) == [name]
+    wanted = build_project(replace(spec, **{name: choose_other_value(name)}))
+    assert find_unmet_options([name], replace(build_project(spec), settings=wanted.settings), wanted) == [name], (
+        "it reaches no service"
+    )
     assert find_unmet_options(OPTIONS, wanted, wanted) == []
