@@ -25,15 +25,16 @@ SCRIPT_TOOLS := $(VENV)/script-tools
 SCRIPT_BIN := $(CURDIR)/$(SCRIPT_TOOLS)/node_modules/.bin
 CHECKS_SCRIPTS := $(VENV)/.votesync-scripts-$(BIOME_VERSION)-$(TYPESCRIPT_VERSION)
 
-CHECKS := lint types imports form
-QUICK_SUITES := unit released scenarios
-SLOW_SUITES := simulation component e2e
+# form takes longest, so it starts first.
+CHECKS := form types lint imports
+QUICK_SUITES := unit scenarios
+SLOW_SUITES := released simulation component e2e
 SUITES := $(QUICK_SUITES) $(SLOW_SUITES)
 # What `make long` runs. Each is a target with its variables.
 LONG := long-tests docker-suite crashes sim verdicts 'mutants QUICK=1' 'fuzz SECONDS=10' 'soak SECONDS=600'
 PYTEST := $(BIN)/python -m pytest
 # Tests of real processes mostly wait: four of them keep two cores busy. Quick tests are handed out in piles.
-WORKERS = $(if $(filter smoke component e2e long-tests,$@),--numprocesses 4 --dist loadgroup,--numprocesses 2 --dist worksteal)
+WORKERS = $(if $(filter smoke released component e2e long-tests,$@),--numprocesses 4 --dist loadgroup,--numprocesses 2 --dist worksteal)
 
 ENGINE ?= auto
 JOBS ?= 2
@@ -73,10 +74,10 @@ $(TESTS): $(RUNS) requirements-dev.txt
 
 ##@ For every change
 
-test: $(TESTS) ## Run the checks, the quick suites and a short real run of each main feature; about four minutes on two cores
+test: $(TESTS) ## Run the checks, the quick suites and the smoke tests, with real clusters; about 80 seconds on two cores
 	@$(BIN)/python -m tests.run_all check $(QUICK_SUITES) smoke
 
-test-rest: $(TESTS) ## Run what else a change has to pass before it lands: scripts, simulation, component, e2e and tours; about 25 minutes
+test-rest: $(TESTS) ## Run what else a change has to pass before it lands: scripts, the slow suites and tours; about 25 minutes
 	@MARKS="not long and not smoke" $(BIN)/python -m tests.run_all scripts $(SLOW_SUITES) tours
 
 check: $(TESTS) ## Lint, types, directions of imports, form of the code (alone: make lint, types, imports, form)

@@ -1,5 +1,6 @@
 """Settings for all tests, however they are started."""
 
+import gc
 import os
 import signal
 import subprocess
@@ -17,6 +18,9 @@ settings.register_profile("votesync", deadline=None, suppress_health_check=[Heal
 settings.load_profile("votesync")
 # For a mutant, any failing example will do, and the search for the smallest one can take minutes.
 settings.register_profile("mutants", settings.get_profile("votesync"), phases=[Phase.explicit, Phase.generate])
+
+# Tests build millions of objects without cycles, such as events and syntax trees, which each garbage collection would search.
+gc.set_threshold(50_000)
 
 os.environ.pop("COLUMNS", None)  # workers have it, and it would be the width of every output
 
@@ -39,6 +43,11 @@ def pytest_collection_modifyitems(items):
         fixtures = item._fixtureinfo.name2fixturedefs.values()  # pytest has no public name for it
         if any(definitions[-1].scope == "module" for definitions in fixtures) and not item.get_closest_marker("xdist_group"):
             item.add_marker(pytest.mark.xdist_group(item.path.stem))
+
+
+def pytest_collection_finish():
+    """Exclude the modules and the collected tests from garbage collection, since they live until the end."""
+    gc.freeze()
 
 
 def unavailable(reason):

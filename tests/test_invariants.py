@@ -6,7 +6,8 @@ import re
 from collections import Counter
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent
+from tests.test_tidy import CODE, ROOT
+
 PAGE = ROOT / "docs/internals/invariants.md"
 ROW = re.compile(r"^\| (\d+) \| (.*) \|(.*)\|$", re.MULTILINE)
 TEST = re.compile(r"def test_invariants?_((?:\d+_(?:and_)?)+)")
@@ -58,9 +59,9 @@ def test_invariant_56_no_handler_of_the_node_hides_a_bug():
     """A handler that catches everything re-raises it, except in `daemon.main`, and where the client library passes it on."""
     passes_errors_on = [ROOT / "node_runtime" / f"{name}.py" for name in ("daemon", "client/background", "client/async_driver")]
     passes_errors_on += [ROOT / "votesync" / f"{name}.py" for name in ("log_handler", "blocking", "posts")]
-    for path in (*(ROOT / "node_runtime").rglob("*.py"), *(ROOT / "votesync").glob("*.py")):
-        for handler in (node for node in ast.walk(ast.parse(path.read_text("utf-8"))) if isinstance(node, ast.ExceptHandler)):
+    for source in (source for source in CODE if source.name.startswith(("node_runtime/", "votesync/"))):
+        for handler in (node for node in source.nodes if isinstance(node, ast.ExceptHandler)):
             caught = {name.id for name in ast.walk(handler) if isinstance(name, ast.Name)}
             if handler.type is None or caught & {"Exception", "BaseException", "AssertionError"}:
                 raises = any(isinstance(node, ast.Raise) and node.exc is None for node in ast.walk(handler))
-                assert raises or path in passes_errors_on, f"{path.name}, line {handler.lineno}"
+                assert raises or source.path in passes_errors_on, f"{source.name}, line {handler.lineno}"

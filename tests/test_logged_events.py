@@ -9,7 +9,7 @@ from dataclasses import MISSING, fields
 import pytest
 
 from node_runtime.protocol.events import EVENT_TYPES
-from tests.test_tidy import none, sources
+from tests.test_tidy import CODE, none
 
 # The functions that log an event: the position of its name among their arguments, and the fields that they add.
 LOGGERS = {
@@ -73,7 +73,8 @@ def find_calls(tree, module):
 
 
 def test_each_call_matches_the_declaration_of_its_event():
-    calls = [(file.name, *call) for file in sources("node_runtime") for call in find_calls(file.tree, file.name)]
+    files = [file for file in CODE if file.name.startswith("node_runtime/")]
+    calls = [(file.name, *call) for file in files for call in find_calls(file.tree, file.name)]
     mismatches = ((module, line, describe_mismatch(name, given)) for module, line, name, given in calls)
     none((f"{module}.py:{line}: {problem}" for module, line, problem in mismatches if problem), "calls that log an event")
     # These three are built as dictionaries. If another one is missing, it is logged through a function that LOGGERS lacks.

@@ -66,7 +66,14 @@ jobs:
       - uses: actions/setup-python@v7
         with:
           python-version: ${{ matrix.python }}
-      - run: make test PYTHON=python
+      - run: make test released PYTHON=python
+      - name: Run chaos, the demo, grade and recover once
+        run: >-
+          .venv/bin/pytest
+          tests/e2e/local/test_chaos.py::test_a_run_passes_and_records_its_faults
+          tests/e2e/local/test_demo.py::test_a_scenario_ends_with_the_proof_and_leaves_nothing
+          tests/e2e/local/test_grade.py::test_the_printed_commands_show_the_overlap_of_a_node_without_a_lock
+          tests/e2e/test_recover.py::test_invariants_110_and_112_the_file_is_continued_from_one_journal
 
   windows:
     # Nodes do not run on Windows, only the command line does.

@@ -67,7 +67,6 @@ def lose_majority_ahead_of_survivor(project, *options):
 
 
 @pytest.mark.parametrize("project", ["local", pytest.param("docker", marks=long)], indirect=True)
-@pytest.mark.smoke
 def test_invariants_110_and_112_the_file_is_continued_from_one_journal(project):
     lose_majority_ahead_of_survivor(project)
     before = project.output.read_bytes()

@@ -18,6 +18,8 @@ from tests.released.replay import unpack
 from tests.support.files import find_files
 from tests.support.formats import messages_of
 
+pytestmark = pytest.mark.smoke
+
 
 class Stored:
     """A file in memory, as the journal's reader wants it."""

@@ -8,6 +8,8 @@ from typer.exceptions import TyperException
 from tests.released.replay import HERE, RELEASES, cases, find_command, parse, unpack
 from tests.support.cli import votesync
 
+pytestmark = pytest.mark.smoke
+
 
 @pytest.mark.parametrize("release", RELEASES)
 def test_every_command_line_is_accepted(release):

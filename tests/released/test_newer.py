@@ -7,6 +7,8 @@ import pytest
 from tests.released.replay import unpack
 from tests.support.cli import votesync
 
+pytestmark = pytest.mark.smoke
+
 NEWER = {
     "run.json": ('"format": 1', '"format": 9'),
     "votes/cluster_sync_1.log": ('"version":1', '"version":9'),

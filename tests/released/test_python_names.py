@@ -13,6 +13,8 @@ from tests.released.replay import HERE
 from tests.support.files import find_files
 from votesync_cli import Cluster
 
+pytestmark = pytest.mark.smoke
+
 LISTS = find_files(HERE, "*/*python-names.json")  # 1274c96 has none: it offered nothing to programs in Python
 
 

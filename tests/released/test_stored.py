@@ -28,7 +28,12 @@ REMOVED += ["5b816d0/defaults", "5b816d0/recovered", "5b816d0/text-logs"]
 QUICK = ["1bf6994/recovered", "ea60145/text-logs", "5b816d0/standalone"]  # removed too, and tested for every change
 
 
-@pytest.mark.parametrize("name", RUNS)
+def mark_first_and_last_as_smoke(names):
+    """`make test` opens something of the oldest and of the newest release, and leaves the others to `make test-rest`."""
+    return [pytest.param(name, marks=pytest.mark.smoke if name in (names[0], names[-1]) else ()) for name in names]
+
+
+@pytest.mark.parametrize("name", mark_first_and_last_as_smoke(RUNS))
 def test_a_recorded_run_is_verified_explained_drawn_and_reported(name, tmp_path):
     is_archive = name.endswith("run")
     directory, run = (tmp_path, str(HERE / f"{name}.tar.gz")) if is_archive else (unpack(name, tmp_path), "latest")
@@ -47,7 +52,7 @@ def test_a_recorded_run_is_verified_explained_drawn_and_reported(name, tmp_path)
 
 @pytest.mark.parametrize(
     "name",
-    [*KILLED, *QUICK, *(pytest.param(name, marks=pytest.mark.long) for name in REMOVED)],
+    [*mark_first_and_last_as_smoke(KILLED), *QUICK, *(pytest.param(name, marks=pytest.mark.long) for name in REMOVED)],
 )
 def test_a_stored_project_goes_on(name, tmp_path):
     directory = unpack(name, tmp_path)
@@ -69,10 +74,8 @@ def test_a_stored_project_goes_on(name, tmp_path):
 def _verdict(name):
     """What the release itself said about each rule."""
     with tarfile.open(HERE / f"{name}.tar.gz") as tar:
-        *_, newest = sorted(member for member in tar.getnames() if member.endswith("/verdict.json"))
-        stored = tar.extractfile(newest)
-        assert stored is not None
-        return _rules(map(json.dumps, json.load(stored).get("verify", ())))
+        verdicts = {member.name: json.load(tar.extractfile(member)) for member in tar if member.name.endswith("/verdict.json")}
+    return _rules(map(json.dumps, verdicts[max(verdicts)].get("verify", ())))
 
 
 def _rules(lines):

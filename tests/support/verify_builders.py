@@ -73,8 +73,10 @@ def number_history(lines: list[dict[str, Any]]) -> list[dict[str, Any]]:
 
 def write_output(directory: Path, data: bytes) -> Path:
     """Write the shared file, and return its path."""
-    (directory / "output.txt").write_bytes(data)
-    return directory / "output.txt"
+    path = directory / "output.txt"
+    path.unlink(missing_ok=True)  # ext4 waits for the disk if a file is truncated and written again
+    path.write_bytes(data)
+    return path
 
 
 def verdicts(directory: Path, data: bytes, histories: list[Path] | None = None, **evidence) -> dict[str, Verdict]:

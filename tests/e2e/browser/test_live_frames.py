@@ -135,7 +135,6 @@ def press_the_other_buttons(page, cluster):
         pytest.param("docker", 5, BUTTONS, 2, id="docker", marks=pytest.mark.long),
     ],
 )
-@pytest.mark.smoke
 def test_the_caption_agrees_with_the_picture_in_every_frame(
     open_page, tmp_path, request, monkeypatch, engine_name, nodes, buttons, load
 ):

@@ -9,7 +9,6 @@ from tests.support.cli import votesync
 
 
 @pytest.mark.parametrize("seconds", [12, pytest.param(120, marks=pytest.mark.long)])
-@pytest.mark.smoke
 def test_a_run_passes_and_records_its_faults(make_cluster, seconds):
     cluster = make_cluster("chaos", 5)
     done = cluster.cli("chaos", "--engine", "local", "--seed", "11", "--for", f"{seconds}s")

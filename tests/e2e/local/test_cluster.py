@@ -19,6 +19,7 @@ from votesync_cli.operations.rows import Acknowledgement, ServiceRow, StatusRow
 def test_a_cluster_is_loaded_broken_healed_and_verified(tmp_path):
     with Cluster(nodes=3, directory=tmp_path) as cluster:
         assert cluster.send("hello", node=1)["seq"] == 1
+        until(lambda: "hello" in cluster.tail(), "the message in the votes")
         with cluster.load(clients=4, messages=None) as load:
             load.wait(40, LIMIT)
             [dead] = cluster.kill("leader")

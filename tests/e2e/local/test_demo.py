@@ -38,7 +38,6 @@ def place_of(transcript):
 @pytest.mark.parametrize(
     "name", [name if name == "retry" else pytest.param(name, marks=pytest.mark.long) for name in SCENARIOS]
 )
-@pytest.mark.smoke
 def test_a_scenario_ends_with_the_proof_and_leaves_nothing(name):
     transcript = demo(name)
     assert re.search(r"output.txt passes \d+ (of \d+ )?rules", transcript)

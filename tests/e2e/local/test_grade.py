@@ -103,7 +103,6 @@ def test_an_exception_in_a_handler_is_shown_and_its_run_is_kept(tmp_path):
         assert "KeyError: 'mesage'" in votesync(tmp_path, *command).stdout
 
 
-@pytest.mark.smoke
 def test_the_printed_commands_show_the_overlap_of_a_node_without_a_lock(tmp_path):
     done = votesync(
         tmp_path,

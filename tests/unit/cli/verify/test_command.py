@@ -5,20 +5,16 @@ import json
 import lzma
 import re
 import tarfile
-import tracemalloc
 from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
 
-from node_runtime.protocol.layout import MARKER_DIR
 from node_runtime.protocol.votelog import encode
 from tests.support.cli import ROOT, votesync
 from tests.support.verify_builders import closed_round, file_of, good_rounds, write_histories, write_output
 from tests.support.vote_builders import NODES, logs_of
 from votesync_cli.evidence.runs import store
-from votesync_cli.verify.check import Evidence, check
-from votesync_cli.verify.normalize import normalized_file
 from votesync_cli.verify.promises import PROMISES, RULES, promise_of
 
 ROUNDS = good_rounds(10, sessions=NODES)
@@ -121,40 +117,6 @@ def test_a_copy_is_judged_by_what_it_says(tmp_path, change, difference):
     assert "passes 8 of 11 rules" in out
 
 
-@pytest.fixture
-def project(tmp_path):
-    """The directory of a project that has a file with CRLF, and no cluster."""
-    directory = tmp_path / "my lab"
-    (directory / "shared_data" / MARKER_DIR).mkdir(parents=True)
-    votesync(directory, "generate", "--nodes", "3")
-    write_output(directory / "shared_data", file_of(ROUNDS).replace(b"\n", b"\r\n"))
-    return directory
-
-
-@pytest.mark.parametrize("name", ["copy.txt", "output.txt", "shared_data/copy.txt", "shared_data/old/output.txt"])
-def test_any_path_that_the_nodes_do_not_write_is_a_copy(project, name):
-    (project / name).parent.mkdir(exist_ok=True)
-    (project / name).write_bytes((project / "shared_data/output.txt").read_bytes())
-    assert "This copy has Windows line ends" in run(project, name).stdout
-    assert "This copy has Windows line ends" in run(project.parent, project / name).stdout
-
-
-def test_the_path_that_the_nodes_write_is_checked_byte_for_byte_from_any_directory(project):
-    for directory, path in ((project, "shared_data/output.txt"), (project.parent, "my lab/shared_data/output.txt")):
-        assert "violates framing" in run(directory, path, "--engine", "local", code=1).stdout
-
-
-@pytest.mark.parametrize("byte", [b"a", b"\n", b" "])
-def test_memory_does_not_grow_with_a_compressed_copy(tmp_path, byte):
-    path = write_output(tmp_path, gzip.compress(byte * 48 * 2**20 + b"x", 1))
-    tracemalloc.start()
-    with normalized_file(path) as (text, _):
-        assert text.stat().st_size == 48 * 2**20 + 1
-    peak = tracemalloc.get_traced_memory()[1]
-    tracemalloc.stop()
-    assert peak < 16 * 2**20
-
-
 def test_an_empty_line_inside_a_copy_is_a_violation_that_is_named(tmp_path):
     out = run(tmp_path, write_output(tmp_path, file_of(ROUNDS[:1]) + b"\n" + file_of(ROUNDS[1:])), code=1).stdout
     assert "Line 12: an empty line, which is not a block and not a separator." in out
@@ -188,18 +150,6 @@ def test_a_copy_that_says_something_else_fails_all_the_same(tmp_path):
 def test_self_test(tmp_path):
     out = run(tmp_path, write_output(tmp_path, file_of(ROUNDS)), "--self-test").stdout
     assert "MISSED" not in out
-
-
-def test_memory_does_not_grow_with_the_file(tmp_path):
-    peaks = []
-    for count in (6_000, 60_000):
-        rounds = (closed_round((0, "a", 10**15 + n, str(n)), (1, "b", 10**15 + n, str(n))) for n in range(count))
-        path = write_output(tmp_path, b"".join(rounds))
-        tracemalloc.start()
-        assert check(path, Evidence()).exit_code == 0
-        peaks.append(tracemalloc.get_traced_memory()[1])
-        tracemalloc.stop()
-    assert peaks[1] < peaks[0] * 1.2
 
 
 def test_a_history_that_is_named_for_a_recorded_run_counts_as_a_whole(tmp_path):

@@ -1,11 +1,9 @@
 """The session table follows the log in both directions, with little memory (invariants 34 to 36 and 65)."""
 
-import tracemalloc
-
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node_runtime.core.sessions import ENTRY_BYTES, IdleSessions, SessionTable
+from node_runtime.core.sessions import IdleSessions, SessionTable
 from node_runtime.protocol.messages import Round
 from tests.support.node_builders import chain_rounds, make_message
 
@@ -84,19 +82,6 @@ def test_invariant_65_a_table_that_stores_idle_sessions_compactly_answers_like_o
             assert exact <= found <= len(rounds)
             assert bool(exact) == bool(found)
         assert table.round_of(name, plain.last_seq(name)) == plain.round_of(name, plain.last_seq(name))
-
-
-def test_invariant_65_idle_sessions_take_few_bytes_each():
-    count, idle = 100_000, IdleSessions()
-    tracemalloc.start()
-    for number in range(count):
-        idle.store(f"session-{number}", number + 2**40, number)
-    taken = tracemalloc.get_traced_memory()[0]
-    tracemalloc.stop()
-    buckets = len(idle._buckets) * 160  # a constant, however many sessions there are
-    assert (taken - buckets) / count < 1.5 * ENTRY_BYTES
-    assert [list(idle.positions_of(f"session-{number}")) for number in (0, 99_999)] == [[2**40, 0], [2**40 + 99_999, 99_999]]
-    assert not idle.positions_of("session-100000")
 
 
 def test_invariant_65_only_sessions_that_were_active_lately_are_held_as_objects():

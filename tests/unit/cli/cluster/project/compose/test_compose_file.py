@@ -1,6 +1,7 @@
 """The compose file: it can be read back, edits take effect, and errors are reported with their line."""
 
 import contextlib
+import copy
 from pathlib import Path
 
 import pytest
@@ -319,6 +320,8 @@ def test_a_client_is_not_a_node():
         read(THREE).find_node("client_1")
 
 
+DUMPER = getattr(yaml, "CSafeDumper", yaml.SafeDumper)  # the faster one, where PyYAML has it
+PARSED_THREE = yaml.safe_load(THREE)
 JUNK = st.recursive(
     st.none() | st.booleans() | st.integers() | st.text(max_size=5),
     lambda inner: st.lists(inner, max_size=3) | st.dictionaries(st.text(max_size=5), inner, max_size=3),
@@ -333,10 +336,10 @@ JUNK = st.recursive(
     junk=JUNK,
 )
 def test_no_invalid_file_causes_a_traceback(key, junk):
-    document = yaml.safe_load(THREE)
+    document = copy.deepcopy(PARSED_THREE)
     document["services"]["cluster_sync_1"][key] = junk
     with contextlib.suppress(ComposeFileError):  # the only way in which it may say no
-        read(yaml.safe_dump(document))
+        read(yaml.dump(document, Dumper=DUMPER))
 
 
 @pytest.mark.parametrize("node", [{"node": "python my_node.py --text 'a $b'"}, {"node_image": "mine:1"}])
