@@ -14,6 +14,7 @@ from typing import Any, Literal, get_origin, get_type_hints
 
 from node_runtime.errors import ConfigError
 from node_runtime.protocol.config import Address, NodeConfig, TlsFiles, Tunables, format_links, format_peers, format_variable
+from node_runtime.protocol.layout import MARKER_DIR
 from node_runtime.protocol.messages import MAX_NODES
 from votesync_cli.advice import format_command
 from votesync_cli.errors import UsageError, check_range
@@ -228,7 +229,7 @@ class ClusterSpec(Tunables):
             token_file=token_file,
             open_reads=self._is_local and not self.is_secured,
             has_copy=self.copies,
-            marks_dir="/shared/.votesync" if self.copies else None,  # the markers must survive the loss of a copy
+            marks_dir=f"/shared/{MARKER_DIR}" if self.copies else None,  # the markers must survive the loss of a copy
         )
         return {**config.to_env(), "ROUND_WINDOW_MS": f"{self.round_window_ms:g}"}
 
