@@ -64,7 +64,7 @@ def parser() -> argparse.ArgumentParser:
     options.add_argument("--size", type=int, default=16, help="bytes of a message's text (default: 16)")
     options.add_argument("--only", action="append", metavar="NAME", help="compare: systems whose names begin so")
     options.add_argument("--lines", type=int, default=3_000, help="writers: lines of each of the ten processes")
-    options.add_argument("--messages", type=int, default=5_000_000, help="long-log: how long the log gets")
+    options.add_argument("--messages", type=int, default=curves.MARKS[-1], help="long-log: how long the log gets")
     options.add_argument("--blocks", type=int, default=2_000_000, help="verify: blocks of the file")
     options.add_argument("--no-save", action="store_true", help="print the tables only, keep no result")
     return options

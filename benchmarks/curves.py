@@ -14,14 +14,16 @@ from benchmarks.stats import short
 from benchmarks.store import Result, fact, say
 from benchmarks.systems.base import CLOSED, MEMBERS, PIPELINED, Mode, Span
 from benchmarks.systems.votesync import BareCluster, formed
+from node_runtime.net.peers.outbound import STABLE_TICKS
 
 # Five nodes with five sessions and texts of 16 bytes are left out, because `compare` measures them.
 NODES = (3, 9, 15)
 SIZES = (256, 1024, 16384)
 SESSIONS = (100, 1000)
 IN_ALL = CLOSED.clients * PIPELINED.in_flight  # messages under way when pipelined, whatever the number of sessions
-MARKS = (100_000, 1_000_000, 2_000_000, 5_000_000, 10_000_000)
-CHUNK_S = 10.0
+MARKS = (100_000, 1_000_000, 3_000_000, 6_000_000, 12_000_000)
+CHUNK_S = 3.0
+RESTARTS = 7  # at each mark
 MIB = 2**20
 
 
@@ -98,13 +100,13 @@ def compare_leader_with_all(directory: Path, span: Span, repetitions: int) -> Re
 
 
 def long_log(directory: Path, messages: int, writer: str = "winner") -> Result:
-    """Fill a log up to so many messages; at each mark the memory of the nodes, and how long a restart takes."""
+    """Write this many messages. At each of `MARKS`, measure the memory of the nodes and the time of a restart."""
     with formed(directory, MEMBERS, writer) as cluster:
         return {"writer": writer, "points": _grow(cluster, [*(mark for mark in MARKS if mark < messages), messages])}
 
 
 def _grow(cluster: BareCluster, marks: list[int]) -> list[dict[str, Any]]:
-    """Write at full speed, and take the cluster's measure at each of these numbers of messages."""
+    """Write at full speed, and measure the cluster at each of these numbers of messages."""
     points: list[dict[str, Any]] = []
     acked, busy = 0, 0.0
     for mark in marks:
@@ -128,7 +130,7 @@ def _size_of(directory: Path) -> int:
 
 
 def _mark(cluster: BareCluster, acked: int, rate: float) -> dict[str, Any]:
-    """Memory and sizes as they are, then a follower is ended and started again."""
+    """Measure the memory of the nodes and the sizes of their files, and then restart a follower several times."""
     leader = cluster.leader()
     follower = next(node for node in cluster.configs if node != leader)
     rss = dict(zip(cluster.group.running, cluster.group.rss(), strict=True))
@@ -141,7 +143,12 @@ def _mark(cluster: BareCluster, acked: int, rate: float) -> dict[str, Any]:
         "leader_rss_mib": round(rss[f"node{leader}"] / MIB, 1),
         "greatest_rss_mib": round(max(rss.values()) / MIB, 1),
     }
-    return {**point, "restart_s": round(cluster.restart(follower), 2)}
+    restarts = []
+    for _ in range(RESTARTS):
+        time.sleep(STABLE_TICKS / 1e6)  # only a connection that has lasted this long resets the backoff of the other nodes
+        restarts.append(cluster.restart(follower))
+    loaded, rejoined = zip(*restarts, strict=True)
+    return {**point, "loaded_s": loaded, "rejoined_s": rejoined}
 
 
 CURVES: Mapping[str, Callable[[Path, Span, int], Result]] = {"nodes": nodes, "sizes": sizes, "sessions": sessions}

@@ -28,7 +28,7 @@ from pathlib import Path
 from typing import Any
 
 import votesync
-from benchmarks.procs import BenchmarkError, answers, free_ports, processes
+from benchmarks.procs import BenchmarkError, answers, cpu_of, free_ports, processes
 from benchmarks.store import Result, say
 from node_runtime.client.places import locate
 from votesync_cli import Cluster
@@ -52,6 +52,7 @@ class Order:
     stored: int  # messages that a reader may expect
     begin: float
     end: float
+    node_pids: tuple[int, ...]  # of votesync's nodes, the leader first
 
 
 class Meter:
@@ -61,6 +62,7 @@ class Meter:
         self.count = 0
         self.seconds = 0.0
         self.cpu = 0.0
+        self.nodes_cpu: list[float] = []  # the processor time of each of `node_pids` in the same period
         self._order = order
         self._started: float | None = None
 
@@ -70,6 +72,7 @@ class Meter:
         if self._started is None:
             if now >= self._order.begin:
                 self._started = now
+                self.nodes_cpu = [cpu_of(pid) for pid in self._order.node_pids]
                 self.cpu = -time.process_time()
             return True
         self.count += count
@@ -77,6 +80,7 @@ class Meter:
             return True
         self.seconds = now - self._started
         self.cpu += time.process_time()
+        self.nodes_cpu = [cpu_of(pid) - before for pid, before in zip(self._order.node_pids, self.nodes_cpu, strict=True)]
         return False
 
 
@@ -248,11 +252,21 @@ def _versions() -> str:
     return f"nats-server {server}, nats-py {client}"
 
 
+def _find_leader(cluster: Cluster) -> int:
+    return next(status["node"] for status in cluster.status() if status.get("role") == "leader")
+
+
+def _list_node_pids(cluster: Cluster) -> tuple[int, ...]:
+    """Return the process ids of votesync's nodes, the leader's first."""
+    pids = {row["id"]: row["pid"] for row in cluster.ps()}
+    leader_pid = pids.pop(_find_leader(cluster))
+    return leader_pid, *pids.values()
+
+
 def _choose_port(name: str, load: Load, server: int, cluster: Cluster, nats_ports: dict[str, list[int]]) -> int:
     """Return the port to which a client connects, unless it is the library, which chooses its own."""
     if name not in nats_ports:
-        leader = next(status["node"] for status in cluster.status() if status.get("role") == "leader")
-        return cluster.peers[leader].port
+        return cluster.peers[_find_leader(cluster)].port
     if load.at_leader:
         server = asyncio.run(_find_stream_leader(nats_ports[name][0]))
     return nats_ports[name][server]
@@ -275,9 +289,10 @@ def jetstream(directory: Path, seconds: float, repetitions: int) -> Result:
                     servers = [(repetition + number) % SERVERS for number in range(load.processes)]
                     ports = {server: _choose_port(name, load, server, cluster, nats_ports) for server in set(servers)}
                     readable = max(BATCH, stored[name])
+                    pids = _list_node_pids(cluster) if client is append_each and load is LOADS[0] else ()
                     begin = time.monotonic() + START_S
                     orders = [
-                        Order(cluster.directory, load.text, server, ports[server], readable, begin, begin + seconds)
+                        Order(cluster.directory, load.text, server, ports[server], readable, begin, begin + seconds, pids)
                         for server in servers
                     ]
                     meters = _measure(client, orders)
@@ -286,5 +301,7 @@ def jetstream(directory: Path, seconds: float, repetitions: int) -> Result:
                         stored[name] += count
                     row["rates"][name].append(round(sum(meter.count / meter.seconds for meter in meters), 1))
                     row["cpu_us"][name].append(round(1e6 * sum(meter.cpu for meter in meters) / count, 2))
+                    if pids:
+                        row.setdefault("nodes_cpu_us", []).append([round(1e6 * cpu / count) for cpu in meters[0].nodes_cpu])
             say(f"{load.title}: { {name: round(statistics.median(rates)) for name, rates in row['rates'].items()} }")
     return {"versions": versions, "seconds": seconds, "facts": rows}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from pathlib import Path
+from statistics import median
 from typing import TYPE_CHECKING, Any
 
 from benchmarks.ratios import WRITERS, Medians
@@ -72,8 +73,10 @@ def _long_log(result: Result, left: Axes, right: Axes) -> None:
         left.plot(at, [point[name] for point in result["points"]], color=color, marker=mark, label=label)
     left.set(xlabel="million messages", ylabel="RSS, MiB", ylim=(0, None))
     left.legend(fontsize=7)
-    color, mark = LOOKS["other"]
-    right.plot(at, [point["restart_s"] for point in result["points"]], color=color, marker=mark)
+    for name, look in (("loaded", "turns"), ("rejoined", "other")):
+        color, mark = LOOKS[look]
+        right.plot(at, [median(point[f"{name}_s"]) for point in result["points"]], color=color, marker=mark, label=name)
+    right.legend(fontsize=7)
     right.set(xlabel="million messages", ylabel="restart of a node, s", ylim=(0, None))
 
 

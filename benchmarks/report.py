@@ -16,7 +16,7 @@ PAGES: Mapping[Path, Sequence[str]] = {
     ROOT / "docs/reference/performance.md": ["machine", *HEADLINE_PARTS],
     ROOT / "benchmarks/README.md": ["machine", *(name for name in tables.RENDERERS if name not in HEADLINE_PARTS)],
 }
-_RESULT_OF_PART = {"machine": "compare", "systems": "compare"}  # all other parts are named after their benchmark
+_RESULT_OF_PART = {"machine": "compare", **tables.FURTHER_PARTS}  # all other parts are named after their benchmark
 
 
 def report() -> None:

@@ -1,4 +1,4 @@
-"""How long a start takes behind rounds of one message, which is the slowest log to replay."""
+"""How long a node takes to start if each round of its log has one message. Such a log is the slowest to replay."""
 
 from __future__ import annotations
 
@@ -26,8 +26,8 @@ def start(directory: Path, repetitions: int) -> Result:
             while cluster.status(leader)["decided"] < rounds:
                 cluster.load(ONE_AT_A_TIME, Span(2.0, 0.0, 16), [leader])
             follower = next(node for node in cluster.configs if node != leader)
-            seconds = [cluster.restart(follower) for _ in range(repetitions)]
+            seconds = [cluster.restart(follower).loaded for _ in range(repetitions)]
             what = f"{cluster.status(leader)['decided']:,} rounds of one message"
             say(f"{what}: {seconds}")
             facts.append(fact(what, "s", seconds))
-    return {"facts": facts, "notes": ["From the start of the process until the node is healthy and has every decided round."]}
+    return {"facts": facts, "notes": ["From the start of the process until the node has loaded its journal and answers."]}

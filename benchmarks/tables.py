@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from statistics import median
+from statistics import mean, median
 from typing import Any
 
 from benchmarks.ratios import COMPARISONS, WRITERS, Medians
@@ -129,10 +129,22 @@ def facts(result: Result) -> str:
 
 def long_log(result: Result) -> str:
     """A log as it grows: memory, and a restart at each mark."""
-    columns = ("messages", "file MB", "msg/s so far", "RSS MiB, leader", "RSS MiB, largest", "restart s", "journal MB")
-    names = ("messages", "file_mb", "rate", "leader_rss_mib", "greatest_rss_mib", "restart_s", "journal_mb")
-    rows = [[f"{point['messages']:,}", *(short(point[name]) for name in names[1:])] for point in result["points"]]
-    return table(columns, rows)
+    columns = (
+        "messages",
+        "file MB",
+        "msg/s so far",
+        "RSS MiB, leader",
+        "RSS MiB, largest",
+        "journal MB",
+        "loaded, s",
+        "rejoined, s",
+    )
+    rows = []
+    for point in result["points"]:
+        sizes = [short(point[name]) for name in ("file_mb", "rate", "leader_rss_mib", "greatest_rss_mib", "journal_mb")]
+        times = [spread_text(spread(point[name])) for name in ("loaded_s", "rejoined_s")]
+        rows.append([f"{point['messages']:,}", *sizes, *times])
+    return f"{table(columns, rows)}\n\nThe times are {describe_runs(len(point['loaded_s']))}."
 
 
 def writers(result: Result) -> str:
@@ -176,6 +188,20 @@ def jetstream(result: Result) -> str:
     return "\n\n".join(parts)
 
 
+def split_append(result: Result) -> str:
+    """Return the duration and the processor times of one `append`, from the first row of the comparison with JetStream."""
+    alone = result["facts"][0]
+    durations = [1e6 / rate for rate in alone["rates"]["votesync"]]
+    figures = {
+        "from the call until it returns": durations,
+        "processor time of the client": alone["cpu_us"]["votesync"],
+        "processor time of the leader": [leader for leader, *_ in alone["nodes_cpu_us"]],
+        "processor time of each follower": [mean(followers) for _, *followers in alone["nodes_cpu_us"]],
+    }
+    rows = [[what, spread_text(spread(values))] for what, values in figures.items()]
+    return f"{table(('one `append`', 'µs'), rows)}\n\n{describe_runs(len(durations)).capitalize()}."
+
+
 def docker_up(result: Result) -> str:
     """`up` and `down` beside those of Compose, and the processor time of the idle cluster."""
     rows = []
@@ -195,6 +221,7 @@ RENDERERS: Mapping[str, Callable[[Result], str]] = {
     "writers": writers,
     "jetstream": jetstream,
     "systems": all_systems,
+    "append": split_append,
     "round-cost": lambda result: result["text"],
     "nodes": curve,
     "sizes": curve,
@@ -206,9 +233,11 @@ RENDERERS: Mapping[str, Callable[[Result], str]] = {
     "docker-up": docker_up,
     **dict.fromkeys(("up", "failover", "send", "top", "live"), facts),
 }
+# The parts that show the result of a benchmark with another name.
+FURTHER_PARTS = {"systems": "compare", "append": "jetstream"}
 
 
 def render(name: str, result: Mapping[str, Any]) -> str:
     """Return all tables of a benchmark's result, below the machine that it ran on."""
-    parts = [name, "systems"] if name == "compare" else [name]
+    parts = [name, *(part for part, benchmark in FURTHER_PARTS.items() if benchmark == name)]
     return "\n\n".join([machine_line(dict(result)), *(RENDERERS[part](dict(result)) for part in parts)])

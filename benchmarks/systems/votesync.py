@@ -12,7 +12,7 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from benchmarks.procs import Processes, child_environment, free_ports, python
 from benchmarks.systems.base import CLOSED, MEMBERS, PIPELINED, Measure, Meter, Mode, Span, collect, measurement
@@ -21,6 +21,13 @@ from node_runtime.protocol.config import Address, NodeConfig, Tunables
 from node_runtime.protocol.messages import NodeId
 
 _FORMED_S = 60.0
+
+
+class Restart(NamedTuple):
+    """The seconds from the start of a node's process until two later moments."""
+
+    loaded: float  # it has read its journal, has checked the file, and answers
+    rejoined: float  # the leader has connected to it again, and it has every decided round
 
 
 @dataclass(slots=True)
@@ -59,13 +66,13 @@ class BareCluster:
         return next(node for node in self.configs if self.status(node).get("role") == "leader")
 
     def status(self, node: int) -> dict[str, Any]:
-        """What a node says of itself; nothing where it does not answer."""
+        """Return the status of a node, which is empty if the node does not answer."""
         with contextlib.suppress(OSError, ValueError):
             return admin_client.send_request(self.configs[node].data_dir, {"op": "status"}, 2.0)
         return {}
 
     def load(self, mode: Mode, span: Span, nodes: Sequence[int] = ()) -> dict[str, Any]:
-        """Let the clients of `votesync bench` work, at these nodes or at all; their report.
+        """Run the clients of `votesync bench` against these nodes, by default against all, and return their report.
 
         Raises: BenchmarkError.
         """
@@ -80,21 +87,23 @@ class BareCluster:
         meter = Meter(self.group)
         return measurement([self.load(mode, span)], meter)
 
-    def restart(self, node: int) -> float:
-        """Stop a node and start it again; seconds from its start until it has all that is decided and can decide."""
+    def restart(self, node: int) -> Restart:
+        """Stop a node, start it again, and return how long the start took."""
         process = self.group.running[f"node{node}"]
         process.terminate()
         process.wait(60)
         wanted = max(self.status(other).get("decided", 0) for other in self.configs if other != node)
         began = time.monotonic()
         self.start(node)
+        self.group.wait_until(lambda: bool(self.status(node)), 900.0, "an answer of the node")
+        loaded = time.monotonic() - began
 
         def is_back() -> bool:
             status = self.status(node)
             return bool(status.get("healthy")) and status["decided"] >= wanted
 
         self.group.wait_until(is_back, 900.0, "a node that is back")
-        return time.monotonic() - began
+        return Restart(round(loaded, 3), round(time.monotonic() - began, 3))
 
 
 @contextlib.contextmanager
@@ -112,7 +121,7 @@ def formed(directory: Path, nodes: int, writer: str) -> Iterator[BareCluster]:
 
 @contextlib.contextmanager
 def prepared(directory: Path, nodes: int, writer: str) -> Iterator[BareCluster]:
-    """The same, but nothing runs yet."""
+    """Yield a cluster like that of `formed`, whose nodes have not been started."""
     with tempfile.TemporaryDirectory(prefix="votesync-bench-", dir=directory) as place, Processes(Path(place)) as group:
         configs = _configs(Path(place), nodes, writer)
         yield BareCluster(group, configs, {node: config.to_env() for node, config in configs.items()})
@@ -120,7 +129,7 @@ def prepared(directory: Path, nodes: int, writer: str) -> Iterator[BareCluster]:
 
 @contextlib.contextmanager
 def conversation(port: int) -> Iterator[Any]:
-    """With a node: a line there, a reply back."""
+    """Connect to a node, and yield a function that sends it a line and returns the reply."""
     with socket.create_connection(("127.0.0.1", port), timeout=30.0) as link, link.makefile("rwb") as file:
 
         def ask(line: str) -> dict[str, Any]:
@@ -164,11 +173,11 @@ class Votesync:
         self._writer = writer
 
     def missing(self) -> str | None:
-        """It is here."""
+        """Return None, because votesync is always installed."""
         return None
 
     def settings(self) -> Mapping[str, str]:
-        """Defaults but for what is named."""
+        """Return the settings that the tables name. All others have their defaults."""
         loop = "uvloop" if importlib.util.find_spec("uvloop") else "asyncio"
         return {"members": str(MEMBERS), "options": f"WRITER={self._writer}, defaults", "loop": loop}
 

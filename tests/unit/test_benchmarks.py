@@ -119,6 +119,11 @@ def test_a_ratio_is_that_of_the_two_figures_beside_it():
     assert "| one | 162 (100–900) | 102 (50.0–300) | 1.6 × |" in text
 
 
+def test_the_duration_of_an_append_follows_from_the_published_rate():
+    fact = {"rates": {"votesync": [500.0]}, "cpu_us": {"votesync": [100.0]}, "nodes_cpu_us": [[900, 300, 500]]}
+    assert re.findall(r"\| ([\d,]+) \|", tables.split_append({"facts": [fact]})) == ["2,000", "100", "900", "400"]
+
+
 def test_a_single_run_is_not_called_a_median():
     assert "median" not in tables.describe_runs(1)
     assert "medians of 3 runs" in tables.describe_runs(3)
