@@ -393,8 +393,6 @@ def _read_choice(env: Mapping[str, str], name: str, choices: tuple[str, ...]) ->
 
 def format_variable(value: object) -> str:
     """Return the value of a setting as the text of an environment variable."""
-    if isinstance(value, bool):
-        return "true" if value else "false"
     if isinstance(value, float):
         return str(value).removesuffix(".0")
     return str(value)

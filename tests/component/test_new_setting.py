@@ -64,3 +64,4 @@ def test_the_help_has_the_options_with_their_defaults(run):
     text = " ".join(run("up", "--help").stdout.split())
     assert "--retry MS How long to wait before a retry; default: 50." in text
     assert "--no-greet Print a greeting at the start; default: --greet." in text
+    assert "--greeting TEXT The text of the greeting; default: Hello." in text

@@ -126,11 +126,15 @@ ForceOption = Annotated[
 
 
 def _format_usage(name: str) -> str:
-    """Return the flags of a node's tunable, followed by the unit of its value if it is a duration."""
+    """Return the flags of a node's tunable, followed by the name of its value. Typer lists the values of a choice."""
     flag = flag_of(name)
     if SETTING_TYPES[name] is bool:
         return f"{flag}/--no-{flag.removeprefix('--')}"
-    return f"{flag} MS" if name.endswith("_ms") else flag
+    if SETTING_TYPES[name] is str:
+        return f"{flag} TEXT"
+    if SETTING_TYPES[name] in (int, float):
+        return f"{flag} MS" if name.endswith("_ms") else f"{flag} N"
+    return flag
 
 
 class ClusterOptions(dict[str, Any]):

@@ -10,7 +10,7 @@ import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass, field, fields
 from itertools import dropwhile, permutations, takewhile
-from typing import Any, Literal, get_origin, get_type_hints
+from typing import Any, Literal, get_args, get_origin, get_type_hints
 
 from node_runtime.errors import ConfigError
 from node_runtime.protocol.config import Address, NodeConfig, TlsFiles, Tunables, format_links, format_peers, format_variable
@@ -129,6 +129,7 @@ class ClusterSpec(Tunables):
     gid: int = 1000
 
     def __post_init__(self) -> None:
+        self._normalize_choices()
         check_range("--nodes", self.nodes, 1, MAX_NODES)
         check_range("--clients", self.client_count, 0, MAX_NODES)
         check_range("--messages", self.messages, 0, 2**52)
@@ -157,8 +158,17 @@ class ClusterSpec(Tunables):
         except ConfigError as error:
             # The node's error names variables, which users know as options.
             expected = _VARIABLE.sub(lambda name: f"{flag_of(name[0])} ({getattr(self, name[0].lower()):g})", error.takes)
-            value = repr(error.got) if error.variable.lower() in _CHOICES else _format_value(error.got)
-            raise UsageError(f"{flag_of(error.variable)} cannot be {value}.", f"It must be {expected}.") from None
+            raise UsageError(
+                f"{flag_of(error.variable)} cannot be {_format_value(error.got)}.", f"It must be {expected}."
+            ) from None
+
+    def _normalize_choices(self) -> None:
+        """Store each choice in lower case, since the options and the nodes also accept capitals. Raises: UsageError."""
+        for name, choices in _CHOICES.items():
+            value = getattr(self, name)
+            if not isinstance(value, str) or value.lower() not in choices:
+                raise UsageError(f"{flag_of(name)} cannot be {value!r}.", f"It must be {' or '.join(choices)}.")
+            object.__setattr__(self, name, value.lower())
 
     def _check_access(self) -> None:
         if self.listen is not None and not _ADDRESS.match(self.listen):
@@ -328,7 +338,7 @@ SETTINGS = {
 OPTIONS = {name: setting for name, setting in SETTINGS.items() if setting.metadata.get("help")}
 SETTING_TYPES = get_type_hints(ClusterSpec)
 CLIENT_VARIABLES = {name: variable for name, option in OPTIONS.items() if (variable := option.metadata.get("client_variable"))}
-_CHOICES = {name for name, kind in SETTING_TYPES.items() if get_origin(kind) is Literal}
+_CHOICES = {name: get_args(kind) for name, kind in SETTING_TYPES.items() if get_origin(kind) is Literal}
 _ALWAYS_STORED = {"nodes", "clients", "messages", "in_flight", "writer", "base_image", "publish"}
 _ALWAYS_STORED |= {"round_window_ms", "election_min_ms", "election_max_ms", "heartbeat_ms"}
 
@@ -361,7 +371,6 @@ def build_spec(
     if values["rate"] is None and any(options.get(name) is not None for name in ("messages", "in_flight")):
         values["rate"] = 0.0
     try:
-        values |= {name: values[name].lower() for name in _CHOICES}  # the options and the nodes also accept capitals
         return ClusterSpec(cluster=cluster, image=image, uid=uid, gid=gid, **values)
     except (TypeError, AttributeError, ValueError):
         _check_option_types(options)

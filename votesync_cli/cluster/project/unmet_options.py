@@ -54,7 +54,6 @@ _READERS: dict[str, _Reader] = {
     "nodes": lambda project: [len(project.nodes)],
     "clients": lambda project: [len(project.clients)],
     "rate": _read_from_clients("RATE"),
-    "faults": lambda project: [_read_variable(project.links or node, "FAULTS", 0) for node in project.nodes],
     "base_image": lambda project: [project.base_image],
     "copies": lambda project: [project.has_copies],
     "tls": lambda project: [project.is_secured],
@@ -65,4 +64,7 @@ _READERS: dict[str, _Reader] = {
     "node_image": lambda project: [node.image for node in project.nodes],
     **{tunable.name: _read_from_nodes(variable) for variable, tunable in TUNABLES.items()},
     **{name: _read_from_clients(variable, OPTIONS[name].default) for name, variable in CLIENT_VARIABLES.items()},
+    # Custom nodes get neither of these variables. The service `links` gets them instead.
+    "logs": lambda project: [read_tunable((project.links or node).environment, "LOGS") for node in project.nodes],
+    "faults": lambda project: [_read_variable(project.links or node, "FAULTS", 0) for node in project.nodes],
 }

@@ -145,6 +145,13 @@ def test_a_choice_may_have_capitals():
     assert (spec.node_environment(0)["WRITER"], spec.client_environment(0)["LOGS"]) == ("winner", "text")
 
 
+@pytest.mark.parametrize("name", ["writer", "keep", "logs", "node_protocol"])
+@pytest.mark.parametrize("value", ["Txt", "", None, True])
+def test_an_invalid_choice_is_quoted_with_its_option(name, value):
+    with pytest.raises(UsageError, match=f"--{name.replace('_', '-')} cannot be {value!r}"):
+        build_spec({name: value}, {}, cluster="c", image="i", uid=1, gid=2)
+
+
 def test_damaged_settings_are_a_usage_error():
     with pytest.raises(UsageError, match="x-votesync"):
         build_spec({"nodes": "five"}, {}, cluster="c", image="i", uid=1, gid=2)

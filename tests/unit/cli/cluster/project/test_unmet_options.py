@@ -40,3 +40,11 @@ def test_an_option_is_unmet_if_only_the_stored_settings_have_it(name):
         "it reaches no service"
     )
     assert find_unmet_options(OPTIONS, wanted, wanted) == []
+
+
+@pytest.mark.parametrize("name", sorted(OPTIONS.keys() - {"tls", "copies", "keep"}))  # custom nodes refuse these three
+def test_with_custom_nodes_an_option_is_unmet_if_it_would_change_a_service(name):
+    spec = ClusterSpec(cluster="lab", node="a", insecure=True)
+    wanted = build_project(replace(spec, **{name: choose_other_value(name)}))
+    actual = replace(build_project(spec), settings=wanted.settings)
+    assert find_unmet_options([name], actual, wanted) == ([] if actual.services == wanted.services else [name])
