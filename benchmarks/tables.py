@@ -212,7 +212,7 @@ def docker_up(result: Result) -> str:
             _, *cells = _compare_medians(command, [run[command] for run in runs], [run[f"compose {command}"] for run in runs])
             row += cells
         rows.append([*row, f"{runs[0]['idle']:.2f}"])
-    columns = ("nodes", "`up`, s", "Compose, s", "ratio", "`down`, s", "Compose, s", "ratio", "idle, cores")
+    columns = ("nodes", "`up`, s", "`compose up`, s", "ratio", "`down`, s", "`compose down`, s", "ratio", "idle, cores")
     return f"{table(columns, rows)}\n\n{result['versions']}; {describe_runs(len(runs))}. The idle cost is measured once."
 
 
