@@ -50,7 +50,7 @@ def main() -> int:
         print(f"{name:<12} {'broken' if done.returncode else 'held'}, {runs[-1] if runs else 'unknown'} inputs", flush=True)
         if done.returncode:
             broken.append(name)
-            print(done.stderr[-3000:])
+            print(done.stderr[-3000:], done.stdout, sep="\n")  # Atheris prints the traceback to stdout
     return 1 if broken else 0
 
 

@@ -22,6 +22,7 @@ from node_runtime.net.faults.rules import FaultController, LinkFaults
 from node_runtime.protocol import blocks as records
 from node_runtime.protocol import codec, round_codec, votelog
 from node_runtime.protocol.checkpoint import Checkpoint, decode_head, encode_head
+from node_runtime.protocol.client_lines import parse_read
 from node_runtime.protocol.config import NodeConfig
 from node_runtime.protocol.messages import GENESIS, Policy, RoundMessage
 from tests.support.disks import SimulatedDiskFixture, make_rounds, open_journal, write_journal
@@ -94,13 +95,18 @@ class FakeNode:
         self.reply(text)
         self.is_closed = True
 
+    def start_read(self, request: dict[str, Any]) -> None:
+        """Parse a request to read, as a connection does."""
+        offset, _ = parse_read(request)
+        assert offset >= 0
+
     def schedule_processing(self) -> None:
         """Do nothing: no input is ever held back."""
 
 
 def frame(data: bytes) -> None:
     """Decode the bytes as a frame, and as a payload with a valid header and checksum, as a buggy peer would send it."""
-    kind, payload = (data[0] % 10, data[1:]) if data else (0, b"")
+    kind, payload = (data[0] % (max(codec._DECODERS) + 1), data[1:]) if data else (0, b"")
     for whole in (codec._frame(TAG, 1, kind, payload), data):
         try:
             found = decode_frame(whole, TAG)
@@ -125,8 +131,9 @@ def round_(data: bytes) -> None:
 
 
 def native(data: bytes) -> None:
-    """Feed the bytes in chunks to the JSON Lines protocol."""
+    """Feed the bytes in chunks to the JSON Lines protocol, and whole to its fast path."""
     node = FakeNode()
+    JsonHandler(0, node, node).try_fast_path(data)
     handler = JsonHandler(0, node, node)
     rest = b""
     for chunk in _chunks(data):
@@ -265,7 +272,13 @@ TARGETS: dict[str, Callable[[bytes], None]] = {
     for target in (frame, round_, native, text, record, journal, checkpoint, shared_file, evidence, admin, words)
 }
 SEEDS: dict[str, list[bytes]] = {
-    "native": [b'{"op":"append","session":"c2","seq":1,"time":1,"message":"x"}\n', b'{"op":"hello","session":"c2"}\n'],
+    "native": [
+        b'{"op":"append","session":"c2","seq":1,"time":1,"message":"x"}\n',
+        b'{"op":"hello","session":"c2"}\n',
+        b'{"op":"append","session":"c2","seq":1,"messages":[[1,"x"],[2,"y"]]}\n',
+        b'{"op":"read","offset":0,"follow":true}\n',
+        b'{"op":"status"}\n',
+    ],
     "text": [b"id{2}/timestamp{1.5}/message{x}"],
     "shared_file": [b"Container 2 \nMensagem: client 2 time: 1 - message: 3\n" + b"#" * 56 + b"\n"],
     "evidence": [b'{"ts":1.0,"mono":1,"node":0,"event":"start","term":1,"nodes":3}\n'],
