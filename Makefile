@@ -34,7 +34,7 @@ SUITES := $(QUICK_SUITES) $(SLOW_SUITES)
 LONG := long-tests docker-suite crashes sim verdicts 'mutants QUICK=1' 'fuzz SECONDS=10' 'soak SECONDS=600'
 PYTEST := $(BIN)/python -m pytest
 # Tests of real processes mostly wait: four of them keep two cores busy. Quick tests are handed out in piles.
-WORKERS = $(if $(filter smoke released component e2e long-tests,$@),--numprocesses 4 --dist loadgroup,--numprocesses 2 --dist worksteal)
+WORKERS = $(if $(filter released component e2e long-tests,$@),--numprocesses 4 --dist loadgroup,--numprocesses 2 --dist worksteal)
 
 ENGINE ?= auto
 JOBS ?= 2
@@ -74,7 +74,7 @@ $(TESTS): $(RUNS) requirements-dev.txt
 
 ##@ For every change
 
-test: $(TESTS) ## Run the checks, the quick suites and the smoke tests, with real clusters; about 80 seconds on two cores
+test: $(TESTS) ## Run the checks, the quick suites and the smoke tests, with real clusters; about a minute on two cores
 	@$(BIN)/python -m tests.run_all check $(QUICK_SUITES) smoke
 
 test-rest: $(TESTS) ## Run what else a change has to pass before it lands: scripts, the slow suites and tours; about 25 minutes
@@ -115,7 +115,7 @@ $(SUITES): $(TESTS)
 	$(PYTEST) $(if $(filter e2e,$@),tests/hosts tests/windows) tests/$@ -m "$(MARKS)" $(WORKERS)
 
 smoke: $(TESTS) ## Run the tests of the slow suites that are marked as smoke
-	$(PYTEST) $$(grep -rl --include 'test_*.py' mark.smoke tests) -m "smoke and not long" $(WORKERS)
+	$(PYTEST) $$(grep -rl --include 'test_*.py' mark.smoke tests) -m "smoke and not long" --numprocesses 2 --dist loadgroup
 
 tours: $(TESTS) ## Use votesync as an ordinary user on each current engine, or on one: make tours ON=docker|rootless|userns|podman
 	@$(BIN)/python -m tests.engines tour $(ON)

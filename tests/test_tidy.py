@@ -1,6 +1,7 @@
 """The form of the code: short functions and modules, and honest tests. The directions of imports are in pyproject.toml."""
 
 import ast
+import gc
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
@@ -31,7 +32,9 @@ class Source:
 
     @cached_property
     def tree(self) -> ast.Module:
-        return ast.parse(self.text)
+        tree = ast.parse(self.text)
+        gc.freeze()  # the tree is kept until the end, and searching all trees for garbage takes longer than the checks
+        return tree
 
     @cached_property
     def nodes(self) -> list[ast.AST]:

@@ -22,7 +22,6 @@ def totals_of(seeds, *, copies=False):
 
 
 @pytest.mark.parametrize("seeds", [range(30), pytest.param(range(30, 300), marks=pytest.mark.long)], ids=["few", "many"])
-@pytest.mark.smoke
 def test_every_seed_keeps_every_promise_with_copies_of_the_file(seeds):
     assert {"checkpoint", "compacted", "installed"} <= set(totals_of(seeds, copies=True).happened)
 
