@@ -5,16 +5,18 @@ Whichever tool has started it, the same services run afterwards, a majority of t
 """
 
 import os
+import re
 import shutil
 import subprocess
 from itertools import product
 
 import pytest
 
-from tests.e2e.docker.docker_cluster import containers, count_fewest_running, docker, format_compose_up
+from tests.e2e.docker.docker_cluster import containers, count_fewest_running, docker, format_compose_up, wipe
 from tests.released.user_projects import CHANGES, LAST_RELEASES, NODES, OPTIONS, OWN_IMAGE_RECIPE, UserProject, list_projects
 from tests.released.versions import code_of
 from tests.support.waiting import LIMIT, until
+from votesync_cli.cluster.engines.docker.build_context import image_name
 
 UP = "up", "--engine", "docker", "--timeout", str(LIMIT), *OPTIONS
 FOR_EVERY_CHANGE = [
@@ -62,10 +64,27 @@ def are_nodes_healthy(cluster):
     return all(cluster.inspect(node)["State"].get("Health", {}).get("Status") == "healthy" for node in NODES)
 
 
-@pytest.mark.parametrize(("project", "starter"), TABLE)
-def test_up_takes_over_a_project_that_compose_or_a_release_has_started(make_image, make_cluster, tmp_path, project, starter):
-    code = code_of(LAST_RELEASES[project.release], tmp_path / "release")
+@pytest.fixture
+def cluster(make_cluster, base_image):
+    """A project with a name of its own for the base image, from which each version derives the tag of the node image.
+
+    0.6.0 gives that tag to all projects, and an edited file keeps it. So a parallel test could replace this project's image.
+    """
     cluster = make_cluster("users")
+    own_base = f"{cluster.name}-base:1"
+    docker("tag", base_image, own_base)
+    cluster.variables["VOTESYNC_BASE_IMAGE"] = own_base
+    cluster.own_tags = [own_base, image_name(own_base)]
+    yield cluster
+    wipe(cluster.name)
+    for tag in cluster.own_tags:
+        if docker("images", "-q", tag).strip():
+            docker("rmi", "--force", "--no-prune", tag)  # other tests may be using the same layers
+
+
+@pytest.mark.parametrize(("project", "starter"), TABLE)
+def test_up_takes_over_a_project_that_compose_or_a_release_has_started(make_image, cluster, tmp_path, project, starter):
+    code = code_of(LAST_RELEASES[project.release], tmp_path / "release")
     cluster.variables |= {"COMPOSE_PROFILES": "lab", "OWN_USER": f"{os.getuid()}:4321"}
 
     def run(*command):
@@ -73,6 +92,7 @@ def test_up_takes_over_a_project_that_compose_or_a_release_has_started(make_imag
         return subprocess.run(command, cwd=cluster.directory, env=environment, capture_output=True, text=True, check=False)
 
     assert run(*cluster.command("generate", *OPTIONS)).returncode == 0
+    cluster.own_tags.append(re.search(r"votesync-node:\w+", (cluster.directory / "compose.yml").read_text("utf-8"))[0])
     if project.change in {"image", "own build"}:
         shutil.copytree(code / "node_runtime", tmp_path / "context/node_runtime")
         cluster.variables["OWN_IMAGE"] = make_image(
