@@ -8,8 +8,9 @@ A round has four steps:
 
 Messages for an entry: N to N * N, the fewer the more nodes have a message in the round.
 Does not survive: a dead node, even if it comes back, or a lost message. The others wait for ever, even within a round.
+If all nodes are stopped and started again, they continue the file with a new round.
 
-To run it: votesync up --node "python examples/nodes/timestamp_vote.py"
+In votesync's repository, this runs it: votesync up --node "python examples/nodes/timestamp_vote.py"
 """
 
 import asyncio
@@ -26,6 +27,7 @@ ME = int(os.environ["ID"])
 PEERS = {int(node): address for node, _, address in (peer.partition("=") for peer in os.environ["PEERS"].split(","))}
 OUTPUT = Path(os.environ["SHARED_DIR"], "output.txt")
 SEPARATOR = "#" * 56 + "\n"
+WORK = 0  # seconds that a node stays in the critical section before it writes
 WINDOW = 0.2  # seconds that a node without a message waits for one, once another node has begun a round
 PATIENCE = 3  # seconds after which a node says what it is waiting for
 
@@ -73,12 +75,13 @@ async def take_turn(number: int, message: Message, order: list[int]) -> None:
     if place > 0:
         await receive(number, "permission", order[place - 1])
 
-    print(f"ENTER {now()}", flush=True)  # with ENTER and LEAVE, votesync checks that one node writes at a time
+    print(f"ENTER {now()}", flush=True)  # the critical section; `votesync verify` checks that no two of them overlap
+    await asyncio.sleep(WORK)
     if message.seq > count_written(message.session):  # a client without an answer may have sent it to another node too
         say(number, f"I write message {message.seq} of client {message.session}")
         write(f"Container {ME} \nMensagem: client {message.session} time: {message.time} - message: {message.text}\n")
-    if is_last and not read().endswith(f"\n{SEPARATOR}"):
-        write(SEPARATOR)
+    if is_last:
+        write_separator()
     print(f"LEAVE {now()}", flush=True)
 
     if is_last:
@@ -104,6 +107,13 @@ def read() -> str:
 def write(text: str) -> None:
     with OUTPUT.open("ab") as file:
         file.write(text.encode())  # a full disk leaves half of it there, which nobody repairs
+
+
+def write_separator() -> None:
+    """End the last round of the file with a line of #, unless it has one."""
+    text = read()
+    if text and not text.endswith(f"\n{SEPARATOR}"):
+        write(SEPARATOR)
 
 
 def count_written(session: str) -> int:
@@ -183,6 +193,8 @@ async def append(message: Message) -> None:
 
 
 async def main() -> None:
+    if min(PEERS) == ME:
+        write_separator()  # the nodes may have been stopped within a round; no other one writes before it has our timestamp
     await asyncio.start_server(serve_node, os.environ["BIND"], int(os.environ["CLUSTER_PORT"]))
     await asyncio.start_server(serve_client, os.environ["BIND"], int(os.environ["PORT"]))
     async with asyncio.TaskGroup() as tasks:

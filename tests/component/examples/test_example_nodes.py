@@ -238,4 +238,4 @@ def test_an_example_is_one_short_file():
             for name in ([node.module or ""] if isinstance(node, ast.ImportFrom) else [alias.name for alias in node.names])
         }
         assert imports <= sys.stdlib_module_names, path.name
-        assert path.read_text("utf-8").count("\n") <= {"raft": 330, "timestamp_vote": 200}.get(path.stem, 155), path.name
+        assert path.read_text("utf-8").count("\n") <= {"raft": 330, "timestamp_vote": 220}.get(path.stem, 155), path.name
