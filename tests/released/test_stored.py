@@ -19,13 +19,17 @@ RUNS += ["ea60145/compacted-run", "ea60145/defaults-run", "ea60145/recovered-run
 RUNS += ["ea60145/text-logs-run"]
 RUNS += ["5b816d0/compacted-run", "5b816d0/defaults-run", "5b816d0/recovered-run", "5b816d0/foreign", "5b816d0/secured"]
 RUNS += ["5b816d0/text-logs-run", "5b816d0/standalone-run"]
+RUNS += ["b59a5d6/compacted-run", "b59a5d6/defaults-run", "b59a5d6/recovered-run", "b59a5d6/foreign", "b59a5d6/secured"]
+RUNS += ["b59a5d6/text-logs-run", "b59a5d6/standalone-run"]
 NEED_HISTORIES = ("session-order", "no-loss", "no-duplicate", "real-time")
 KILLED = ["1274c96/killed", "549f58a/copies", "229abfe/compacted", "ee370d4/compacted", "c070be3/compacted"]  # all at once
-KILLED += ["1bf6994/compacted", "ea60145/compacted", "5b816d0/compacted"]
+KILLED += ["1bf6994/compacted", "ea60145/compacted", "5b816d0/compacted", "b59a5d6/compacted"]
 REMOVED = ["1274c96/turns", "549f58a/members", "229abfe/defaults", "ee370d4/defaults", "c070be3/defaults"]  # with `down`
 REMOVED += ["ee370d4/recovered", "c070be3/recovered", "1bf6994/defaults", "ea60145/defaults", "ea60145/recovered"]
 REMOVED += ["5b816d0/defaults", "5b816d0/recovered", "5b816d0/text-logs"]
-QUICK = ["1bf6994/recovered", "ea60145/text-logs", "5b816d0/standalone"]  # removed too, and tested for every change
+REMOVED += ["b59a5d6/defaults", "b59a5d6/recovered", "b59a5d6/text-logs"]
+# These were removed too, and are tested for every change.
+QUICK = ["1bf6994/recovered", "ea60145/text-logs", "5b816d0/standalone", "b59a5d6/standalone"]
 
 
 def mark_first_and_last_as_smoke(names):
