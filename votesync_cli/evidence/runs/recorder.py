@@ -63,7 +63,7 @@ def open_run(project: ComposeProject, engine: str, up_options: Mapping[str, Any]
     for old in earlier_runs:
         if old.ended is None:
             store.write_run(replace(old, ended=start.time))  # its cluster disappeared without `down`
-    # Even if the file is still empty, the nodes of a run that ends now write their first rounds into that run's logs.
+    # The old nodes keep working until they are replaced. So the ended run may get rounds, even if the file is still empty.
     has_earlier_rounds = bool(start.size) or start.ended_run is not None
     run = store.add_run(
         store.Run(
@@ -94,19 +94,32 @@ def _versions() -> dict[str, str]:
     }
 
 
-def prepare_run_start(engine: Engine, project: ComposeProject, steps: Sequence[Operation], *, is_new_cluster: bool) -> RunStart:
-    """Note where the next run starts. Call this before `up` changes anything; `is_new_cluster`: no service exists yet.
+def prepare_run_start(
+    engine: Engine, project: ComposeProject, steps: Sequence[Operation], *, is_new_cluster: bool, old_compose: str | None = None
+) -> RunStart:
+    """Note where the next run starts. Call this before `up` changes any service. `is_new_cluster` means that none exists yet.
 
-    Nodes that are replaced lose their logs, so these are gathered first, and a new run begins.
+    Nodes that are replaced lose their logs, so these are gathered first, and a new run begins. `old_compose` is the text that
+    the compose file had, if `up` has already rewritten it.
     """
     started = store.now()
     ended = None
-    removes_nodes = any(step.role == "node" and step.kind in ("recreate", "remove") for step in steps)
-    if removes_nodes and store.current_run(project) is not None:
-        ended = finish_run(engine, project)
+    if any(step.role == "node" and step.kind in ("recreate", "remove") for step in steps):
+        ended = _end_run_of_old_nodes(engine, project, started, old_compose)
     # What the nodes write from now on belongs to the new run.
     size = _measure_written_size(project) if ended is None else ended.size or 0
     return RunStart(started, size, is_new_cluster or ended is not None, ended)
+
+
+def _end_run_of_old_nodes(engine: Engine, project: ComposeProject, now: datetime, old_compose: str | None) -> store.Run | None:
+    """Record and end the run of the existing nodes. If Compose has started them, they have none yet, so open one first."""
+    with store.warn_on_failure("the run is not recorded"):
+        if store.current_run(project) is None:
+            run = open_run(project, engine.name, {}, RunStart(now))
+            if old_compose is not None:
+                project_files.write_file(run.path / store.COMPOSE, old_compose)
+        return finish_run(engine, project)
+    return None
 
 
 def _measure_written_size(project: ComposeProject) -> int:
@@ -194,8 +207,8 @@ def finish_run(engine: Engine, project: ComposeProject, observed: Sequence[Servi
     If the services were stopped for that, `observed` is their state before.
     """
     with store.warn_on_failure("the run is not recorded"):
-        # After a backup took the directory's place, their logs have rounds that the project has not. `verify` can tell
-        # those from the journals, but `explain` would show them as the project's, so no later run may use the logs.
+        # If the directory was replaced by a backup, running nodes still write to the old one. Their logs then have rounds
+        # that are not in the project's file. Mark these logs, so that `explain` does not show those rounds in a later run.
         unrelated = [service.service for service in observed or engine.observe(project) if service.has_other_files]
         run = record_run(engine, project, end=True)
         return store.write_run(replace(run, cut_logs=(*run.cut_logs, *unrelated))) if unrelated else run

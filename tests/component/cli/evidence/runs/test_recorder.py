@@ -303,6 +303,16 @@ def test_the_last_log_lines_of_a_recreated_node_belong_to_the_old_run(lab, engin
     assert not list(begun.ended_run.path.glob(f"{store.STAGING_PREFIX}*"))
 
 
+def test_nodes_that_compose_started_get_a_run_before_they_are_replaced(lab, engine):
+    steps = [Operation("recreate", one.name, "node") for one in lab.nodes]
+    begun = recorder.prepare_run_start(engine, lab, steps, is_new_cluster=False, old_compose="# the old file\n")
+    with recorder.open_run_afterwards(engine, lab, {}, begun):
+        lab.output.write_text(BLOCK * 4)
+    (old,) = store.continued_runs(store.current_run(lab))
+    assert {"votes/cluster_sync_1.log", "votes/cluster_sync_2.log"} <= files(old)
+    assert (old.path / store.COMPOSE).read_text() == "# the old file\n"
+
+
 def test_concurrent_recordings_do_not_interfere(lab, engine, capsys):
     run = recorder.open_run(lab, "memory", {}, RunStart(NOON, 0))
     with project_files.hold_lock(run.path / store.LOCK, 0.0, "busy"), pytest.MonkeyPatch.context() as patch:
