@@ -11,7 +11,9 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from votesync_cli.advice import format_command
+from votesync_cli.chaos.inject import heal_nodes
 from votesync_cli.cluster.deploy.client_groups import announce_client_group
+from votesync_cli.cluster.deploy.fault_hints import name_active_faults
 from votesync_cli.cluster.deploy.membership import change_members
 from votesync_cli.cluster.deploy.plan import Operation, effective_operations, plan, plan_recreation
 from votesync_cli.cluster.deploy.recreation import Cause, Recreation, find_recreations
@@ -21,6 +23,7 @@ from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, NodeStatus, ServiceState
 from votesync_cli.cluster.engines.cluster_id import record_cluster_id
 from votesync_cli.cluster.engines.context import open_engine, read_project
+from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.project import journals
 from votesync_cli.cluster.project.kept_files import describe_kept_files
 from votesync_cli.cluster.project.needed_calls import require_needed_calls
@@ -41,6 +44,7 @@ from votesync_cli.operations.draft import (
     save_draft,
     warn_of_other_version,
 )
+from votesync_cli.operations.faults import record_fault
 from votesync_cli.operations.file_rollback import prepare_file_rollback
 from votesync_cli.operations.hard_links import separate_hard_links
 from votesync_cli.operations.remove import stop_all
@@ -98,7 +102,9 @@ def start_cluster(
         steps = plan(project, before, image_ids=_prepare_images(rollout, rollback=rollback) if before else None)
         rollout.is_upgrade = _changes_version(previous, project, steps) and previous.is_secured == project.is_secured
         recorded_options = {**options, "fresh": True} if fresh else options
-        with _explain_failure(engine, project), _record_run(rollout, previous, steps, before, recorded_options):
+        heal_before_update(engine, previous, steps, before)
+        recording = _record_run(rollout, previous, steps, before, recorded_options, draft.old_text)
+        with _explain_failure(engine, project), recording:
             nodes = execute_plan(rollout, steps, before, wait=wait, rollback=rollback)
         engine.remove_replaced_images(project)
         _warn_of_frozen_outputs(project)
@@ -122,7 +128,8 @@ def plan_start(engine: Engine, global_options: GlobalOptions, draft: ComposeDraf
 def observe_draft(engine: Engine, draft: ComposeDraft, previous: ComposeProject) -> Sequence[ServiceState]:
     """Return the services of a project whose compose file has not been written yet. `previous` is from the file that exists.
 
-    Compose can only tell whether one of its containers matches the existing file. If it does, it has that file's settings.
+    Compose can compare its containers only with the file on the disk. So these are observed with the `previous` project, and
+    a container that matches the old file gets the hash of the old settings.
     """
     observed = engine.observe(draft.project)
     if not draft.needs_write or not any(each.container_facts.is_from_compose for each in observed):
@@ -135,7 +142,10 @@ def observe_draft(engine: Engine, draft: ComposeDraft, previous: ComposeProject)
 
 
 def _changes_version(previous: ComposeProject, project: ComposeProject, steps: Sequence[Operation]) -> bool:
-    """Return whether the nodes get another version of votesync. In an edited file, its image keeps the old name."""
+    """Return whether the nodes get another version of votesync.
+
+    Usually the image's name changes. An edited compose file keeps the old name, and only the image behind it is new.
+    """
     has_new_image = any(step.recreation is not None and step.recreation.cause is Cause.IMAGE for step in steps)
     return previous.image != project.image or (has_new_image and project.has_managed_context)
 
@@ -222,15 +232,33 @@ def _find_misplaced_nodes(observed: Sequence[ServiceState]) -> list[ServiceState
     return [each for each in observed if each.role == "node" and each.may_use_other_files and each.state in ACTIVE_STATES]
 
 
+def heal_before_update(
+    engine: Engine, project: ComposeProject, steps: Sequence[Operation], before: Sequence[ServiceState]
+) -> None:
+    """If the steps replace all existing nodes, which ends every injected fault, heal the faults now and name them.
+
+    Otherwise, a node that is cut off could not rejoin before the last of the others is recreated, and the cluster would have
+    to do without two nodes at a time. Raises: VotesyncError.
+    """
+    nodes = {each.service for each in before if each.role == "node"}
+    replaced = {step.service for step in steps if step.kind in {"recreate", "remove"}}
+    if not nodes or not nodes <= replaced or project.has_custom_nodes:
+        return
+    if faults := name_active_faults(query_node_statuses(engine, project, 2.0)):
+        print_progress(f"Healing {faults} first, because recreating the nodes ends all faults.")
+        record_fault(project, heal_nodes(engine, project, ()))
+
+
 def _record_run(
     rollout: Rollout,
     previous: ComposeProject,
     steps: Sequence[Operation],
     before: Sequence[ServiceState],
     options: Mapping[str, Any],
+    old_compose: str | None = None,
 ) -> contextlib.AbstractContextManager[None]:
     """Return a context for a rollout, which keeps the logs of the nodes that it removes, and opens a run afterwards."""
-    begun = recorder.prepare_run_start(rollout.engine, previous, steps, is_new_cluster=not before)
+    begun = recorder.prepare_run_start(rollout.engine, previous, steps, is_new_cluster=not before, old_compose=old_compose)
     rollout.before_removal = partial(recorder.save_final_log, rollout.engine, previous, begun)
     return recorder.open_run_afterwards(rollout.engine, rollout.project, options, begun)
 

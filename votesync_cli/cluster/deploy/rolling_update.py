@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 
 from votesync_cli.advice import add_project_flags, format_command
+from votesync_cli.cluster.deploy.fault_hints import name_active_faults, prepend_fault_hint
 from votesync_cli.cluster.deploy.plan import Operation
+from votesync_cli.cluster.deploy.readiness import ClusterProgress
 from votesync_cli.cluster.deploy.rollout import Rollout
 from votesync_cli.cluster.engines.base import NodeStatus, ServiceState
 from votesync_cli.cluster.engines.polling import poll_for
 from votesync_cli.errors import TimedOut, VotesyncError
 from votesync_cli.progress import print_progress
 
-REJOIN_SECONDS = 5.0  # after this, a node with new settings is assumed to be unable to talk to those with the old ones
+REJOIN_SECONDS = 5.0  # how long an updated node may run without getting closer to rejoining the cluster
 
 
 def disruptive_steps(run: Rollout, steps: Sequence[Operation], observed: Sequence[ServiceState]) -> list[Operation]:
@@ -31,8 +33,9 @@ def disruptive_steps(run: Rollout, steps: Sequence[Operation], observed: Sequenc
 def _find_working_nodes(run: Rollout, observed: Sequence[ServiceState]) -> set[str]:
     """Return the healthy nodes. If too few are healthy although enough of them run, allow them time for an election."""
     nodes = [each for each in observed if each.role == "node"]
-    # A node that has just lost its network still reports that it is healthy. Nodes with other files have been stopped.
+    # `up` has already stopped the nodes that use other files than the project's.
     running = [each for each in nodes if each.state == "running" and not each.may_use_other_files]
+    # A node that has just lost its network still reports that it is healthy.
     connected = {each.service for each in running if not each.container_facts.is_cut_off}
     healthy = set[str]()
     for _ in poll_for(REJOIN_SECONDS):
@@ -44,14 +47,18 @@ def _find_working_nodes(run: Rollout, observed: Sequence[ServiceState]) -> set[s
 
 
 def roll_update(run: Rollout, steps: Sequence[Operation], *, wait: bool) -> None:
-    """Execute the steps one at a time, each after all members have caught up. The timeout applies to each node separately.
+    """Execute the steps one at a time, each after the members have caught up. The timeout applies to each node separately.
+
+    `steps` recreate the nodes that were working when `up` began.
 
     Raises: VotesyncError. The remaining nodes are then left as they are.
     """
     remaining = list(steps)
+    working = {step.service for step in steps}
     timeout = run.deadline - time.monotonic()
+    absent = set[str]()
     try:
-        while remaining and (members := _wait_for_members(run, wait=wait)):
+        while remaining and (members := _wait_for_members(run, working, absent, wait=wait)):
             leaders = {member.service for member in members if member.get("role") == "leader"}
             remaining.sort(key=lambda step: step.service in leaders)  # the leader last
             run.deadline = time.monotonic() + timeout
@@ -67,36 +74,61 @@ def roll_update(run: Rollout, steps: Sequence[Operation], *, wait: bool) -> None
         run.execute(remaining)
 
 
-def _wait_for_members(run: Rollout, *, wait: bool) -> Sequence[NodeStatus]:
-    """Wait until all members are healthy and have caught up, and return them. Return () if waiting cannot help.
+def _wait_for_members(run: Rollout, working: Set[str], absent: set[str], *, wait: bool) -> Sequence[NodeStatus]:
+    """Wait until the members are healthy and have caught up, and return them. Return () to recreate the rest at once.
+
+    A node that was not `working` before, and does not rejoin now, says nothing about the new settings. If the majority can
+    spare it, it is added to `absent`, and the update continues without it.
 
     Raises: TimedOut, and CommandFailed or EnvironmentFault if a node has exited.
     """
     updated = {step.service for step in run.done if step.recreation is not None and step.recreation.is_update}
-    target_round = None
+    progress = ClusterProgress()
+    target_round = 0
     give_up_at = time.monotonic() + REJOIN_SECONDS
     for _ in run.poll():
         members = _current_members(run.query_nodes())
-        lagging = [member for member in members if not member.is_healthy]
-        is_cut_off = any(member.status and member.service in updated for member in lagging)
-        if not lagging:
+        awaited = [member for member in members if member.service not in absent]
+        unhealthy = [member for member in awaited if not member.is_healthy]
+        lagging = unhealthy
+        if not unhealthy:
             # The target is set only once, since clients keep writing.
-            target_round = target_round or max(member.get("decided", 0) for member in members)
-            lagging = [member for member in members if member.get("decided", 0) < target_round]
+            target_round = target_round or max(member.get("decided", 0) for member in awaited)
+            lagging = [member for member in awaited if member.get("decided", 0) < target_round]
             if not lagging:
                 return members
         if wait:
             run.check_alive("node")
-        if wait and (run.is_upgrade or not is_cut_off):  # some settings, such as TLS, work only once all nodes have them
-            give_up_at = time.monotonic() + REJOIN_SECONDS
-        elif time.monotonic() > give_up_at:
-            return ()
-    reason = lagging[0].problem or lagging[0].get("why") or "it is still catching up"
-    raise TimedOut(
-        f"{lagging[0].service} has not rejoined the cluster: {add_project_flags(reason.rstrip('.'))}.",
+            is_stuck = any(member.status and member.service in updated for member in unhealthy)
+            if progress.update(members) or run.is_upgrade or not is_stuck:
+                give_up_at = time.monotonic() + REJOIN_SECONDS
+                continue
+        if time.monotonic() <= give_up_at:
+            continue
+        names = {member.service for member in lagging}
+        left_count = len(awaited) - len(lagging) - 1  # the nodes that work while the next one is recreated
+        if names.isdisjoint(working) and 2 * left_count > len(members):
+            _report_absences(lagging, members)
+            absent.update(names)
+        elif not wait or not any(member.faults for member in members):
+            return ()  # some settings, such as TLS, work only once all nodes have them
+    hint = (
         f"Run {format_command('up')} again to continue,"
-        " or add --no-wait to recreate the others anyway (docs/guides/upgrades.md).",
+        " or add --no-wait to recreate the others anyway (docs/guides/upgrades.md)."
     )
+    raise TimedOut(_describe_absence(lagging[0]), prepend_fault_hint(hint, members))
+
+
+def _describe_absence(member: NodeStatus) -> str:
+    reason = member.problem or member.get("why") or "it is still catching up"
+    return f"{member.service} has not rejoined the cluster: {add_project_flags(reason.rstrip('.'))}."
+
+
+def _report_absences(absent: Sequence[NodeStatus], members: Sequence[NodeStatus]) -> None:
+    faults = name_active_faults(members)
+    cause = f" The cause may be {faults}." if faults else ""
+    for member in absent:
+        print_progress(f"{_describe_absence(member)}{cause} Continuing without it.")
 
 
 def _current_members(nodes: Sequence[NodeStatus]) -> Sequence[NodeStatus]:

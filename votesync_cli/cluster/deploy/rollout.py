@@ -10,6 +10,7 @@ from functools import partial
 from node_runtime.errors import RECOVER_HINT
 from votesync_cli.advice import add_project_flags, format_command
 from votesync_cli.cluster.deploy.exits import explain_exit
+from votesync_cli.cluster.deploy.fault_hints import prepend_fault_hint
 from votesync_cli.cluster.deploy.membership import transfer_leadership
 from votesync_cli.cluster.deploy.plan import Operation, group_operations, plan_rollback
 from votesync_cli.cluster.deploy.readiness import ClusterProgress, UnmetCondition, unmet_conditions, unrepairable_nodes
@@ -47,7 +48,7 @@ class Rollout:
     _progress: ClusterProgress = field(default_factory=ClusterProgress)
 
     def poll(self) -> Iterator[None]:
-        """Return the head of a polling loop that ends at the deadline."""
+        """Return an iterator for a polling loop. It pauses between the iterations, and ends at the deadline."""
         return poll_until(lambda: self.deadline, _SHORTEST_PAUSE, _LONGEST_PAUSE)
 
     def query_nodes(self) -> Sequence[NodeStatus]:
@@ -167,7 +168,7 @@ class Rollout:
                 return nodes
             if unmet[0].condition == "answer" or self.project.has_custom_nodes:
                 self.check_alive("node")
-            if damaged := unrepairable_nodes(nodes):
+            if not self.project.has_custom_nodes and (damaged := unrepairable_nodes(nodes)):
                 raise CheckFailed(
                     f"The journals of {', '.join(damaged)} are incomplete, which takes a majority of others to repair."
                     " Perhaps they were copied while the nodes were writing (a backup, `git stash`).",
@@ -182,9 +183,9 @@ class Rollout:
         hint = f"Allow more time with --timeout, or run {format_command('up --no-wait')} and see {format_command('status')}."
         if unmet[0].condition == "health":
             hint += f" If a directory was deleted or replaced under running nodes, run {format_command('restart all')}."
-        if all(node.get("leader") is None for node in nodes):
+        if not self.project.has_custom_nodes and all(node.get("leader") is None for node in nodes):
             hint += f" {add_project_flags(RECOVER_HINT)}"
-        raise TimedOut(f"The cluster is not ready: timed out waiting for {progress}{reason}.", hint)
+        raise TimedOut(f"The cluster is not ready: timed out waiting for {progress}{reason}.", prepend_fault_hint(hint, nodes))
 
     def check_alive(self, role: str) -> None:
         """For the role "client", check that no client has failed. For "node", check that no other service has exited.

@@ -10,13 +10,14 @@ from tests.support.memory_engine import MemoryEngine
 from tests.support.projects import generated
 from tests.support.waiting import LIMIT
 from tests.unit.cli.cluster.deploy.test_membership import members
+from votesync_cli.chaos.inject import inject_fault
 from votesync_cli.cluster.deploy import membership, rolling_update
 from votesync_cli.cluster.deploy.plan import effective_operations, plan
 from votesync_cli.cluster.deploy.rollout import Rollout
 from votesync_cli.cluster.engines.base import ContainerFacts, ServiceState
 from votesync_cli.commands.wait import await_clients
 from votesync_cli.errors import CommandFailed, EnvironmentFault, Interrupted, TimedOut, VotesyncError
-from votesync_cli.operations.start import execute_plan, refuse_outage
+from votesync_cli.operations.start import execute_plan, heal_before_update, refuse_outage
 
 
 @pytest.fixture
@@ -281,6 +282,65 @@ def test_a_node_that_cannot_rejoin_stops_an_upgrade_but_not_a_change_of_settings
     with pytest.raises(TimedOut, match="it needs version 9"):
         execute_plan(run, plan(project, before), before, wait=True, rollback=True)
     assert engine.removed() == removed
+
+
+class WithAbsentNode(Outdated):
+    """An outdated cluster whose last node is unhealthy, and stays so when it is recreated."""
+
+    absent = ""
+
+    def __init__(self, project):
+        super().__init__(project)
+        self.absent = project.nodes[-1].name
+
+    def admin_request(self, project, name, request, timeout=5.0):
+        reply = super().admin_request(project, name, request, timeout)
+        return reply | {"healthy": False, "why": "no leader known"} if name == self.absent else reply
+
+
+def test_an_update_of_all_nodes_first_heals_and_names_the_faults_that_it_would_end(project, progress):
+    engine = Outdated(project)
+    inject_fault(engine, project, ["cut", "2"], None, None)
+    before = engine.observe(project)
+    heal_before_update(engine, project, plan(project, before), before)
+    assert engine.reached(project, 2) == {0, 1}
+    assert progress[-1] == 'Healing the fault "cut every link of 2" first, because recreating the nodes ends all faults.'
+
+
+def test_an_update_of_some_nodes_leaves_the_faults_and_stops_before_it_loses_the_majority(project, monkeypatch):
+    monkeypatch.setattr(rolling_update, "REJOIN_SECONDS", 0)
+    engine = WithAbsentNode(project)
+    engine.services["cluster_sync_1"] = replace(engine.services["cluster_sync_1"], config_hash=project.nodes[0].config_hash)
+    inject_fault(engine, project, ["cut", "2"], None, None)
+    before = engine.observe(project)
+    heal_before_update(engine, project, plan(project, before), before)
+    with pytest.raises(TimedOut, match="cluster_sync_3 has not rejoined") as caught:
+        up(engine, project, limit=2)
+    assert caught.value.hint.startswith('The cause may be the fault "cut every link of 2": run `votesync fault heal`.')
+    assert engine.removed() == [3]
+
+
+@pytest.mark.parametrize("wait", [True, False])
+def test_a_node_that_did_not_work_before_does_not_make_the_others_stop_at_once(tmp_path, monkeypatch, progress, wait):
+    monkeypatch.setattr(rolling_update, "REJOIN_SECONDS", 0)
+    project = generated(tmp_path, nodes=5)
+    engine = WithAbsentNode(project)
+    steps = plan(project, engine.observe(project))
+    run = Rollout(engine, project, time.monotonic() + LIMIT)
+    run.execute(steps[4:5])
+    rolling_update.roll_update(run, steps[:4], wait=wait)
+    assert engine.removed() == [5, 2, 3, 4, 1]
+    assert [line for line in progress if "rejoined" in line] == [
+        "cluster_sync_5 has not rejoined the cluster: no leader known. Continuing without it."
+    ]
+
+
+def test_a_node_that_is_catching_up_is_awaited(project, monkeypatch, progress):
+    monkeypatch.setattr(rolling_update, "REJOIN_SECONDS", 0)
+    engine = Outdated(project, *({"healthy": False, "decided": decided} for decided in range(3)))
+    up(engine, project)
+    assert engine.removed() == [2, 3, 1]
+    assert not [line for line in progress if "at once" in line]
 
 
 @pytest.mark.parametrize(
