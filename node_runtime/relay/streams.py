@@ -6,7 +6,8 @@ A connection is two `Stream`s, one for each direction. Each read is split into c
                      (a cut)     (a delay)   (a rate)
 
 `resume` moves them on as far as the faults allow, and runs after every event. Without a fault, a read passes all three in one
-call. No queue ever waits for more input, so a message without an end cannot get stuck.
+call. No queue ever waits for more input, so a message without an end cannot get stuck. The end of the connection follows the
+last chunk, and a cut or a delay holds it back in the same way: a node may take it for a message.
 
 `drop`, `dup` and `reorder` act when a chunk leaves `_waiting`. They hit single lines as long as both directions have had
 nothing but whole lines. On all other connections, and with `transport`, they do what can happen to TCP, which needs no
@@ -99,6 +100,7 @@ class Stream(asyncio.Protocol):
         self._unfinished: tuple[RelayedMessage, list[int]] | None = None
         self._is_attached = False
         self._is_ending = False
+        self._is_end_scheduled = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.source = cast("asyncio.Transport", transport)
@@ -157,6 +159,8 @@ class Stream(asyncio.Protocol):
         if target.is_closing():
             self._discard()
             return
+        if self._is_ending and not is_cut and not self._is_end_scheduled:
+            self._schedule_end(now)
         # One write, since a program may rely on getting with one `recv` what the other one sent with one `send`.
         if due := b"".join(self._delayed.take_due(now)):
             self._gate.write(due)
@@ -207,6 +211,14 @@ class Stream(asyncio.Protocol):
         for due in dues:
             self._latest_due = max(due, self._latest_due)
             self._delayed.put(due, data)
+
+    def _schedule_end(self, now: int) -> None:
+        """Apply a delay to the end of the connection. An empty chunk stands for it, since `resume` waits for all chunks."""
+        self._is_end_scheduled = True
+        rules = [rule for rule in self._faults.rules_to(self._route[1], now) if rule.fault.kind == "delay"]
+        (delay,) = self._faults.plan_delays(self._route[1], now, rules)
+        if delay:
+            self._delayed.put(now + delay, b"")
 
     def _draw_hold(self, rules: list[FaultRule], now: int) -> int | None:
         """Return for how many ticks `reorder` holds the stream back, or None if `drop` resets it."""

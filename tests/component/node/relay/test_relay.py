@@ -11,6 +11,7 @@ import pytest
 from node_runtime.clock import steady_ticks
 from node_runtime.net.faults.rules import FaultRequest
 from node_runtime.protocol.config import Address
+from node_runtime.relay import sockets
 from node_runtime.relay.proxy import Relay
 from tests.support.peers import free_addresses
 from tests.support.waiting import eventually
@@ -248,6 +249,29 @@ async def test_a_narrow_link_delays_bytes_in_proportion_and_their_end():
         assert link.heard == data
         assert steady_ticks() - started >= 500_000, "512 KB at 1 MB/s"
         writer.close()
+
+
+@pytest.mark.parametrize("ending", ["write_eof", "close", "reset"])
+@pytest.mark.parametrize("is_caller", [True, False], ids=["caller", "callee"])
+async def test_a_delay_applies_to_the_end_of_a_connection(is_caller, ending):
+    async with Link() as link, link.node():
+        reader, writer = await link.call()
+        await eventually(lambda: link.writers)
+        link.fault("delay", *((0, 1) if is_caller else (1, 0)), amount=300)
+        ender = writer if is_caller else link.writers[0]
+        started = steady_ticks()
+        if ending == "reset":
+            sockets.reset_on_close(ender.get_extra_info("socket"))
+            ender.transport.abort()
+        else:
+            getattr(ender, ending)()
+        if is_caller:
+            await eventually(lambda: link.ends == 1)
+        else:
+            assert await reader.read() == b""
+        assert steady_ticks() - started >= 300_000
+        writer.close()
+        await eventually(lambda: not link.relay.streams)
 
 
 async def forth(link):
