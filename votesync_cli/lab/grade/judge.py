@@ -28,6 +28,7 @@ from votesync_cli.lab.grade.trial import PhaseOutcome, Trial, TrialMessage
 from votesync_cli.verify.verdict import Report, Status, Verdict
 
 TEXT_PROTOCOL_REASON = "the text protocol cannot show it"
+STALLED_CONTEST_REASON = "the nodes stopped making progress when all of them wanted to write at once"
 _ACCEPTED_MESSAGE_RULE = "an answer counts once the message is in the file"
 
 
@@ -70,7 +71,7 @@ def _judge(trial: Trial, promise: str) -> PromiseGrade:
     broken = next(_violations(trial, promise), None)
     if broken is not None:
         return PromiseGrade(promise, Grade.BROKEN, broken)
-    if promise == named.ONE_WRITER and (doubt := explain_doubt(trial)):
+    if promise == named.ONE_WRITER and (doubt := explain_doubt(trial) or _explain_stalled_contest(trial)):
         return PromiseGrade(promise, Grade.NOT_EXERCISED, reason=doubt, is_in_doubt=True)
     if promise != named.ANSWERED and any(awaited.proves == promise and awaited.late for awaited in trial.phase_outcomes):
         return PromiseGrade(promise, Grade.NOT_EXERCISED, reason="a lost message ended its scenario", is_in_doubt=True)
@@ -230,6 +231,25 @@ def _verdicts(trial: Trial, promise: str) -> Iterator[Verdict]:
 
 
 # --- exercised ---
+
+
+def _explain_stalled_contest(trial: Trial) -> str:
+    """Say so if the nodes stopped while they competed for the lock; "" if they did not.
+
+    A lock that deadlocks on a tie gets through some runs, in which no tie happens. Those must not keep `one-writer` for it,
+    and neither must the sections before the deadlock, or else its grade would depend on luck.
+    """
+    if not trial.is_contest or (trial.blocks and not trial.sections):  # nodes that print no ENTER are told that instead
+        return ""
+    has_stalled = any(_has_stalled(trial, awaited) for awaited in trial.phase_outcomes)
+    return STALLED_CONTEST_REASON if has_stalled else ""
+
+
+def _has_stalled(trial: Trial, awaited: PhaseOutcome) -> bool:
+    """Return whether a phase ended with nodes that were still waiting, and not with a lost or rejected message."""
+    if awaited.has_all_answers:
+        return _may_be_waiting(trial, awaited) and not _has_skipped_messages(trial, awaited)
+    return any(not message.is_rejected for message in _late_messages(trial, awaited))
 
 
 def _explain_not_exercised(trial: Trial, promise: str) -> str:

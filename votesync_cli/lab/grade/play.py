@@ -110,6 +110,7 @@ class TrialPlayer:
             sections=self._trial_cluster.read_sections(),
             splits=tuple(self._splits),
             link_delay=self._scenario.link_delay,
+            is_contest=self._scenario.is_contest,
             nodes=self._setup.nodes,
             has_line_faults=traffic is not None and traffic.totals["line_faults"] > 0,
             wrong_last_seqs=tuple(wrong for client in self._clients.values() for wrong in client.wrong_last_seqs),

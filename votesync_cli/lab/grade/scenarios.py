@@ -71,7 +71,8 @@ class Scenario:
 
     `needs_json`: it is about sequence numbers or lines, which the text protocol does not have.
     `needs_links`: it has a meaning only for custom nodes. `link_delay`: the seconds that every message between the nodes takes
-    at least, from before the first message of a client.
+    at least, from before the first message of a client. `is_contest`: all nodes want to write at once, and nothing else is
+    unusual, so nodes that stop here have a faulty lock.
     """
 
     level: str
@@ -81,6 +82,7 @@ class Scenario:
     needs_json: bool = False
     needs_links: bool = False
     link_delay: float = 0.0
+    is_contest: bool = False
 
     @property
     def promises(self) -> tuple[str, ...]:
@@ -123,7 +125,9 @@ def _steer_and_recover(script: str) -> tuple[Phase, Phase]:
 
 SCENARIOS = {
     "one-client": Scenario("calm", "One client sends to one node.", (Phase(behavior="alone"),)),
-    "all-at-once": Scenario("calm", "Every node has a client, and all send at once.", (Phase(messages=15, stalls=True),)),
+    "all-at-once": Scenario(
+        "calm", "Every node has a client, and all send at once.", (Phase(messages=15, stalls=True),), is_contest=True
+    ),
     "any-text": Scenario("calm", "Messages have accents, quotes and number signs.", (Phase(messages=9, behavior="texts"),), 1),
     "slow-client": Scenario(
         "calm",
@@ -136,6 +140,7 @@ SCENARIOS = {
         "All messages have the same time, and the links are slow, so that all nodes want to write at once.",
         (Phase((f"delay all {LINK_DELAY_MS}ms",), behavior="ties", faults_first=True),),
         link_delay=LINK_DELAY_MS / 1000,
+        is_contest=True,
     ),
     "clocks": Scenario("rough", "The clients' clocks are years apart, and jump.", (Phase(proves=CLOCKS, behavior="skewed"),)),
     "retry": Scenario(

@@ -157,6 +157,7 @@ class Trial:
     sections: tuple[CriticalSection, ...] = ()
     splits: tuple[SplitWriting, ...] = ()
     link_delay: float = 0.0  # as in `Scenario`
+    is_contest: bool = False  # as in `Scenario`
     nodes: int = DEFAULT_NODES
     wrong_last_seqs: tuple[WrongLastSeq, ...] = ()
     peer_messages: int | None = None  # how many the nodes sent each other; None if nobody counted them

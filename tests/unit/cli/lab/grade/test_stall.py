@@ -103,9 +103,38 @@ def test_nodes_that_never_got_to_enter_are_not_told_to_print_enter(tmp_path, sec
     assert "stopped making progress" in judge(stalled_trial(tmp_path, sections=sections), "one-writer").reason
 
 
-def test_nodes_that_wrote_without_entering_are_told_to_print_enter(tmp_path):
+TWO_SECTIONS = (CriticalSection(10, 20, 0), CriticalSection(30, 40, 1))
+
+
+@pytest.mark.parametrize("sections", [(), TWO_SECTIONS], ids=["at-once", "later"])
+def test_a_deadlock_in_a_contest_puts_one_writer_in_doubt_whenever_it_comes(tmp_path, sections):
+    finding = judge(stalled_trial(tmp_path, sections=sections, is_contest=True), "one-writer")
+    assert (finding.grade, finding.is_in_doubt) == ("not exercised", True)
+    assert "when all of them wanted to write" in finding.reason
+
+
+def test_a_lock_that_stops_for_another_reason_than_a_contest_keeps_one_writer(tmp_path):
+    assert judge(stalled_trial(tmp_path, sections=TWO_SECTIONS), "one-writer").grade == "kept"
+
+
+@pytest.mark.parametrize(("missing", "grade"), [(["c0", "c1"], "not exercised"), (["c0"], "kept")])
+def test_nodes_that_answer_first_have_stalled_in_a_contest_only_if_all_have_stopped_writing(tmp_path, missing, grade):
+    messages = [sent_message(f"c{node}", 1, 0.0, 0.01, node=node) for node in (0, 1)]
+    awaited = PhaseOutcome("answered", 2, 10 * SECOND, 10.0, tuple((session, 1) for session in missing), has_all_answers=True)
+    trial = replace(make_trial(tmp_path, b"", *messages), phase_outcomes=(awaited,), sections=TWO_SECTIONS, is_contest=True)
+    assert judge(trial, "one-writer").grade == grade
+
+
+def test_nodes_that_reject_a_message_in_a_contest_have_not_stalled(tmp_path):
+    trial = stalled_trial(tmp_path, sections=TWO_SECTIONS, is_contest=True)
+    rejected = tuple(replace(message, is_rejected=True) for message in trial.messages)
+    assert judge(replace(trial, messages=rejected), "one-writer").grade == "kept"
+
+
+@pytest.mark.parametrize("is_contest", [False, True])
+def test_nodes_that_wrote_without_entering_are_told_to_print_enter(tmp_path, is_contest):
     blocks = make_trial(tmp_path, round_bytes(sent_message("c0", 1, 0.0))).blocks
-    assert "needs ENTER" in judge(stalled_trial(tmp_path, blocks=blocks), "one-writer").reason
+    assert "needs ENTER" in judge(stalled_trial(tmp_path, blocks=blocks, is_contest=is_contest), "one-writer").reason
 
 
 def test_nodes_that_answer_first_and_then_deadlock_are_shown_in_the_same_way(tmp_path):
