@@ -23,6 +23,10 @@ from votesync_cli.lab.grade.scenarios import LEVELS, SCENARIOS, list_scenarios_t
 CLEANUP_SECONDS = 120  # for `grade` to remove its clusters and print its results after the time limit
 COLUMNS = ("student", "outcome", "runs", "runs_left", *PROMISES, "missing", "notes", "score")
 QUOTED_LINES = 5  # of the error message of `grade`
+SILENT_NODES_RULE = (
+    "No promise earns a point, because the nodes never exchanged a message over the addresses in PEERS. "
+    "The assignment is to coordinate them by such messages."
+)
 # `grade` gives up root itself, and not through `su`. Linux then keeps the nodes, although they have the same user, from its
 # memory and from its output.
 RUN_AS_USER = """
@@ -139,24 +143,25 @@ def decide_outcome(summary: Row, required_grades: list[str]) -> str:
     return "not exercised" if "not exercised" in required_grades else "passes"
 
 
-def build_gradescope_results(rows: list[Row], counted: list[str], verdict: str) -> Row:
+def build_gradescope_results(rows: list[Row], counted: list[str], verdict: str, objection: str = "") -> Row:
     """Return Gradescope's results.json: a point for the contract, and one for each of the `counted` promises that is kept.
 
-    An unfinished grading gives no points: the missing runs might break any promise.
+    An `objection` says why no promise earns its point. An unfinished grading gives no points at all: the missing runs might
+    break any promise.
     """
     summary = rows[-1]
     checks = [("The node keeps the contract", not summary["contract"], format_breaches(summary))]
     for promise in rows:
         if "means" in promise and promise["promise"] in counted:
             grade = ": ".join(filter(None, [promise["grade"], promise.get("reason")]))
-            details = [grade, *format_counterexample(rows, promise)]
-            checks.append((promise["means"], promise["grade"] == "kept", details))
+            details = [*filter(None, [grade, objection]), *format_counterexample(rows, promise)]
+            checks.append((promise["means"], promise["grade"] == "kept" and not objection, details))
     tests = []
     for name, is_kept, details in checks:
         has_passed = is_kept and not summary["runs_left"]
         score = {"score": int(has_passed), "max_score": 1, "status": "passed" if has_passed else "failed"}
         tests.append({"name": name, **score, "output": "\n".join(details).strip()})
-    output = "\n".join(filter(None, [summary["sentence"], verdict, *summary["notes"]]))
+    output = "\n".join(filter(None, [summary["sentence"], verdict, objection, *summary["notes"]]))
     return {"output": output, "output_format": "text", "test_output_format": "text", "tests": tests}
 
 
@@ -250,17 +255,22 @@ def grade_student(
     except (NotGraded, OSError, LookupError, ValueError) as error:  # the last two: an unknown user, or a malformed command
         write_not_graded(result, str(error))
         return {"student": student, "outcome": "not graded", "notes": " ".join(str(error).split())}
+    return {"student": student, **write_reports(result, rows, arguments, required)}
+
+
+def write_reports(result: Path, rows: list[Row], arguments: list[str], required: list[str]) -> Row:
+    """Score the lines that `grade` has printed, write report.txt and results.json, and return the cells of the table."""
     summary = rows[-1]
     grades = {row["promise"]: row["grade"] for row in rows if "means" in row}
     outcome = decide_outcome(summary, [grades[promise] for promise in required])
     verdict = f"The assignment requires {', '.join(required)}. Outcome: {outcome}." if required else ""
-    results = build_gradescope_results(rows, required or list_counted_promises(grades, arguments), verdict)
+    objection = SILENT_NODES_RULE if required and summary["silent"] else ""
+    results = build_gradescope_results(rows, required or list_counted_promises(grades, arguments), verdict, objection)
     score = sum(test["score"] for test in results["tests"])
-    verdict = f"{verdict} Score: {score} of {len(results['tests'])}.".strip()
+    verdict = f"{verdict} Score: {score} of {len(results['tests'])}.\n{objection}".strip()
     (result / "report.txt").write_text(format_report(rows, verdict), "utf-8")
     write_results(result, results)
     return {
-        "student": student,
         "outcome": outcome,
         "runs": summary["runs"],
         "runs_left": summary["runs_left"],

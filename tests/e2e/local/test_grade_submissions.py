@@ -102,6 +102,21 @@ def test_only_a_required_promise_that_is_kept_in_a_whole_grading_passes(changes,
     assert read_scores(script["build_gradescope_results"](rows, ["order"], "")) == scores
 
 
+@pytest.mark.parametrize(
+    ("required", "is_silent", "scores"),
+    [(["no-loss"], False, [1, 1]), (["no-loss"], True, [1, 0]), ([], True, [1, 1])],
+)
+def test_nodes_that_never_talk_get_no_point_for_a_required_promise(tmp_path, required, is_silent, scores):
+    summary = {"outcome": "passes", "contract": [], "runs": 1, "runs_left": 0, "sentence": "", "notes": [], "silent": is_silent}
+    rows = [{"promise": "no-loss", "means": "", "grade": "kept"}, summary]
+    cells = runpy.run_path(str(SCRIPT))["write_reports"](tmp_path, rows, ["python node.py"], required)
+    assert (cells["outcome"], cells["no-loss"], cells["missing"], cells["score"]) == ("passes", "kept", "", sum(scores))
+    results = json.loads((tmp_path / "results.json").read_bytes())
+    assert read_scores(results) == scores
+    for text in (tmp_path / "report.txt").read_text("utf-8"), results["output"], results["tests"][1]["output"]:
+        assert ("No promise earns a point" in text) == (0 in scores)
+
+
 def test_a_mistyped_promise_is_refused_before_anybody_is_graded(tmp_path):
     done = subprocess.run([sys.executable, SCRIPT, "a", "b", "--require", "one-writter"], cwd=tmp_path, capture_output=True)
     assert (done.returncode, b"one-writer" in done.stderr) == (2, True)

@@ -38,6 +38,7 @@ class ScenarioResult:
     is_stuck: bool = False
     messages: int = 0
     peer_messages: int | None = None
+    needs_network: bool = False  # the nodes stopped when the network of their containers was cut
     breaches: tuple[FailureReport, ...] = ()
     notes: tuple[str, ...] = ()
     run: Path | None = None
@@ -116,7 +117,7 @@ class CardRow:
 
 @dataclass(frozen=True, slots=True)
 class ScoreCard:
-    """The grades of all runs. `breaches` and `notes` are what the contract check has found.
+    """The grades of all runs. `breaches`, `notes` and `peer_messages` are what the contract check has found.
 
     `has_started` is whether the nodes came to accept clients there. `runs_left` were not played because `grade` was stopped.
     """
@@ -127,6 +128,7 @@ class ScoreCard:
     notes: tuple[str, ...] = ()
     has_started: bool = True
     runs_left: int = 0
+    peer_messages: int = 0
 
     @property
     def rows(self) -> tuple[CardRow, ...]:
@@ -156,8 +158,13 @@ class ScoreCard:
 
     @property
     def are_nodes_silent(self) -> bool:
-        """Whether the nodes sent each other nothing in any run."""
-        return {played.peer_messages for played in self.played} == {0}
+        """Whether the nodes sent each other nothing, in the contract check and in every run whose messages were counted.
+
+        Nodes that need their network do send each other messages, although not to the addresses in PEERS.
+        """
+        if self.peer_messages or any(played.needs_network for played in self.played):
+            return False
+        return {played.peer_messages for played in self.played} - {None} == {0}
 
     @property
     def all_notes(self) -> list[str]:

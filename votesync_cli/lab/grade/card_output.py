@@ -122,6 +122,7 @@ class CardOutput:
             "protocol": self.card.setup.protocol,
             "contract": [breach.to_json() for breach in self.card.contract_breaches],
             "notes": self.card.all_notes,
+            "silent": self.card.are_nodes_silent,
             "outcome": self.card.outcome,
             "runs": 0 if self.card.is_unplayable else len(self.card.played),
             "runs_left": self.card.runs_left,

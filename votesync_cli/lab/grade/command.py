@@ -141,7 +141,9 @@ def _grade(
     if not plan:
         reason = "The text protocol cannot express" if setup.command else "Only a node of your own can play"
         raise Inconclusive(f"{reason} the scenario {names[0]}.", "Choose another one with --scenario.")
-    play_all(ScoreCard(checked.setup, (), breaches, (*notes, *checked.notes), runs_left=len(plan)), plan, runs, report)
+    notes += checked.notes
+    card = ScoreCard(checked.setup, (), breaches, tuple(notes), runs_left=len(plan), peer_messages=checked.peer_messages)
+    play_all(card, plan, runs, report)
 
 
 def _contract_failure_as_run(checked: ContractResult) -> ScenarioResult:

@@ -41,7 +41,7 @@ class ContractResult:
     """The result of the check: `setup` with the node's protocol and timing, and its breaches of the contract.
 
     If no scenario can be played, `run` is the directory of the recorded check, and `messages` how many it had sent.
-    `has_started` is whether every node came to accept clients.
+    `has_started` is whether every node came to accept clients, and `peer_messages` how many messages they sent each other.
     """
 
     setup: GradeSetup
@@ -50,6 +50,7 @@ class ContractResult:
     run: Path | None = None
     messages: int = 0
     has_started: bool = True
+    peer_messages: int = 0
 
     @property
     def can_play(self) -> bool:
@@ -340,7 +341,8 @@ class _Probe:
         answer_time = min(append.seconds for append in appends)
         node_memory = self._trial_cluster.measure_node_memory()
         measured = replace(self.setup, startup=startup, answer_time=answer_time, node_memory=node_memory)
-        return ContractResult(measured, tuple(filter(None, breaches)), tuple(notes))
+        peer_messages = self._trial_cluster.peer_messages() or 0
+        return ContractResult(measured, tuple(filter(None, breaches)), tuple(notes), peer_messages=peer_messages)
 
     def _require_blocks(self) -> None:
         messages = list(self._messages.values())

@@ -215,6 +215,7 @@ def _play_once(setup: GradeSetup, name: str, seed: int, stop: Event, runs: RunSt
             is_stuck=trial.is_stuck or trial.no_effect == NO_LEADER or trial_cluster.has_waited_for_ports,
             messages=len(trial.messages),
             peer_messages=trial.peer_messages,
+            needs_network=any(split.has_stopped for split in trial.splits),
             breaches=tuple(judge_last_seq(wrong).failure_report for wrong in trial.wrong_last_seqs[:1]),
             notes=_notes(trial, trial_cluster, SCENARIOS[name]),
             no_effect=trial.no_effect,

@@ -119,12 +119,19 @@ def test_a_breach_of_the_contract_fails_the_grading_although_all_promises_are_ke
     assert Xml.fromstring(CardOutput(card).to_junit()).find("testsuite/testcase[@classname='contract']/failure") is not None
 
 
-@pytest.mark.parametrize(("counts", "is_said"), [((0, 0), True), ((0, 4), False), ((None, None), False)])
+@pytest.mark.parametrize(("counts", "is_said"), [((0, 0), True), ((0, None), True), ((0, 4), False), ((None, None), False)])
 def test_nodes_that_never_talk_are_pointed_out(counts, is_said):
     card = ScoreCard(
         GradeSetup("node"), tuple(replace(played("retry", 1, no_loss=Grade.KEPT), peer_messages=n) for n in counts)
     )
     assert ("never exchanged a message" in CardOutput(card).sentence) == is_said
+    assert list(CardOutput(card).to_json())[-1]["silent"] == is_said
+
+
+def test_nodes_that_talk_in_the_contract_check_or_past_the_links_are_not_silent():
+    run = replace(played("majority-cut", 1), peer_messages=0)
+    assert not ScoreCard(GradeSetup("node"), (run,), peer_messages=3).are_nodes_silent
+    assert not ScoreCard(GradeSetup("node"), (run, replace(run, needs_network=True))).are_nodes_silent
 
 
 def test_a_scenario_is_named_as_not_exercised_if_none_of_its_runs_had_an_effect():
