@@ -45,8 +45,7 @@ def status(global_options: GlobalOptions, timeout: TimeoutOption = STATUS_TIMEOU
 
 def status_table(project: str, nodes: Sequence[NodeStatus], warning: str = "", problem: str = "") -> CommandResult:
     """Return a row for each node, a line for each unhealthy node and each fault, and the `problem` and `warning`."""
-    columns = ("node", "role", *_NUMBERS)
-    table = Table(columns, tuple(_cells(node, count_lag(node, nodes)) for node in nodes), right=frozenset({"node", *_NUMBERS}))
+    table = _tabulate_nodes(nodes)
     notes = [_UNITS] if any(node.get("decided") is not None for node in nodes) else []
     for node in nodes:
         problems = list(_node_problems(node))
@@ -69,16 +68,25 @@ def status_table(project: str, nodes: Sequence[NodeStatus], warning: str = "", p
     return CommandResult((table, *notes), rows, exit_code=0 if has_majority else 1)
 
 
-def _cells(node: NodeStatus, lag: int | None) -> tuple[str, ...]:
-    reported = node.status or {}
-    numbers = (lag if name == "lag" else reported.get(name) for name in _NUMBERS)
-    if reported:
-        role = describe_role(reported)
-    elif node.state == "running":
-        role = "unreachable"
-    else:
-        role = node.state
-    return str(node.node), role, *("-" if number is None else str(number) for number in numbers)
+def _tabulate_nodes(nodes: Sequence[NodeStatus]) -> Table:
+    """Return the table. That of custom nodes has only the columns that one of them reports."""
+    is_custom = any(node.is_custom for node in nodes)
+    figures = [{**(node.status or {}), "lag": count_lag(node, nodes)} for node in nodes]
+    numbers = [name for name in _NUMBERS if not is_custom or any(row.get(name) is not None for row in figures)]
+    has_roles = not is_custom or any("role" in row for row in figures)
+    rows = []
+    for node, row in zip(nodes, figures, strict=True):
+        cells = ("-" if row.get(name) is None else str(row[name]) for name in numbers)
+        rows.append((str(node.node), _describe_node(node), *cells))
+    return Table(("node", "role" if has_roles else "state", *numbers), tuple(rows), right=frozenset({"node", *numbers}))
+
+
+def _describe_node(node: NodeStatus) -> str:
+    if node.status is None:
+        return "unreachable" if node.state == "running" else node.state
+    if node.is_custom and "role" not in node.status:
+        return "ready" if node.is_healthy else "not ready"
+    return describe_role(node.status)
 
 
 def _node_problems(node: NodeStatus) -> Iterator[str]:

@@ -129,7 +129,7 @@ def _survey_links(project: ComposeProject) -> tuple[str, str] | None:
 def _ran_custom_nodes(project: ComposeProject, observed: Sequence[ServiceState]) -> bool:
     """Return whether custom nodes ran last. They may be built on votesync's node, and then write the same files."""
     if observed:
-        return any(service.role == "links" for service in observed)
+        return project.is_hand_written or any(service.role == "links" for service in observed)
     settings = read_last_run_settings(project.state_dir)
     return bool(settings.get("node") or settings.get("node_image"))
 

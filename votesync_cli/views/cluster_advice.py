@@ -42,7 +42,7 @@ def advise_on_cluster(nodes: Sequence[NodeStatus]) -> str:
     if any(HOLD_ADVICE in str(node.get("why")) for node in nodes):
         timeout, heal = format_command("fault timeout NODE"), format_command("fault heal hold")
         steps.append(f"Begin an election with {timeout}, or let the timers run with {heal}.")
-    if steps or can_elect or any(node.get("leader") is not None for node in nodes):
+    if steps or can_elect or any(node.is_custom or node.get("leader") is not None for node in nodes):
         return " ".join(steps)
     return add_project_flags(RECOVER_HINT)
 

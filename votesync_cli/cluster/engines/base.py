@@ -92,13 +92,14 @@ class ServiceState:
 
 @dataclass(frozen=True, slots=True)
 class NodeStatus:
-    """The status that a node reports, or why it reports none."""
+    """The status that a node reports, or why it reports none. `is_custom` is True if it is not votesync's own node."""
 
     service: str
     node: int
     state: str
     status: Mapping[str, Any] | None
     problem: str = ""
+    is_custom: bool = False
 
     @property
     def name(self) -> str:

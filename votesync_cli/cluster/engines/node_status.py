@@ -2,23 +2,51 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.base import Engine, NodeStatus, ServiceState
+from votesync_cli.cluster.engines.node_probe import REDIRECTS, probe_status
 from votesync_cli.cluster.engines.polling import query_in_parallel
-from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import CommandFailed
 
 
 def ask_node(
     engine: Engine, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0
 ) -> dict[str, object]:
-    """Send a request to a node's admin socket. For custom nodes, send it to the `links` service, which answers for them.
+    """Send a request to a node's admin socket. A custom node has none: the `links` service answers for it, if there is one.
 
     Raises: CommandFailed, TimedOut, EnvironmentFault.
     """
     if links := project.links:
         return engine.admin_request(project, links.name, request | {"node": project.service(name).id}, timeout)
+    if project.is_hand_written:
+        return _ask_unlinked_node(engine, project, project.service(name), request, timeout)
     return engine.admin_request(project, name, request, timeout)
+
+
+def _ask_unlinked_node(
+    engine: Engine, project: ComposeProject, node: Service, request: dict[str, object], timeout: float
+) -> dict[str, object]:
+    """Answer a request about a custom node that has no links, and therefore no faults."""
+    match request.get("op"):
+        case "status" if project.settings.get("node_protocol") == "text":  # it would write a request into the file
+            return {"ok": True, "healthy": True, "why": ""}
+        case "status":
+            return probe_status(lambda: engine.connect_to_node(project, node), timeout)
+        case "faults" | "heal":
+            return {"ok": True, "faults": [], "healed": []}
+    raise no_links_error(project)
+
+
+def no_links_error(project: ComposeProject) -> CommandFailed:
+    """Return the error for a fault in a project whose nodes connect to each other directly."""
+    return CommandFailed(
+        f"The nodes of {project.file.name} connect to each other directly, so votesync cannot disturb their messages.",
+        f"Use {format_command(f'kill {project.nodes[-1].id}')} or {format_command(f'pause {project.nodes[-1].id}')} here."
+        " For faults in the network, start your program with --node in another directory (docs/guides/your-node.md).",
+    )
 
 
 def query_node_statuses(engine: Engine, project: ComposeProject, timeout: float) -> tuple[NodeStatus, ...]:
@@ -52,8 +80,17 @@ def query_node_statuses(engine: Engine, project: ComposeProject, timeout: float)
             status = statuses.get(node.service)
             if node.service in errors:
                 problem = errors[node.service].message
-        nodes.append(NodeStatus(node.service, node.id, node.state, status, "" if status else problem))
+        nodes.append(NodeStatus(node.service, node.id, node.state, status, "" if status else problem, project.has_custom_nodes))
+    if any(node.is_healthy for node in nodes):
+        return tuple(map(_accept_redirection, nodes))
     return tuple(nodes)
+
+
+def _accept_redirection(node: NodeStatus) -> NodeStatus:
+    """Count a node as healthy if it sends its clients on. The caller knows that another node serves them."""
+    if node.status is None or node.get("why") != REDIRECTS:
+        return node
+    return replace(node, status={**node.status, "healthy": True, "why": ""})
 
 
 def observe_nodes(engine: Engine, project: ComposeProject) -> list[ServiceState]:

@@ -16,7 +16,7 @@ from typing import Any, Literal, get_args
 
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.cluster.project.path_text import encode_resolved_path
-from votesync_cli.errors import UsageError
+from votesync_cli.errors import ComposeFileError, UsageError
 
 Role = Literal["links", "node", "client"]
 OUTPUT_FILE = "output.txt"
@@ -140,9 +140,14 @@ class Service:
         return self.role == "node" and "node_runtime" not in self.command
 
     @property
+    def client_port(self) -> str:
+        """The port on which a node accepts clients."""
+        return self.environment.get("PORT") or str(5000 + self.id)
+
+    @property
     def client_address(self) -> str:
         """Where clients in the cluster's network reach a node."""
-        return f"{self.name}:{self.environment.get('PORT') or 5000 + self.id}"
+        return f"{self.name}:{self.client_port}"
 
     @property
     def config_hash(self) -> str:
@@ -188,6 +193,9 @@ class ComposeProject:
     `overrides` take precedence over `file`. Paths are as in docker compose: absolute, with symlinks not resolved.
     `other_services` names the services that are not part of the cluster. They are not in `services`, so no command sees them.
     `with_own_image` names the services to which the user has given an `image`, but no `build` for it.
+
+    `is_hand_written` is True if the nodes are the user's own and no `links` service is between them. Such a file may say things
+    that only Compose can follow. `start_obstacle` is the first of them; it matters only to commands that create services.
     """
 
     name: str
@@ -200,6 +208,16 @@ class ComposeProject:
     converts_windows_paths: bool = False  # COMPOSE_CONVERT_WINDOWS_PATHS, from the shell or from `.env`
     other_services: tuple[str, ...] = ()
     with_own_image: frozenset[str] = frozenset()
+    is_hand_written: bool = False
+    start_obstacle: ComposeFileError | None = field(default=None, compare=False)
+
+    def require_startable(self) -> None:
+        """Make sure that votesync can create the services as the file describes them.
+
+        Raises: ComposeFileError.
+        """
+        if self.start_obstacle is not None:
+            raise self.start_obstacle
 
     @property
     def files(self) -> tuple[Path, ...]:
@@ -218,13 +236,13 @@ class ComposeProject:
 
     @property
     def links(self) -> Service | None:
-        """The proxy through which custom nodes reach each other. None for votesync's nodes, which connect directly."""
+        """The proxy through which custom nodes reach each other. None if the nodes connect directly."""
         return next((service for service in self.services if service.role == "links"), None)
 
     @property
     def has_custom_nodes(self) -> bool:
         """Whether the nodes run a program other than votesync's. They have no admin socket, journal or vote log to rely on."""
-        return self.links is not None
+        return self.is_hand_written or self.links is not None
 
     @property
     def vote_loggers(self) -> tuple[str, ...]:
@@ -353,7 +371,7 @@ class ComposeProject:
             for node in self.nodes:
                 if node.id == int(text):
                     return node
-            raise UsageError(f"There is no node {text} in {self.file.name}.", f"Node ids go from 0 to {len(self.nodes) - 1}.")
+            raise UsageError(f"There is no node {text} in {self.file.name}.", f"Node ids go from {self._id_range}.")
         return self.service(self.to_service_name(text))
 
     def find_node(self, text: str) -> Service:
@@ -363,8 +381,13 @@ class ComposeProject:
         """
         service = self.find_service(text)
         if service.role != "node":
-            raise UsageError(f"{service.name} is a client.", f"Name a node: 0 to {len(self.nodes) - 1}, or its service.")
+            raise UsageError(f"{service.name} is a client.", f"Name a node: {self._id_range}, or its service.")
         return service
+
+    @property
+    def _id_range(self) -> str:
+        ids = [node.id for node in self.nodes]
+        return f"{min(ids, default=0)} to {max(ids, default=0)}"
 
 
 def role_of_command(command: Sequence[str]) -> Role | None:

@@ -66,10 +66,11 @@ class EvidenceOverrides(NamedTuple):
 
 
 class StandaloneFile(NamedTuple):
-    """A shared file that belongs to no project and no recorded run."""
+    """A shared file that belongs to no project and no recorded run. `notes` say why there is no other evidence."""
 
     title: str
     path: Path
+    notes: tuple[str, ...] = ()
 
 
 EvidenceSource = Path | ComposeProject | StandaloneFile  # a path is the directory of a recorded run
@@ -86,7 +87,9 @@ def open_run_evidence(
 ) -> Iterator[RunEvidence]:
     """Find the evidence of a run, project or file. If a project's engine does not answer, the local files are still used."""
     if isinstance(subject, StandaloneFile):
-        yield RunEvidence.from_file(subject.title, subject.path, overrides)
+        found = RunEvidence.from_file(subject.title, subject.path, overrides)
+        found.notes += subject.notes
+        yield found
     elif isinstance(subject, Path):
         yield RunEvidence.from_recorded_run(subject, overrides)
     else:

@@ -12,11 +12,12 @@ from votesync_cli.advice import format_command, format_command_line, quote_word
 from votesync_cli.cluster.engines.context import compose_sources
 from votesync_cli.cluster.project.compose.file import read_project_name
 from votesync_cli.cluster.project.compose.sources import FILE_NAMES, ComposeSources, find_sources
+from votesync_cli.cluster.project.compose.validation import NoNodeService
 from votesync_cli.cluster.project.first_members import load_project
 from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.same_entry import is_same_entry
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
-from votesync_cli.errors import EnvironmentFault, Inconclusive, VotesyncError
+from votesync_cli.errors import EnvironmentFault, Inconclusive, UsageError, VotesyncError
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.evidence import EvidenceSource, StandaloneFile
 from votesync_cli.global_options import GlobalOptions
@@ -45,12 +46,21 @@ def find_evidence_source(
             return project
         _reject_mistaken_file(file, sources, global_options.project)
         return StandaloneFile(file.name, file)
+    usual_file = relative_to_cwd(sources.directory / SHARED_DIR_NAME / OUTPUT_FILE)
     if not needs_votes and not sources.main.exists():
-        return StandaloneFile(
-            read_project_name(sources, global_options.project),
-            relative_to_cwd(sources.directory / SHARED_DIR_NAME / OUTPUT_FILE),
+        return StandaloneFile(read_project_name(sources, global_options.project), usual_file)
+    try:
+        project = load_project(sources, global_options.project)
+    except NoNodeService:
+        if needs_votes or not usual_file.is_file():
+            raise
+        note = f"No service of {sources.main.name} has ID and PEERS, so none counts as a node, and no node's output was read."
+        return StandaloneFile(read_project_name(sources, global_options.project), usual_file, (note,))
+    if project.nodes[0].shared_dir is None:  # in a hand-written file
+        raise UsageError(
+            f"The shared file of {project.nodes[0].name} is in no directory of this machine.",
+            f"Mount one at its SHARED_DIR under `volumes`, such as ./{SHARED_DIR_NAME}:/shared.",
         )
-    project = load_project(sources, global_options.project)
     if needs_votes and (runs := store.runs_of_removed_cluster(project)):
         print_progress(f"The cluster no longer exists. Reading its recorded run {runs[-1].name}.")
         return relative_to_cwd(runs[-1].path)

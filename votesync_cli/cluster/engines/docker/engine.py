@@ -35,6 +35,7 @@ from votesync_cli.cluster.engines.docker.create import (
     has_data_dir,
     parse_container_state,
 )
+from votesync_cli.cluster.engines.docker.custom_nodes import CustomNodeConnector
 from votesync_cli.cluster.engines.docker.execute import ask_directly, ask_through_exec, exec_in_container
 from votesync_cli.cluster.engines.docker.image import (
     ensure_images,
@@ -79,6 +80,7 @@ class DockerEngine(Engine):
         self._shares_kernel = shares_kernel
         self._has_direct_access = False  # whether a node's admin socket was reached without `docker exec`
         self._containers = ContainerFinder(api)
+        self._custom_nodes = CustomNodeConnector(api, may_have_route=shares_kernel and not isolation.rootless)
         self._compose_hashes: ComposeHashes | None = None
         self._hashes_lock = threading.Lock()
 
@@ -102,7 +104,8 @@ class DockerEngine(Engine):
         return cls(api, isolation, shares_kernel=shares_kernel)
 
     def close(self) -> None:
-        self._api.close()
+        with contextlib.closing(self._api):
+            self._custom_nodes.close()
 
     def has_image(self, name: str) -> bool:
         """Return whether this image exists locally."""
@@ -126,6 +129,7 @@ class DockerEngine(Engine):
 
         Raises: EnvironmentFault.
         """
+        project.require_startable()
         if dry_run:
             return predict_images(self._api, project)
         if self._prepared_images is None or self._prepared_images[0] is not project:
@@ -281,7 +285,12 @@ class DockerEngine(Engine):
         return exec_in_container(self._api, self._container_id(project, name), name, command, stdin, timeout)
 
     def connect_to_node(self, project: ComposeProject, node: Service) -> socket.socket:
-        return connect_through_exec(self._api, self._container_id(project, node.name), node)
+        summary = self._containers.find(project, node.name)
+        if not project.has_custom_nodes:
+            return connect_through_exec(self._api, str(summary["Id"]), node, node.client_address)
+        links = self._containers.list_ours(project, [project.links.name]) if project.links else []
+        running_links = next((str(each["Id"]) for each in links if each.get("State") == "running"), None)
+        return self._custom_nodes.connect(project, node, summary, running_links)
 
     def admin_request(
         self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0

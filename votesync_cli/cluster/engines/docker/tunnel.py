@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import socket
+from collections.abc import Sequence
 
 from docker.api.client import APIClient
 
@@ -40,15 +41,19 @@ copy(lambda size: os.read(0, size), node.sendall)
 """
 
 
-def connect_through_exec(api: APIClient, container: str, node: Service) -> socket.socket:
-    """Return a socket that is connected to the client port of the node in this container.
+def connect_through_exec(
+    api: APIClient, container: str, node: Service, address: str, python: Sequence[str] = ("python",)
+) -> socket.socket:
+    """Return a socket that is connected to a node's client port, which this container reaches at `address`.
+
+    `python` is the command that starts Python in the container.
 
     Raises: CommandFailed if the container does not run or the node does not listen, EnvironmentFault.
     """
     frames = ExecFrames()
     output = b""
     with translate_sdk_errors(f"connect to {node.display_name}"), contextlib.ExitStack() as cleanup:
-        created = api.exec_create(container, ["python", "-I", "-S", "-c", PROGRAM, node.client_address], stdin=True)
+        created = api.exec_create(container, [*python, "-I", "-S", "-c", PROGRAM, address], stdin=True)
         far = cleanup.enter_context(start_exec(api, created["Id"]))
         far.settimeout(_START_TIMEOUT)
         with contextlib.suppress(BrokenPipeError):  # it has ended, and its output says why
@@ -58,4 +63,4 @@ def connect_through_exec(api: APIClient, container: str, node: Service) -> socke
             if output == b"\n":
                 return start_tunnel(far, cleanup, frames.decode)
     reason = (frames.stderr or output).decode(errors="replace").strip().rpartition("\n")[2] or "the container has stopped"
-    raise CommandFailed(f"Cannot connect to {node.display_name} in its container: {reason}.", "")
+    raise CommandFailed(f"Cannot connect to {node.display_name}: {reason}.", "")

@@ -78,6 +78,7 @@ class LocalEngine(Engine):
 
         Raises: EnvironmentFault if a published port is taken.
         """
+        project.require_startable()
         if any(not service.command for service in project.services):
             raise EnvironmentFault(
                 "An image runs only on Docker.", 'Use --engine docker, or --node "COMMAND" to run a program.'

@@ -17,10 +17,11 @@ from typing import Literal, get_args
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.compose.document import FLATTEN_HINT, ComposeDocument, fix_line_hint
+from votesync_cli.cluster.project.compose.hand_written import find_start_obstacle, has_unlinked_custom_nodes
 from votesync_cli.cluster.project.compose.ignored_keys import notes_on_service
 from votesync_cli.cluster.project.compose.parser import is_active, read_service
 from votesync_cli.cluster.project.compose.sources import UTF16_BOMS, ComposeSources, normalize_newlines, read_bytes
-from votesync_cli.cluster.project.compose.validation import check_services, unknown_variables
+from votesync_cli.cluster.project.compose.validation import check_nodes, check_services, unknown_variables
 from votesync_cli.cluster.project.compose.variables import UnsetVariable, substitute_variables
 from votesync_cli.cluster.project.node_source import hash_files, read_source
 from votesync_cli.cluster.project.old_versions import add_version_guard
@@ -243,10 +244,16 @@ def _build_project(
     if not isinstance(source.data.get("services"), dict) or not source.data["services"]:
         source.fail(("services",), "the file has no services.")
     active = [service for service in source.data["services"] if is_active(source, service, environment)]
-    by_name = {service: read_service(source, service, sources.directory, environment) for service in active}
+    obstacles: list[ComposeFileError] = []
+    by_name = {service: read_service(source, service, sources.directory, environment, obstacles) for service in active}
     services = [service for service in by_name.values() if service is not None]
     others = tuple(service for service in active if by_name[service] is None)
-    check_services(source, services, others)
+    is_hand_written = has_unlinked_custom_nodes(services, source.settings)
+    if obstacles and not is_hand_written:
+        raise obstacles[0]
+    check_nodes(source, services)
+    if not is_hand_written:
+        check_services(source, services, others)
     notes = [sources.note, *_notes_on_services(source, services, others, sources.directory)]
     notes += _notes_on_file(source, name, others)
     notes.append(describe_other_services(others))
@@ -261,6 +268,8 @@ def _build_project(
         other_services=others,
         overrides=sources.files[1:],
         converts_windows_paths=environment.get("COMPOSE_CONVERT_WINDOWS_PATHS", "").lower() in _TRUE,
+        is_hand_written=is_hand_written,
+        start_obstacle=find_start_obstacle(source, services, others, obstacles) if is_hand_written else None,
     )
 
 

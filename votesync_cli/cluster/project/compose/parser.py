@@ -23,7 +23,7 @@ from votesync_cli.cluster.project.compose.scalars import format_scalar
 from votesync_cli.cluster.project.compose.sources import read_env_file
 from votesync_cli.cluster.project.services import Build, Healthcheck, Logging, Mount, Port, Role, Service, role_of_command
 from votesync_cli.durations import parse_duration
-from votesync_cli.errors import VotesyncError
+from votesync_cli.errors import ComposeFileError, VotesyncError
 
 _SIZE = re.compile(r"(\d{1,19}(?:\.\d+)?)\s*([kmgt]?)i?b?\Z", re.IGNORECASE)
 _FACTOR = {"": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30, "t": 1 << 40}
@@ -200,14 +200,14 @@ class _Fields:
         value = self.raw.get(key)
         if value is None:
             return None
-        return self._convert(convert, value, key)
+        return self.convert(convert, value, key)
 
     def items(self, key: str, convert: Callable[[Any], T]) -> tuple[T, ...]:
         """Return the items of a list, each converted separately."""
         value = self.raw.get(key)
         if value is not None and not isinstance(value, list):
             self.fail(f"`{key}` is {_describe_value(value)}, but it must be a list", key)
-        return tuple(self._convert(convert, item, key, index) for index, item in enumerate(value or ()))
+        return tuple(self.convert(convert, item, key, index) for index, item in enumerate(value or ()))
 
     def pairs(self, key: str) -> dict[str, str | None]:
         """Return a mapping or a list of NAME=value as a mapping of strings."""
@@ -221,17 +221,30 @@ class _Fields:
         """Return the nested mapping under `key`, or an empty one."""
         return _Fields(self.source, self.service, (*self.path, key), self.get(key, _parse_mapping) or {})
 
-    def _convert(self, convert: Callable[[Any], T], value: Any, *path: str | int) -> T:
+    def convert(self, convert: Callable[[Any], T], value: Any, *path: str | int) -> T:
+        """Return the converted value, which is at `path` in this mapping."""
         try:
             return convert(value)
         except ValueError as error:
             self.fail(f"`{path[0]}` is {_describe_value(value)}, but it must be {error}", *path)
 
 
-def read_service(source: ComposeDocument, name: str, directory: Path, environment: Mapping[str, str]) -> Service | None:
+@contextlib.contextmanager
+def collect_error(errors: list[ComposeFileError]) -> Iterator[None]:
+    """End the block at a ComposeFileError, and add that to `errors` instead of raising it."""
+    try:
+        yield
+    except ComposeFileError as error:
+        errors.append(error)
+
+
+def read_service(
+    source: ComposeDocument, name: str, directory: Path, environment: Mapping[str, str], obstacles: list[ComposeFileError]
+) -> Service | None:
     """Read one service. Return None if it is not part of the cluster.
 
-    Relative paths start from `directory`; `environment` supplies variables that have no value.
+    Relative paths start from `directory`; `environment` supplies variables that have no value. What is needed only to create
+    the service, and cannot be read, is left out; its error is added to `obstacles`.
 
     Raises: ComposeFileError.
     """
@@ -249,14 +262,16 @@ def read_service(source: ComposeDocument, name: str, directory: Path, environmen
         source.fail(path, f"{name!r} is not a valid service name.", "Use letters, digits, _ . and -.")
     source.require_valid_values(name)
     fields = _Fields(source, name, path, source.merge_service(name, CLUSTER_SERVICE))
-    if "extends" in raw:
-        fields.fail("votesync does not read `extends`", "extends", hint=FLATTEN_HINT)
     simple = {key: fields.get(key, convert) for key, convert in _SIMPLE_KEYS.items()}
-    build = _read_build(fields, directory, environment)
-    if not simple["image"] and build is None:
-        fields.fail(_NO_IMAGE)
+    build = None
+    with collect_error(obstacles):
+        if "extends" in raw:
+            fields.fail("votesync does not read `extends`", "extends", hint=FLATTEN_HINT)
+        build = _read_build(fields, directory, environment)
+        if not simple["image"] and build is None:
+            fields.fail(_NO_IMAGE)
     simple["image"] = simple["image"] or f"{environment['COMPOSE_PROJECT_NAME']}-{name}"
-    mounts = fields.items("volumes", lambda item: _parse_mount(item, directory, environment))
+    mounts = _read_mounts(fields, directory, environment, obstacles)
     variables = _read_environment(fields, directory, environment)
     command = simple.pop("command") or ()
     return Service(
@@ -429,6 +444,17 @@ def _read_depends_on(fields: _Fields, environment: Mapping[str, str]) -> dict[st
         if exists or dependencies.inner(name).get("required", _parse_bool) is not False:
             conditions[name] = str(raw.get("condition", "service_started"))
     return conditions
+
+
+def _read_mounts(
+    fields: _Fields, directory: Path, environment: Mapping[str, str], obstacles: list[ComposeFileError]
+) -> list[Mount]:
+    """Return the directories of this machine that a service mounts. Any other volume adds an error to `obstacles`."""
+    mounts = []
+    for index, item in enumerate(fields.items("volumes", lambda item: item)):
+        with collect_error(obstacles):
+            mounts.append(fields.convert(lambda value: _parse_mount(value, directory, environment), item, "volumes", index))
+    return mounts
 
 
 def _parse_mount(value: Any, directory: Path, environment: Mapping[str, str]) -> Mount:

@@ -11,10 +11,11 @@ from typing import NoReturn, TypeVar
 
 from node_runtime.errors import ConfigError
 from node_runtime.file_system import identify_path
-from node_runtime.protocol.config import TUNABLES, Address, LinksConfig, LoadConfig, NodeConfig, format_peers
+from node_runtime.protocol.config import TUNABLES, Address, LinksConfig, LoadConfig, NodeConfig, format_peers, parse_peers
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.services import Service
 from votesync_cli.cluster.project.spec import CLIENT_VARIABLES
+from votesync_cli.errors import ComposeFileError
 
 # The variables that the services read, apart from those that a setting declares.
 _OTHER_NODE_VARIABLES = (
@@ -23,6 +24,7 @@ _OTHER_NODE_VARIABLES = (
 )
 _OTHER_CLIENT_VARIABLES = (
     "ID CLUSTER NODES RATE WATCH_RATE SHARED_DIR SESSION TEXT TIMEOUT TLS_CA CLIENT_TOKEN_FILE LOG_BYTES CLIENTS LOGS"
+    " ANSWER_TIMEOUT"
 )
 _LINKS_VARIABLES = "NODES PEERS LINKS DATA_DIR FAULTS PROBE LOGS"
 _VARIABLES = {
@@ -35,6 +37,56 @@ LinkAddresses = Mapping[tuple[int, int], Address]  # (from, to) -> the address t
 T = TypeVar("T", NodeConfig, LoadConfig, LinksConfig)
 
 
+class NoNodeService(ComposeFileError):
+    """The compose file is valid, but none of its services is a node."""
+
+
+def check_nodes(source: ComposeDocument, services: Sequence[Service]) -> None:
+    """Check what every command needs: that there are nodes, each with an ID of its own and a valid PORT.
+
+    Raises: ComposeFileError for the first problem.
+    """
+    nodes = [service for service in services if service.role == "node"]
+    if not nodes:
+        hint = "Name the cluster's file with --file. A node has ID and PEERS in its environment."
+        raise NoNodeService(*source.locate(("services",)), "the file has no node service.", hint)
+    _check_unique(source, nodes, "ID")
+    for node in nodes:
+        if node.is_custom_node and not (node.client_port.isdecimal() and 0 < int(node.client_port) < 1 << 16):
+            _fail(source, node, "PORT", f"PORT cannot be {node.client_port!r}", "It must be a whole number from 1 to 65535.")
+
+
+def check_hand_written_services(source: ComposeDocument, services: Sequence[Service], others: Sequence[str]) -> None:
+    """Check that nodes of the user's would find each other and one shared file. Their other variables are their own.
+
+    Raises: ComposeFileError for the first problem.
+    """
+    nodes = [service for service in services if service.role == "node"]
+    for node in nodes:
+        _check_own_peers(source, node, nodes)
+        if node.shared_dir is None:
+            _fail_without_mount(source, node, "SHARED_DIR", node.environment.get("SHARED_DIR", "/shared"))
+        _check_same_shared_dir(source, node, nodes[0])
+    _check_dependencies(source, services, others)
+
+
+def _check_own_peers(source: ComposeDocument, node: Service, nodes: Sequence[Service]) -> None:
+    """Check that each entry of PEERS leads to the node with that ID. A PEERS in another syntax is the node's own business."""
+    try:
+        peers = parse_peers("PEERS", node.environment.get("PEERS", ""))
+    except ConfigError:
+        return
+    by_id = {other.id: other for other in nodes}
+    for peer, address in peers.items():
+        if peer not in by_id:
+            _fail(source, node, "PEERS", f"PEERS names node {peer}, but no service has ID {peer}")
+        other = by_id[peer]
+        port = other.environment.get("CLUSTER_PORT") or str(address.port)
+        has_name = other is node or address.host in (other.name, *other.aliases)
+        if not has_name or port != str(address.port):
+            _fail(source, node, "PEERS", f"PEERS says that node {peer} is at {address}, but it is at {other.name}:{port}")
+
+
 def check_services(source: ComposeDocument, services: Sequence[Service], others: Sequence[str]) -> None:
     """Check the services of the cluster against each other. `others` names the rest.
 
@@ -42,10 +94,6 @@ def check_services(source: ComposeDocument, services: Sequence[Service], others:
     """
     nodes = [service for service in services if service.role == "node"]
     clients = [service for service in services if service.role == "client"]
-    if not nodes:
-        hint = "Name the cluster's file with --file. A node has ID and PEERS in its environment."
-        source.fail(("services",), "the file has no node service.", hint)
-    _check_unique(source, nodes, "ID")
     configs = {node.name: _parse_config(source, node, NodeConfig.from_env) for node in nodes}
     links = _check_links(source, services, configs)
     has_changed = "first" in source.settings  # then PEERS lists the initial members
@@ -57,6 +105,10 @@ def check_services(source: ComposeDocument, services: Sequence[Service], others:
     _check_unique(source, clients, "SESSION")
     for client in clients:
         _check_client(source, client, configs, has_changed=has_changed)
+    _check_dependencies(source, services, others)
+
+
+def _check_dependencies(source: ComposeDocument, services: Sequence[Service], others: Sequence[str]) -> None:
     names = {service.name for service in services}
     for service in services:
         for name in service.depends_on:
@@ -144,8 +196,18 @@ def _check_peers(
 def _check_mounts(source: ComposeDocument, node: Service, config: NodeConfig) -> None:
     for variable, path in (("SHARED_DIR", config.shared_dir), ("DATA_DIR", config.data_dir)):
         if node.host_path(path) is None:
-            hint = f"Mount a directory there under `volumes`, such as ./somewhere:{path}."
-            _fail(source, node, variable, f"{variable} is {path}, but no volume is mounted there", hint)
+            _fail_without_mount(source, node, variable, path)
+
+
+def _fail_without_mount(source: ComposeDocument, node: Service, variable: str, path: str) -> NoReturn:
+    hint = f"Mount a directory there under `volumes`, such as ./somewhere:{path}."
+    _fail(source, node, variable, f"{variable} is {path}, but no volume is mounted there", hint)
+
+
+def _check_same_shared_dir(source: ComposeDocument, node: Service, first: Service) -> None:
+    if _identify(node.shared_dir) != _identify(first.shared_dir):
+        problem = f"its shared directory differs from that of {first.name}"
+        _fail(source, node, "SHARED_DIR", problem, "Mount the same directory for every node.")
 
 
 def _check_directories(source: ComposeDocument, nodes: Sequence[Service], configs: Mapping[str, NodeConfig]) -> None:
@@ -159,9 +221,8 @@ def _check_directories(source: ComposeDocument, nodes: Sequence[Service], config
         if has_copy and (other := seen.setdefault(_identify(node.shared_dir), node)) is not node:
             hint = "With copies of the file, give each node its own SHARED_DIR."
             _fail(source, node, "SHARED_DIR", f"it has the same SHARED_DIR as {other.name}", hint)
-        if not has_copy and _identify(node.shared_dir) != _identify(nodes[0].shared_dir):
-            problem = f"its shared directory differs from that of {nodes[0].name}"
-            _fail(source, node, "SHARED_DIR", problem, "Mount the same directory for every node.")
+        if not has_copy:
+            _check_same_shared_dir(source, node, nodes[0])
         other = seen.setdefault(_identify(node.data_dir), node)
         if other is not node:
             problem = f"it has the same data directory as {other.name}"

@@ -1,0 +1,63 @@
+"""Recognizes a compose file whose nodes are the user's and have no `links` service, and finds what only Compose can start."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from votesync_cli.cluster.project.compose.document import ComposeDocument
+from votesync_cli.cluster.project.compose.parser import CLUSTER_SERVICE, collect_error
+from votesync_cli.cluster.project.compose.validation import check_hand_written_services
+from votesync_cli.cluster.project.services import IMAGE_REPOSITORY, Service
+from votesync_cli.errors import ComposeFileError
+
+_COMPOSE_HINT = "Start the nodes with `docker compose up --build -d`; votesync's other commands work with them."
+
+
+def has_unlinked_custom_nodes(services: Sequence[Service], settings: Mapping[str, Any]) -> bool:
+    """Return whether the nodes are the user's own, and connect to each other directly. `settings` is `x-votesync`."""
+    if any(service.role == "links" for service in services):
+        return False
+    if "nodes" in settings:  # votesync has generated the file, and has recorded for which program
+        return bool(settings.get("node") or settings.get("node_image"))
+    nodes = [service for service in services if service.role == "node"]
+    return bool(nodes) and not any(map(_runs_votesync, nodes))
+
+
+def find_start_obstacle(
+    source: ComposeDocument, services: Sequence[Service], others: Sequence[str], unread: Sequence[ComposeFileError]
+) -> ComposeFileError | None:
+    """Return why `up` cannot start these services as Compose would, or None. `unread` is what the parser has left out."""
+    only_for_compose = list(unread)
+    for service in services:
+        with collect_error(only_for_compose):
+            _check_supported_keys(source, service)
+    if only_for_compose:
+        only_for_compose[0].hint = _COMPOSE_HINT
+        return only_for_compose[0]
+    try:
+        check_hand_written_services(source, services, others)
+    except ComposeFileError as error:
+        return error
+    return None
+
+
+def _check_supported_keys(source: ComposeDocument, service: Service) -> None:
+    """Refuse the keys without which a node would run another program, or have other names or neighbors."""
+    raw = source.merge_service(service.name, CLUSTER_SERVICE)
+    unsupported = [key for key in ("entrypoint", "network_mode", "links", "volumes_from") if key in raw]
+    if set(raw.get("networks") or ()) - {"default"}:
+        unsupported.append("networks")
+    for key in unsupported:
+        source.fail(("services", service.name, key), f"{service.name}: votesync cannot start a node with this `{key}`.")
+
+
+def _runs_votesync(node: Service) -> bool:
+    """Return whether the file says that a node is votesync's, or the node has left a journal that shows it."""
+    if any("node_runtime" in word for word in node.command):
+        return True
+    if not node.command and node.image.startswith(f"{IMAGE_REPOSITORY}:"):
+        return True
+    has_journal = node.data_dir is not None and os.path.exists(node.data_dir / "promised")
+    return has_journal or "TLS_CERT" in node.environment  # the node contract has no TLS
