@@ -176,5 +176,10 @@ def _check_compose_file(global_options: GlobalOptions) -> Check:
         project = read_project(global_options)
     except VotesyncError as error:
         return Check("compose file", False, error.message, error.hint)
-    detail = f"{path.name}: {plural(len(project.nodes), 'node')}, {plural(len(project.clients), 'client')}"
+    if obstacle := project.start_obstacle:
+        return Check("compose file", False, obstacle.message, obstacle.hint)
+    clients = plural(len(project.clients), "client")
+    if project.leaves_clients_to_compose:
+        clients = plural(len(project.other_services), "other service")
+    detail = f"{path.name}: {plural(len(project.nodes), 'node')}, {clients}"
     return Check("compose file", True, detail)

@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from votesync_cli.cluster.engines.base import EXITED_STATES, ServiceState
+from votesync_cli.cluster.project.services import describe_other_services
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.inspection import list_services
 from votesync_cli.operations.rows import build_service_row, sort_services
+from votesync_cli.progress import print_progress
 from votesync_cli.result import CommandResult, Table
 
 _COLUMNS = ("service", "role", "id", "state", "health", "address")
@@ -20,7 +22,10 @@ def ps(global_options: GlobalOptions) -> CommandResult:
     Examples:
       votesync ps --json
     """
-    return service_table(*list_services(global_options))
+    listing = list_services(global_options)
+    if listing.other_services:
+        print_progress(f"note: {describe_other_services(listing.other_services)}")
+    return service_table(listing.project, listing.engine, listing.services)
 
 
 def service_table(project: str, engine: str, observed: Sequence[ServiceState]) -> CommandResult:

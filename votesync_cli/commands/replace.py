@@ -40,7 +40,8 @@ def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutO
         service = project.find_node(node)
         if project.has_custom_nodes:
             raise UsageError(
-                f"{service.display_name} has no journal to replace.", f"Name a node, by its id: {format_command('replace 2')}."
+                "Only votesync's own nodes can be replaced.",
+                f"To start {service.display_name} again, run {format_command(f'restart {service.id}')}.",
             )
 
         diagnose_project(engine, project).require(Intent.START)

@@ -17,11 +17,12 @@ STATUS_TIMEOUT = 2.0  # seconds
 
 
 class ServiceList(NamedTuple):
-    """The names of a project and of its engine, and the services that exist there."""
+    """The names of a project and of its engine, and the services that exist there. `other_services` are Compose's."""
 
     project: str
     engine: str
     services: Sequence[ServiceState]
+    other_services: Sequence[str] = ()
 
 
 class ClusterStatus(NamedTuple):
@@ -39,7 +40,7 @@ def list_services(global_options: GlobalOptions) -> ServiceList:
     """
     project = read_project_or_empty(global_options)
     with open_engine(global_options, project) as engine:
-        return ServiceList(project.name, engine.name, engine.observe(project))
+        return ServiceList(project.name, engine.name, engine.observe(project), project.other_services)
 
 
 def query_cluster(global_options: GlobalOptions, timeout: float = STATUS_TIMEOUT) -> ClusterStatus:

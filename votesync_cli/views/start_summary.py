@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from votesync_cli.advice import format_command, format_command_list, get_project_flags
+from votesync_cli.advice import format_command, format_command_list, get_project_flags, quote_word
 from votesync_cli.cluster.deploy.plan import Operation, effective_operations
 from votesync_cli.cluster.deploy.readiness import agreed_leader
 from votesync_cli.cluster.engines.base import NodeStatus
@@ -50,8 +50,9 @@ def summarize_start(started: StartResult) -> Said:
         "leader": agreed_leader(started.nodes) if started.nodes else None,
         "output": str(project.output),
     }
-    services = f"{plural(len(project.nodes), 'node')} and {plural(len(project.clients), 'client')}"
-    headline = f"{project.name}: {services} on the {started.engine} engine, {_describe_readiness(started.nodes)}"
+    headline = (
+        f"{project.name}: {project.describe_services()} on the {started.engine} engine, {_describe_readiness(started.nodes)}"
+    )
     if not started.changes:
         headline += " Everything is up to date."
     lines = [headline]
@@ -59,9 +60,22 @@ def summarize_start(started: StartResult) -> Said:
         lines.append(f"That does not cover the nodes' program. After an edit of it, run {format_command('restart all')}.")
     if project.insecure_warning:
         lines.append(project.insecure_warning)
+    if started.changes and project.leaves_clients_to_compose:
+        lines.append(f"To start the other services too, run `{_format_compose_up(project)}`.")
     if started.is_new:
         lines += ["Next:", *_format_next_steps(project)]
     return Said("up", "\n".join(lines), facts)
+
+
+def _format_compose_up(project: ComposeProject) -> str:
+    """Return the command with which Compose starts the services that votesync leaves to it, and does not touch the nodes."""
+    flags = get_project_flags()
+    words = ["docker", "compose"]
+    if flags.project is not None:
+        words += ["-p", project.name]
+    if flags.file is not None:
+        words += ["-f", str(flags.file)]
+    return " ".join(map(quote_word, [*words, "up", "--build", "-d", "--no-deps", *project.other_services]))
 
 
 def _format_next_steps(project: ComposeProject) -> list[str]:
@@ -71,6 +85,11 @@ def _format_next_steps(project: ComposeProject) -> list[str]:
     node = len(project.nodes) - 1 if project.has_custom_nodes else "leader"
     values = {"node": node, "file": f"{project.shared_dir.name}/{output_name}", "duration": _describe_duration(project)}
     steps = [(command.format(**values), description.format(**values)) for command, description in NEXT_STEPS]
+    if project.is_hand_written:
+        steps = [step for step in steps if step[0] != "wait" or project.clients]
+    if project.has_custom_nodes:
+        steps[0] = "tail", "watch what the nodes print; Ctrl-C ends only the view"
+        steps[1] = "live", "watch the nodes in the browser"
     return format_command_list(steps, replace(get_project_flags(), engine=None))  # `up` has recorded the engine
 
 

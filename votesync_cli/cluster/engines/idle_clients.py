@@ -11,6 +11,8 @@ from votesync_cli.result import plural
 
 def idle_clients_reason(engine: Engine, project: ComposeProject) -> str:
     """Return why no client is sending. Empty if one runs, if some were not created yet, or if the engine cannot tell."""
+    if project.leaves_clients_to_compose:
+        return ""
     if not project.clients:
         return "This cluster has no clients."
     names = {client.name for client in project.clients}

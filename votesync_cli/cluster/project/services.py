@@ -16,7 +16,9 @@ from typing import Any, Literal, get_args
 
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.cluster.project.path_text import encode_resolved_path
+from votesync_cli.cluster.project.spec import node_service_name
 from votesync_cli.errors import ComposeFileError, UsageError
+from votesync_cli.result import plural
 
 Role = Literal["links", "node", "client"]
 OUTPUT_FILE = "output.txt"
@@ -245,6 +247,16 @@ class ComposeProject:
         return self.is_hand_written or self.links is not None
 
     @property
+    def leaves_clients_to_compose(self) -> bool:
+        """Whether its clients, if it has any, are among the `other_services`, which only Compose starts and observes."""
+        return self.is_hand_written and bool(self.other_services) and not self.clients
+
+    def describe_services(self) -> str:
+        """Return how many nodes and clients it has, such as "3 nodes and 1 client"."""
+        nodes = plural(len(self.nodes), "node")
+        return nodes if self.leaves_clients_to_compose else f"{nodes} and {plural(len(self.clients), 'client')}"
+
+    @property
     def vote_loggers(self) -> tuple[str, ...]:
         """The services that write vote logs: the nodes, and the `links` proxy, which logs the faults of custom nodes."""
         return tuple(service.name for service in (*self.nodes, self.links) if service is not None)
@@ -356,6 +368,14 @@ class ComposeProject:
             raise UsageError(f"{name} is neither a node nor a client.", "Use `docker compose` for it.")
         raise UsageError(f"There is no service {name!r} in {self.file.name}.", f"Services: {_abbreviate_names(self.services)}.")
 
+    def to_evidence_name(self, name: str) -> str:
+        """Return the name of a service in the evidence of a run, whose readers take a node's id from its name.
+
+        A hand-written file may give its nodes any names. Each is recorded under the one that `generate` would give it.
+        """
+        ids = [node.id for node in self.nodes if node.name == name and self.is_hand_written]
+        return node_service_name(ids[0]) if ids else name
+
     def to_service_name(self, text: str) -> str:
         """Return the service's name if `text` names one of the project's containers, or else `text` itself."""
         names = {*self.other_services, *(service.name for service in self.services)}
@@ -405,7 +425,7 @@ def parse_container_name(project: str, text: str) -> str | None:
 
 
 def describe_other_services(names: Sequence[str]) -> str:
-    """Return the sentence with which `up` and `down` say that they leave these services alone. Empty if there are none."""
+    """Return the sentence with which `up`, `ps` and `down` say that they leave these services alone; empty for none."""
     if not names:
         return ""
     return f"Left to `docker compose`, as neither node nor client: {', '.join(names)}."

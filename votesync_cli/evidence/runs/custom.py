@@ -38,8 +38,7 @@ def read_custom_run(evidence: RunEvidence, index: VoteLogIndex) -> Recording | N
 
     Raises: OSError, VotesyncError.
     """
-    has_custom_nodes = evidence.logs.has_links  # only they are connected through the relay
-    if not has_custom_nodes or index.rounds:
+    if not evidence.logs.has_links or index.rounds:
         return None
     recording = index.read_outline()
     # The relay logs only faults. Any other event comes from a node, which therefore does write a vote log.

@@ -33,6 +33,7 @@ from votesync_cli.evidence.runs.earlier_runs import (
 from votesync_cli.evidence.runs.extent import file_size, files_in, measure_extent
 from votesync_cli.evidence.runs.logs import LINKS_LOG, ClusterLogs, LogFiles, read_file_lines
 from votesync_cli.evidence.runs.lost_votes import explain_lost_votes
+from votesync_cli.evidence.runs.printed import PRINTED_FILE
 from votesync_cli.evidence.runs.sharing import unshare_files
 from votesync_cli.evidence.runs.verdicts import RunVerdict, hash_checked_bytes, read_verdict, write_verdict
 from votesync_cli.evidence.votelog.clocks import Clocks
@@ -165,7 +166,8 @@ class RunEvidence:
         file = shared / OUTPUT_FILE
         earlier = find_runs_before(run, file) if run else ()
         history = overrides.history or shared / HISTORY_DIR
-        logs = LogFiles(LogFiles.from_paths(votes).paths, files_in(directory / store.CLIENTS / LINKS_LOG))
+        clients = directory / store.CLIENTS
+        logs = LogFiles(LogFiles.from_paths(votes).paths, files_in(clients / LINKS_LOG), (clients / PRINTED_FILE).is_file())
         found = cls(directory.resolve().name, file, file_size(file), history, None, overrides, logs, earlier_runs=earlier)
         found.run = run
         found.directory = directory

@@ -21,6 +21,7 @@ from node_runtime.protocol.block_parser import BLOCK_START, ROUND_END
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.project import project_files, recovery
 from votesync_cli.cluster.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject
+from votesync_cli.cluster.project.spec import node_service_name
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.extent import measure_extent
@@ -221,7 +222,8 @@ def copy_logs(
     logs: list[tuple[str, Callable[[], Iterator[bytes]], Path]] = [
         (state.service, partial(engine.raw_log, project, state.service), recorded_log_path(stage, state)) for state in services
     ]
-    if project.has_custom_nodes and any(state.container for state in services):
+    # Without a log of the links, this file is also what shows that the nodes were the user's.
+    if project.is_hand_written or (project.has_custom_nodes and any(state.container for state in services)):
         logs.append(("printed lines", partial(read_printed_records, engine, project), stage / store.CLIENTS / PRINTED_FILE))
     for start in range(0, len(logs), _PARALLEL_LOGS):
         batch = logs[start : start + _PARALLEL_LOGS]
@@ -248,8 +250,10 @@ def copy_logs(
 
 
 def recorded_log_path(run: Path, service: ServiceState) -> Path:
-    """Return the path of a service's log in a run."""
-    return run / (store.VOTES if service.role == "node" else store.CLIENTS) / f"{service.service}.log"
+    """Return the path of a service's log in a run. That of a node is named after its id, whatever its service is called."""
+    if service.role == "node":
+        return run / store.VOTES / f"{node_service_name(service.id)}.log"
+    return run / store.CLIENTS / f"{service.service}.log"
 
 
 class _LogCopier(threading.Thread):

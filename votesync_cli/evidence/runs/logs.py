@@ -33,10 +33,14 @@ def find_first_event_line(lines: Iterable[bytes]) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class LogFiles:
-    """Vote logs in files. `links` is the log of the links, if it is stored elsewhere."""
+    """Vote logs in files. `links` is the log of the links, if it is stored elsewhere.
+
+    `is_custom_run` is True if other files of a recorded run show that its nodes were the user's.
+    """
 
     paths: Sequence[Path] = ()
     links: Sequence[Path] = ()
+    is_custom_run: bool = False
 
     @classmethod
     def from_paths(cls, *locations: Path) -> LogFiles:
@@ -45,8 +49,8 @@ class LogFiles:
 
     @property
     def has_links(self) -> bool:
-        """Whether one of the logs is that of the links."""
-        return any(path.name == LINKS_LOG for path in (*self.paths, *self.links))
+        """Whether the nodes are the user's. Most such runs have a log of the links."""
+        return self.is_custom_run or any(path.name == LINKS_LOG for path in (*self.paths, *self.links))
 
     def lines_by_node(self) -> Iterable[bytes]:
         """Return the lines of all nodes, one node after the other."""
@@ -94,7 +98,11 @@ class ClusterLogs:
 
     def lines_by_time(self, since: float | None = None) -> Iterator[LogLine]:
         """Return the lines of all logs in the order of time, from `since` (Unix seconds) on."""
-        return self._engine.logs(self._project, self._project.vote_loggers, follow=False, since=since)
+        project = self._project
+        lines = self._engine.logs(project, project.vote_loggers, follow=False, since=since)
+        if not project.is_hand_written:
+            return lines
+        return (LogLine(project.to_evidence_name(line.service), line.line, line.ts) for line in lines)
 
     def list_first_lines(self) -> list[bytes]:
         """Return the first event of each node's log."""

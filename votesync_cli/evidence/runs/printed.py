@@ -17,5 +17,7 @@ MAX_LINES = 5000  # of each node: the last ones
 def read_printed_records(engine: Engine, project: ComposeProject) -> Iterator[bytes]:
     """Yield the records that the links write for local nodes. Raises: VotesyncError."""
     for node in project.nodes:
-        for line in deque(engine.logs(project, [node.name], follow=False, since=None), MAX_LINES):
-            yield encode({"ts": round(line.ts, 6), "mono": 0, **describe_printed_line(node.name, line.line)})
+        name = project.to_evidence_name(node.name)
+        lines_with_times = (line for line in engine.logs(project, [node.name], follow=False, since=None) if line.ts)
+        for line in deque(lines_with_times, MAX_LINES):
+            yield encode({"ts": round(line.ts, 6), "mono": 0, **describe_printed_line(name, line.line)})

@@ -6,13 +6,15 @@ import os
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from votesync_cli.cluster.project.compose.document import ComposeDocument
+from votesync_cli.cluster.project.compose.document import ComposeDocument, fix_line_hint
 from votesync_cli.cluster.project.compose.parser import CLUSTER_SERVICE, collect_error
 from votesync_cli.cluster.project.compose.validation import check_hand_written_services
 from votesync_cli.cluster.project.services import IMAGE_REPOSITORY, Service
 from votesync_cli.errors import ComposeFileError
 
-_COMPOSE_HINT = "Start the nodes with `docker compose up --build -d`; votesync's other commands work with them."
+# Without these keys, a node would run another program, or have other names, neighbors or files.
+KEYS_FOR_COMPOSE = ("entrypoint", "network_mode", "networks", "links", "volumes_from")
+_COMPOSE_HINT = "Or start the nodes with `docker compose up --build -d`; votesync's other commands work with them."
 
 
 def has_unlinked_custom_nodes(services: Sequence[Service], settings: Mapping[str, Any]) -> bool:
@@ -34,8 +36,9 @@ def find_start_obstacle(
         with collect_error(only_for_compose):
             _check_supported_keys(source, service)
     if only_for_compose:
-        only_for_compose[0].hint = _COMPOSE_HINT
-        return only_for_compose[0]
+        first = only_for_compose[0]
+        first.hint = f"{'Change that line.' if first.hint == fix_line_hint() else first.hint} {_COMPOSE_HINT}"
+        return first
     try:
         check_hand_written_services(source, services, others)
     except ComposeFileError as error:
@@ -44,13 +47,11 @@ def find_start_obstacle(
 
 
 def _check_supported_keys(source: ComposeDocument, service: Service) -> None:
-    """Refuse the keys without which a node would run another program, or have other names or neighbors."""
+    """Raise ComposeFileError if a service has one of the `KEYS_FOR_COMPOSE`. It may name the default network."""
     raw = source.merge_service(service.name, CLUSTER_SERVICE)
-    unsupported = [key for key in ("entrypoint", "network_mode", "links", "volumes_from") if key in raw]
-    if set(raw.get("networks") or ()) - {"default"}:
-        unsupported.append("networks")
-    for key in unsupported:
-        source.fail(("services", service.name, key), f"{service.name}: votesync cannot start a node with this `{key}`.")
+    for key in KEYS_FOR_COMPOSE:
+        if key in raw and (key != "networks" or any(name != "default" for name in raw[key] or ())):
+            source.fail(("services", service.name, key), f"{service.name}: votesync cannot start a node with this `{key}`.")
 
 
 def _runs_votesync(node: Service) -> bool:

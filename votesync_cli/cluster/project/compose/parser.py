@@ -264,12 +264,12 @@ def read_service(
     fields = _Fields(source, name, path, source.merge_service(name, CLUSTER_SERVICE))
     simple = {key: fields.get(key, convert) for key, convert in _SIMPLE_KEYS.items()}
     build = None
+    if not (simple["image"] or fields.raw.get("build") not in (None, "") or "extends" in raw):
+        fields.fail(_NO_IMAGE)
     with collect_error(obstacles):
         if "extends" in raw:
             fields.fail("votesync does not read `extends`", "extends", hint=FLATTEN_HINT)
         build = _read_build(fields, directory, environment)
-        if not simple["image"] and build is None:
-            fields.fail(_NO_IMAGE)
     simple["image"] = simple["image"] or f"{environment['COMPOSE_PROJECT_NAME']}-{name}"
     mounts = _read_mounts(fields, directory, environment, obstacles)
     variables = _read_environment(fields, directory, environment)

@@ -11,6 +11,7 @@ from tests.compose.cases import CASES, NODE, keys, over
 from tests.compose.real import ANSWERS, project_directory
 from tests.support.posix import needs_posix_paths, needs_symlinks
 from votesync_cli.cluster.project.compose.file import load
+from votesync_cli.cluster.project.compose.hand_written import KEYS_FOR_COMPOSE
 from votesync_cli.cluster.project.compose.sources import find_sources
 from votesync_cli.durations import parse_duration
 from votesync_cli.errors import ComposeFileError, VotesyncError
@@ -21,7 +22,10 @@ POSIX_CASES = {"COMPOSE_FILE", "a volume in the home directory"}  # Windows has 
 
 def read(directory, environment):
     with contextlib.chdir(directory):
-        return load(find_sources(None, environment))
+        project = load(find_sources(None, environment))
+    if not any(f"ignores `{key}" in note for key in KEYS_FOR_COMPOSE for note in project.notes):
+        project.require_startable()  # the nodes of these files are the user's own, so some errors wait for `up`
+    return project
 
 
 def test_every_case_has_an_answer():
