@@ -11,7 +11,7 @@ from itertools import accumulate, chain
 from rich.console import Console
 
 from node_runtime.protocol.fault_tracker import list_faults
-from node_runtime.protocol.faults import FaultRule
+from node_runtime.protocol.faults import FaultRule, join_ids
 from votesync_cli.evidence.votelog.rounds import VoteView
 from votesync_cli.evidence.votelog.text import format_count, format_duration, format_nodes, format_time_of_day, sparkline
 from votesync_cli.evidence.votelog.wording import merge_reports
@@ -170,14 +170,17 @@ def _describe_vote(vote: VoteView | None) -> str:
     return f"{vote.kind} {format_duration(vote.us)}"
 
 
+def _describe_missing_links(node: NodeSnapshot, cut_links: frozenset[tuple[int, int]]) -> str:
+    """Return the peers `to` which a node cannot send, and the others `from` which it receives nothing."""
+    targets = [peer for peer, is_up in node.links.items() if not is_up or (node.node, peer) in cut_links]
+    sources = [peer for peer in node.links if peer not in targets and (peer, node.node) in cut_links]
+    directions = [f"{word} {join_ids(peers)}" for word, peers in (("to", targets), ("from", sources)) if peers]
+    return ", ".join(directions) or "-"
+
+
 def node_cells(snapshot: ClusterSnapshot, node: NodeSnapshot) -> dict[str, str]:
     """Return the cells of a node's row, by column. `missed` counts the recent rounds that were decided without its vote."""
     missed = sum(rounds for (_, voter), rounds in snapshot.missed_votes.items() if voter == node.node)
-    cut_links = snapshot.cut_links
-    unreachable_peers = [
-        peer for peer, up in node.links.items() if not up or cut_links & {(node.node, peer), (peer, node.node)}
-    ]
-    links = f"to {','.join(map(str, unreachable_peers))}" if unreachable_peers else "-"
     return {
         "node": str(node.node),
         "role": _describe_role(node),
@@ -188,7 +191,7 @@ def node_cells(snapshot: ClusterSnapshot, node: NodeSnapshot) -> dict[str, str]:
         "missed": str(missed),
         "queue": format_count(node.queue),
         "lag": format_count(node.lag),
-        "no link": links,
+        "no link": _describe_missing_links(node, snapshot.cut_links),
     }
 
 

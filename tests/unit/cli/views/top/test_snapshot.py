@@ -26,7 +26,7 @@ from votesync_cli.views.top.snapshot import (
     build_snapshot,
     build_who_result,
 )
-from votesync_cli.views.top.text import describe_changes, lines, problem_lines, spoken
+from votesync_cli.views.top.text import describe_changes, lines, node_cells, problem_lines, spoken
 
 
 def status(node: int, **more: Any) -> NodeStatus:
@@ -241,3 +241,10 @@ def test_plain_prints_only_changes():
     assert list(describe_changes(before, later, UTC)) == ["22:13:23 node 1 steps down: asked"]
     assert list(describe_changes(before, replace(before, leader=None), UTC)) == ["no leader"]
     assert list(describe_changes(before, replace(before, faults=()), UTC)) == ["fault: none"]
+
+
+def test_a_link_that_is_cut_in_one_direction_is_missing_only_in_that_one():
+    rules = [{"kind": "cut", "from": [source], "to": [target]} for source, target in ((0, 1), (2, 0))]
+    nodes = tuple(status(node, faults=rules) for node in range(3))
+    snapshot = build_snapshot("demo", nodes, RoundMeter(), EPOCH)
+    assert [node_cells(snapshot, node)["no link"] for node in snapshot.nodes] == ["to 1, from 2", "from 0", "to 0"]
