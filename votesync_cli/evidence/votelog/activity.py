@@ -14,6 +14,7 @@ from votesync_cli.jsonlines import parse_json_object
 
 MAX_LABEL = 20  # characters
 MAX_HTTP_LABEL = 28
+MAX_LABEL_WORDS = 3  # of a text that is too long for its label
 _MAX_CLOCK_DRIFT_US = 50_000
 
 # Patterns, and not a parser: the end of a long message is not recorded, and `str` of a Python dict is common too.
@@ -112,12 +113,18 @@ class ActivityReader:
 
 
 def label_message(text: str) -> str:
-    """Return the type of a message in JSON, the method and path or the status of one in HTTP, or else its first words."""
+    """Return the type of a message in JSON, the method and path or the status of one in HTTP, or else its text.
+
+    A label that had to be shortened ends with `…`.
+    """
     if http := _HTTP_START.match(text):
         text = " ".join([http[1] or http[2], *_XML_RPC_METHOD.findall(text)[:1]])
     elif text.startswith(("{", "[")):
         match = _TYPE_FIELD.search(text) or _ONLY_KEY.match(text) or _FIRST_STRING.search(text)
         text = match[1] if match else text
-    label = escape_for_terminal(" ".join(text.split()[:3]))
+    label = escape_for_terminal(" ".join(text.split()))
     limit = MAX_HTTP_LABEL if http else MAX_LABEL
-    return label if len(label) <= limit else f"{label[: limit - 1]}…"
+    if len(label) <= limit:
+        return label
+    first_words = " ".join(label.split(" ", MAX_LABEL_WORDS)[:MAX_LABEL_WORDS])
+    return f"{first_words[: limit - 1]}…"

@@ -5,7 +5,7 @@ The diagram and the report's chart draw faults this way. All positions are in pi
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from html import escape
 from typing import NamedTuple
 
@@ -45,11 +45,22 @@ class PlacedBar(NamedTuple):
         return f'<g><title>{escape(tooltip)}</title><rect class="{kind}" {box} rx="2"/>{text}</g>'
 
 
-def place_bars(bars: Iterable[LabelledBar], left: float, right: float, max_rows: int) -> list[PlacedBar]:
+def place_bars(bars: Sequence[LabelledBar], left: float, right: float, max_rows: int) -> list[PlacedBar]:
     """Put each bar into the first row that has room for it and its label, which stays between `left` and `right`.
 
-    Bars for which `max_rows` rows have no room share one more row, without labels.
+    If `max_rows` rows have no room for all, the longest bars are placed first. Those that are left share one more row, without
+    labels. The result is in the order of `bars`.
     """
+    placed = _fill_rows(bars, left, right, max_rows)
+    if all(bar.row < max_rows for bar in placed):
+        return placed
+    longest_first = sorted(range(len(bars)), key=lambda index: bars[index].left - bars[index].right)
+    placed = _fill_rows((bars[index] for index in longest_first), left, right, max_rows)
+    return [bar for _, bar in sorted(zip(longest_first, placed, strict=True))]
+
+
+def _fill_rows(bars: Iterable[LabelledBar], left: float, right: float, max_rows: int) -> list[PlacedBar]:
+    """Place the bars in the given order."""
     max_chars = int((right - left) / LABEL_CHAR_WIDTH) - 1
     rows: list[list[tuple[float, float]]] = []  # what is taken in each row
     placed = []

@@ -139,7 +139,8 @@ def message_record(at, text, *, sent=None, arrives=None, **fields):
         ("{'type': 2, 'id': 1}", "2"),
         ('{"RequestVote": {"term": 4}}', "RequestVote"),
         ('["token", 4]', "token"),
-        ("REQUEST 4 1 and more", "REQUEST 4 1"),
+        ("end of the round", "end of the round"),
+        ("REQUEST 4 1 and much more", "REQUEST 4 1…"),
         ("\x1b[2Jand-a-very-long-word", "\\x1b[2Jand-a-very-l…"),
     ],
 )

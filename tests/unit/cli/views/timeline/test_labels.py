@@ -29,3 +29,9 @@ def test_each_bar_has_room_for_its_label_or_is_in_the_last_row(bars):
     for first, second in combinations(labelled, 2):
         (_, end), (start, _) = sorted((measure(first), measure(second)))
         assert first.row != second.row or end <= start
+
+
+@given(st.lists(BARS, min_size=1, max_size=12), st.integers(1, 4))
+def test_the_longest_bar_always_has_its_label(bars, max_rows):
+    placed = place_bars(bars, LEFT, RIGHT, max_rows)
+    assert max(placed, key=lambda each: each.bar.right - each.bar.left).bar.label
