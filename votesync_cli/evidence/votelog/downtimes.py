@@ -1,4 +1,4 @@
-"""Finds when nodes were down, paused or removed, from their logs and from the commands that were recorded. Does no I/O.
+"""Finds when nodes were down, paused, removed or added, from their logs and the recorded commands. Does no I/O.
 
 A node that is killed logs nothing, and an idle one has logged nothing for a long time before. So the time comes from the
 recorded command, or from the first peer that lost the node. Times are on the axis of the `Recording`.
@@ -6,9 +6,11 @@ recorded command, or from the first peer that lost the node. Times are on the ax
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from math import inf
+from operator import attrgetter
 from typing import NamedTuple
 
 from votesync_cli.evidence.votelog.events import Event, Fault, Heal, Members, PeerDown, Start, Stop
@@ -143,7 +145,7 @@ def _assign_stop(stop: ManualStop, silences: Sequence[_Silence]) -> bool:
 
 
 def _find_pauses(recording: Recording, end: int) -> Iterator[Downtime]:
-    """Yield the recorded pauses. `up` and `down` end a pause without recording that, but the node then logs again."""
+    """Yield the recorded pauses. One whose end is not recorded, as after `down`, ends when the node logs again."""
     known_nodes = recording.nodes if recording.paused else ()  # listing them reads all events
     for since, until, node in recording.paused:
         if node not in known_nodes:
@@ -181,6 +183,32 @@ def list_members(events: Iterable[Event]) -> list[MemberList]:
         elif isinstance(event, Start) and not lists and not event.joins:
             lists.append(MemberList(event.t, frozenset(event.members)))
     return lists
+
+
+def find_voters(member_lists: Sequence[MemberList], t: int) -> frozenset[int]:
+    """Return the voters at a time; none if the logs name no members."""
+    index = max(0, bisect_right(member_lists, t, key=attrgetter("t")) - 1)
+    return member_lists[index].voters if member_lists else frozenset()
+
+
+class Addition(NamedTuple):
+    """A node that became a member at `start`, for the first time in the run. It was a learner until `end`."""
+
+    node: int
+    start: int
+    end: int
+
+
+def find_additions(member_lists: Sequence[MemberList], end: int) -> list[Addition]:
+    """Return the nodes that were added to the first members, in the order of time. The logs last until `end`."""
+    additions = []
+    known: set[int] = set(member_lists[0].voters) if member_lists else set()
+    for index, members in enumerate(member_lists):
+        for node in sorted((members.voters | members.learners) - known):
+            learning_ends = (later.t for later in member_lists[index:] if node not in later.learners)
+            additions.append(Addition(node, members.t, next(learning_ends, end)))
+            known.add(node)
+    return additions
 
 
 def _find_removals(events: Iterable[Event]) -> list[_Removal]:

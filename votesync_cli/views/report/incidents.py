@@ -1,22 +1,24 @@
-"""The incidents of a run (faults, and nodes that were down, paused or removed), and what they caused. Does no I/O."""
+"""The incidents of a run (faults, and nodes that were down, paused or removed), and what they caused. Does no I/O.
+
+An incident is a cause only if it has stopped the leader, or if a majority was impossible with it. That can be computed for cuts
+and for nodes that do not run. Whether a delay or a loss of messages was enough for an election is in no log, so these are
+never causes.
+"""
 
 from __future__ import annotations
 
-from bisect import bisect_right
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
 from operator import attrgetter
 from typing import NamedTuple
 
-from node_runtime.protocol.config import Tunables
-from votesync_cli.evidence.votelog.downtimes import Downtime, MemberList
+from votesync_cli.evidence.votelog.downtimes import Downtime, MemberList, find_voters
 from votesync_cli.evidence.votelog.fault_intervals import FaultPeriod
 from votesync_cli.evidence.votelog.text import format_nodes
 from votesync_cli.views.report.vote_stats import CONNECTION_LOST, LeadershipPeriod
 
 SAME_COMMAND_US = 1_500_000  # nodes that go down and come back within this time of each other are one incident
-NOTICE_DELAY_US = 2_000_000  # the time within which nodes notice that a fault has begun or ended
-_LINK_KINDS = frozenset({"cut", "partition", "drop", "rate", "delay"})  # these can keep heartbeats from arriving in time
-_HARMLESS_MS = Tunables().election_min_ms / 2  # a shorter delay fits twice into the default election timeout
+COMMAND_DELAY_US = 200_000  # the effect of a command and its recorded time may be this far apart
 
 
 class FaultSpan(NamedTuple):
@@ -44,10 +46,9 @@ class Incident(NamedTuple):
     downtimes: tuple[Downtime, ...] = ()
 
     @property
-    def is_harmless(self) -> bool:
-        """Whether it is a delay that is too short to cause an election."""
-        fault = self.period.fault if self.period else None
-        return fault is not None and fault.kind == "delay" and fault.amount + fault.jitter < _HARMLESS_MS
+    def is_blocking(self) -> bool:
+        """Whether it stops all messages of some links or nodes, from a known time on."""
+        return self.span.kind in ("cut", "partition") or any(downtime.is_dated for downtime in self.downtimes)
 
 
 def list_incidents(periods: Iterable[FaultPeriod], downtimes: Sequence[Downtime]) -> list[Incident]:
@@ -86,54 +87,40 @@ def _span_downtimes(downtimes: Sequence[Downtime], all_downtimes: Sequence[Downt
     return FaultSpan(first.start, end, kind, nodes, (), title, "open" if first.is_open else ending)
 
 
-def find_voters(member_lists: Sequence[MemberList], t: int) -> frozenset[int]:
-    """Return the voters at a time; none if the logs name no members."""
-    index = max(0, bisect_right(member_lists, t, key=attrgetter("t")) - 1)
-    return member_lists[index].voters if member_lists else frozenset()
+# --- the end of a leadership ---
 
 
-# --- the cause of an election ---
+def find_causes(
+    incidents: Sequence[Incident], leadership: LeadershipPeriod, next_start: int, member_lists: Sequence[MemberList]
+) -> tuple[Incident, ...]:
+    """Return the incidents that have ended a leadership, in the order of time, or none if the cause is not known.
 
-
-def find_cause(
-    incidents: Sequence[Incident], previous: LeadershipPeriod, next_start: int, voters: Collection[int]
-) -> Incident | None:
-    """Return the incident that can have ended the `previous` leadership before `next_start`, or None if there is none.
-
-    It has to be active at that time, and either stop the leader, or be the last of those that leave it without a majority.
+    It is known if the leader was down or paused, or if cuts and nodes out of service left it without a majority.
+    `next_start` is when the next leader was elected.
     """
     # Nobody logs when a lost leader went away, so that may have been at any time until the next election.
-    latest = next_start if previous.why == CONNECTION_LOST else min(next_start, previous.end)
-    active = [
-        incident
-        for incident in incidents
-        if incident.span.start <= latest and _has_lasted(incident.span, previous) and not incident.is_harmless
-    ]
-    active.sort(key=lambda incident: incident.span.end < previous.end)  # those that had just ended come last
-    for incident in active:
-        if incident.downtimes and previous.node in incident.span.nodes:
-            return incident
-    lost_peers: set[int] = set()
-    for incident in active:
-        lost_peers |= _find_lost_peers(incident, previous.node).intersection(voters)
-        if lost_peers and 2 * len(lost_peers) >= len(voters):
-            return incident
-    failing_disks = (incident for incident in active if incident.span.kind == "eio" and previous.node in incident.span.nodes)
-    return next(failing_disks, None)
+    latest = next_start if leadership.why == CONNECTION_LOST else leadership.end
+    earliest = max(leadership.start, leadership.end - COMMAND_DELAY_US)
+    for incident in list_active(incidents, earliest, latest):
+        if incident.downtimes and leadership.node in incident.span.nodes:
+            return (incident,)
+    voters = find_voters(member_lists, leadership.end)
+    reaches_majority = partial(_reaches_majority, leadership.node, voters)
+    blocking = [incident for incident in list_active(incidents, earliest, leadership.end) if incident.is_blocking]
+    for last in blocking if voters else ():
+        together = _list_active_at(blocking, last.span.start)
+        if not reaches_majority(together):
+            return _find_sufficient_causes(together, reaches_majority)
+    return ()
 
 
-def _has_lasted(span: FaultSpan, leadership: LeadershipPeriod) -> bool:
-    """Return whether a fault lasted until about the end of a leadership. One that ended before its start cannot count."""
-    return span.end >= max(leadership.start, leadership.end - NOTICE_DELAY_US)
+def list_active(incidents: Iterable[Incident], since: int, until: int) -> list[Incident]:
+    """Return the incidents that had not ended before `since`, and had begun by `until`."""
+    return [incident for incident in incidents if incident.span.end >= since and incident.span.start <= until]
 
 
-def _find_lost_peers(incident: Incident, leader: int) -> set[int]:
-    """Return the other nodes that a leader may not hear from because of an incident."""
-    if incident.period is None:
-        return set(incident.span.nodes)
-    if incident.span.kind not in _LINK_KINDS:
-        return set()
-    return {node for link in incident.period.fault.links if leader in link for node in link} - {leader}
+def _list_active_at(incidents: Iterable[Incident], t: int) -> list[Incident]:
+    return [incident for incident in incidents if incident.span.start <= t < incident.span.end]
 
 
 # --- times without a majority ---
@@ -154,41 +141,45 @@ class MajorityLoss(NamedTuple):
 
 def find_majority_losses(incidents: Sequence[Incident], member_lists: Sequence[MemberList], end: int) -> Iterator[MajorityLoss]:
     """Yield the times up to `end` in which cuts and nodes out of service left no majority."""
-    blocking = [
-        incident
-        for incident in incidents
-        if incident.span.kind in ("cut", "partition") or any(downtime.is_dated for downtime in incident.downtimes)
-    ]
+    blocking = [incident for incident in incidents if incident.is_blocking]
     times = {t for incident in blocking for t in (incident.span.start, incident.span.end)} | {each.t for each in member_lists}
     loss = None
     for t in sorted(t for t in times if t < end):
-        voters = find_voters(member_lists, t)
-        active = [incident for incident in blocking if incident.span.start <= t < incident.span.end]
-        has_majority = not voters or _has_majority(voters, active)
+        leaves_majority = partial(_leaves_majority, find_voters(member_lists, t))
+        active = _list_active_at(blocking, t)
+        has_majority = leaves_majority(active)
         if loss is None and not has_majority:
-            causes = _find_sufficient_causes(voters, active)
+            causes = _find_sufficient_causes(active, leaves_majority)
             loss = MajorityLoss(t, end, causes, causes)
         elif loss is not None and has_majority:
             yield loss._replace(end=t, remedies=tuple(incident for incident in blocking if incident.span.end == t))
             loss = None
         elif loss is not None and not all(cause in active for cause in loss.last_causes):
-            loss = loss._replace(last_causes=_find_sufficient_causes(voters, active))
+            loss = loss._replace(last_causes=_find_sufficient_causes(active, leaves_majority))
     if loss is not None:
         yield loss
 
 
-def _find_sufficient_causes(voters: frozenset[int], incidents: Sequence[Incident]) -> tuple[Incident, ...]:
+def _find_sufficient_causes(
+    incidents: Sequence[Incident], leaves_majority: Callable[[Sequence[Incident]], bool]
+) -> tuple[Incident, ...]:
     """Return some of the incidents that leave no majority by themselves, and of which none can be left out."""
     causes = list(incidents)
     for incident in incidents:
         others = [other for other in causes if other is not incident]
-        if not _has_majority(voters, others):
+        if not leaves_majority(others):
             causes = others
     return tuple(causes)
 
 
-def _has_majority(voters: frozenset[int], incidents: Sequence[Incident]) -> bool:
-    """Return whether a running voter can exchange messages with enough others."""
-    running = voters.difference(*(incident.span.nodes for incident in incidents if incident.downtimes))
+def _leaves_majority(voters: frozenset[int], incidents: Sequence[Incident]) -> bool:
+    """Return whether any voter reaches a majority in spite of these blocking incidents, or the voters are not known."""
+    return not voters or any(_reaches_majority(node, voters, incidents) for node in voters)
+
+
+def _reaches_majority(node: int, voters: frozenset[int], incidents: Sequence[Incident]) -> bool:
+    """Return whether a node runs, and can exchange messages with a majority, in spite of these blocking incidents."""
+    stopped = {stopped for incident in incidents if incident.downtimes for stopped in incident.span.nodes}
     cuts = {frozenset(link) for incident in incidents if incident.period for link in incident.period.fault.links}
-    return any(2 * sum(frozenset((node, peer)) not in cuts for peer in running) > len(voters) for node in running)
+    reached = [peer for peer in voters - stopped if frozenset((node, peer)) not in cuts]
+    return node not in stopped and 2 * len(reached) > len(voters)

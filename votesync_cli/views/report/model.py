@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, fields, is_dataclass, replace
 from typing import Any, NamedTuple
 
-from votesync_cli.evidence.votelog.downtimes import find_node_downtimes, list_members
+from votesync_cli.evidence.votelog.downtimes import Addition, find_additions, find_node_downtimes, list_members
 from votesync_cli.evidence.votelog.events import Fault, Heal, Leader, Start
 from votesync_cli.evidence.votelog.fault_intervals import find_fault_periods
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
@@ -99,6 +99,7 @@ class RunReport:
     order_source: str
     events: list[EventRow]
     fault_spans: list[FaultSpan]
+    additions: list[Addition]
     outages: list[OutageRow]
     highlights: list[Highlight]
     missing: Mapping[str, str]
@@ -182,10 +183,12 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
     base = recording.base
     busy = _find_busy_time(recording, stats, client_stats)
     incidents, run_end = _find_incidents(recording, actions, busy[1])
-    origin, end = _find_shown_time(recording, busy, incidents)
+    member_lists = list_members(recording.events)
+    additions = find_additions(member_lists, run_end)
+    origin, end = _find_shown_time(recording, busy, incidents, additions)
     outages = find_outages(stats, client_stats, incidents, recording.events, run_end)
     end = max([end, *(outage.end for outage in outages)])
-    facts = RunFacts(origin, busy, stats, evidence.clients, incidents, list_members(recording.events), outages)
+    facts = RunFacts(origin, busy, stats, evidence.clients, incidents, member_lists, outages, additions)
 
     highlights = find_highlights(stats.rounds, recording.events, evidence.scan.failures, evidence.violations)
     highlights = draw_highlights(highlights, evidence.votes, evidence.violations)
@@ -216,6 +219,7 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
         order_source=_name_order_source(evidence),
         events=[row._replace(t=row.t - origin) for row in rows],
         fault_spans=[span._replace(start=span.start - origin, end=span.end - origin) for span in fault_spans],
+        additions=[Addition(node, since - origin, until - origin) for node, since, until in additions],
         outages=[describe_outage(outage, origin) for outage in outages],
         highlights=[highlight.shift(-origin) for highlight in highlights],
         missing={name: note for name, note in MISSING_NOTES.items() if not sources[name]},
@@ -274,11 +278,13 @@ def _find_busy_time(recording: Recording, stats: VoteStats, client_stats: Client
     return min(starts), max([*starts, *ends])
 
 
-def _find_shown_time(recording: Recording, busy: tuple[int, int], incidents: Sequence[Incident]) -> tuple[int, int]:
+def _find_shown_time(
+    recording: Recording, busy: tuple[int, int], incidents: Sequence[Incident], additions: Sequence[Addition]
+) -> tuple[int, int]:
     """Return the time that the report covers: the whole run, or only its messages and incidents if it was mostly idle."""
     if not recording.events:
         return busy
-    times = [*busy, *(incident.span.start for incident in incidents)]
+    times = [*busy, *(incident.span.start for incident in incidents), *(addition.start for addition in additions)]
     times += [incident.span.end for incident in incidents if incident.span.ending != "open"]
     if incidents:
         times += [event.t for event in recording.events if isinstance(event, Leader) and event.t > incidents[0].span.start]

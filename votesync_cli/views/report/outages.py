@@ -14,7 +14,7 @@ from typing import NamedTuple
 from votesync_cli.evidence.votelog.downtimes import list_members
 from votesync_cli.evidence.votelog.events import Election, Event
 from votesync_cli.views.report.clients import ClientSummary
-from votesync_cli.views.report.incidents import Incident, MajorityLoss, find_cause, find_majority_losses, find_voters
+from votesync_cli.views.report.incidents import Incident, MajorityLoss, find_causes, find_majority_losses
 from votesync_cli.views.report.vote_stats import RUN_ENDED, LeadershipPeriod, VoteStats
 
 MIN_OUTAGE_US = 1_000_000
@@ -24,9 +24,9 @@ _Period = tuple[int, int]
 class Outage(NamedTuple):
     """A time without progress, and what the evidence says about it. `is_open` means that it lasted until the run ended.
 
-    `deposed` is the leader whose leadership ended first, and `deposed_by` the reason, if known. `active` are all incidents
-    that overlap it. `elected` is the last leader that was elected in it, and `forced` the last timer that `fault timeout`
-    made expire.
+    `deposed` is the leader whose leadership ended first, and `deposed_by` the causes of that, if known. `active` are all
+    incidents that overlap it. `elected` is the last leader that was elected in it, and `forced` the last timer that
+    `fault timeout` made expire.
     """
 
     start: int
@@ -34,7 +34,7 @@ class Outage(NamedTuple):
     is_open: bool
     losses: tuple[MajorityLoss, ...]
     deposed: LeadershipPeriod | None
-    deposed_by: Incident | None
+    deposed_by: tuple[Incident, ...]
     elected: LeadershipPeriod | None
     forced: Election | None
     active: tuple[Incident, ...]
@@ -42,10 +42,7 @@ class Outage(NamedTuple):
     @property
     def causes(self) -> list[Incident]:
         """The incidents that are known to have caused it."""
-        return [
-            *filter(None, [self.deposed_by]),
-            *(cause for loss in self.losses for cause in (*loss.causes, *loss.last_causes)),
-        ]
+        return [*self.deposed_by, *(cause for loss in self.losses for cause in (*loss.causes, *loss.last_causes))]
 
 
 def find_outages(
@@ -71,7 +68,7 @@ def find_outages(
             is_open=until >= end and not (progress and progress[-1] >= until),
             losses=tuple(loss for loss in losses if loss.start < until and loss.end > since),
             deposed=deposed,
-            deposed_by=deposed and find_cause(incidents, deposed, next_start, find_voters(member_lists, since)),
+            deposed_by=find_causes(incidents, deposed, next_start, member_lists) if deposed else (),
             elected=elected[-1] if elected else None,
             forced=next((event for event in reversed(timeouts) if since < event.t <= until), None),
             active=tuple(each for each in incidents if each.span.start < until and each.span.end > since),

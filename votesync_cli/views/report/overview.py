@@ -1,4 +1,4 @@
-"""The chart of the whole run: throughput, below rows for the faults, the outages and the leader. Does no I/O."""
+"""The chart of the whole run: throughput, below rows for the faults, added nodes, the outages and the leader. Does no I/O."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from votesync_cli.views.timeline.labels import LABEL_CHAR_WIDTH, LabelledBar, Pl
 LEFT_MARGIN = 88  # pixels, for the names of the rows
 RATE_HEIGHT = 130
 MAX_FAULT_ROWS = 24  # further bands share one more row, and have their labels as tooltips
+MAX_ADDITION_ROWS = 4
 MAX_OUTAGE_ROWS = 4
 
 
@@ -31,6 +32,9 @@ def make_overview_chart(model: RunReport, width: int, x: Scale, y: Scale, x_labe
 
     spans = [span for span in model.fault_spans if span.end >= x.low and span.start <= x.high]
     faults = [make_bar(name_css_class(span), span.start, span.end, span.title, span.title) for span in spans]
+    additions = [
+        make_bar("added", start, end, f"node {node} added", f"node {node} catches up") for node, start, end in model.additions
+    ]
     outages = [make_bar("outage", start, end, format_seconds(end - start), "no progress") for start, end, *_ in model.outages]
     leaders = [
         make_bar("leads", period.start, period.end, f"node {period.node}", f"node {period.node} leads term {period.term}")
@@ -39,6 +43,7 @@ def make_overview_chart(model: RunReport, width: int, x: Scale, y: Scale, x_labe
     ]
     groups = {
         "faults": place_bars(faults, LEFT_MARGIN, width, MAX_FAULT_ROWS),
+        "members": place_bars(additions, LEFT_MARGIN, width, MAX_ADDITION_ROWS),
         "no progress": place_bars(outages, LEFT_MARGIN, width, MAX_OUTAGE_ROWS),
         "leader": list(_label_inside(leaders)),
     }

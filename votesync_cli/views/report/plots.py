@@ -72,7 +72,7 @@ def draw_report_plots(model: RunReport) -> dict[str, Plot]:
 def _list_plots(model: RunReport) -> Iterator[_PlotSpec]:
     curves = model.curves
     votes = model.votes
-    if curves.rate or model.fault_spans:
+    if curves.rate or model.fault_spans or model.additions:
         yield _PlotSpec("rate", "The whole run", _describe_run(model), _draw_run)
     if any(curves.waits):
         alt = _describe_quantiles("client latency", curves.waits)
@@ -109,7 +109,9 @@ def _list_client_waits(model: RunReport) -> list[tuple[str, Distribution]]:
 def _describe_run(model: RunReport) -> str:
     outages = [f"from {format_time(outage.start)} to {format_time(outage.end)}" for outage in model.outages]
     without_progress = f" No progress: {_join_limited(outages)}." if outages else ""
-    return f"{_describe_rate(model)} {_describe_leaders_and_faults(model)}{without_progress}"
+    additions = [f"node {addition.node} at {format_time(addition.start)}" for addition in model.additions]
+    added = f" Added: {_join_limited(additions)}." if additions else ""
+    return f"{_describe_rate(model)} {_describe_leaders_and_faults(model)}{added}{without_progress}"
 
 
 def _describe_rate(model: RunReport) -> str:

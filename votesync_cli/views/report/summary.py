@@ -6,18 +6,17 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
-from votesync_cli.evidence.votelog.downtimes import MemberList
+from votesync_cli.evidence.votelog.downtimes import Addition, MemberList
 from votesync_cli.evidence.votelog.text import format_nodes
 from votesync_cli.result import plural
 from votesync_cli.verify.verdict import Report, Status
 from votesync_cli.views.report.clients import ClientSummary
-from votesync_cli.views.report.incidents import Incident, find_cause, find_voters
+from votesync_cli.views.report.incidents import COMMAND_DELAY_US, Incident, find_causes, list_active
 from votesync_cli.views.report.outages import MIN_OUTAGE_US, Outage
 from votesync_cli.views.report.vote_stats import LeadershipPeriod, VoteStats
 
 MAX_OUTAGES = 3  # shorter ones are only counted
 MAX_SENTENCES = 5  # about outages, other incidents and elections together; beyond that, only outages are told
-COMMAND_DELAY_US = 200_000
 MAX_NAMED = 3  # incidents in one sentence
 
 
@@ -31,6 +30,7 @@ class RunFacts(NamedTuple):
     incidents: Sequence[Incident]
     member_lists: Sequence[MemberList]
     outages: Sequence[Outage]
+    additions: Sequence[Addition] = ()
 
 
 class OutageRow(NamedTuple):
@@ -60,6 +60,7 @@ def summarize_run(facts: RunFacts, verdict: Report | None) -> Iterator[str]:
         yield from sentences
     elif facts.stats.leaderships:
         yield f"Node {facts.stats.leaderships[0].node} led all the time."
+    yield from _describe_additions(facts)
     yield from _describe_verdict(verdict)
 
 
@@ -70,6 +71,13 @@ def _describe_load(facts: RunFacts) -> Iterator[str]:
         recipients = f" to {plural(len(facts.stats.nodes), 'node')}" if facts.stats.nodes else ""
         duration = format_seconds(facts.busy[1] - facts.busy[0])
         yield f"{plural(len(facts.clients.rows), 'client')} sent {sent}{recipients} in {duration}."
+
+
+def _describe_additions(facts: RunFacts) -> Iterator[str]:
+    """Yield a sentence on the nodes that were added."""
+    phrases = [f"node {node} was added at {format_seconds(start - facts.origin)}" for node, start, _ in facts.additions]
+    if phrases:
+        yield _make_sentence(_join(phrases))
 
 
 # --- outages ---
@@ -83,27 +91,39 @@ def describe_outage(outage: Outage, origin: int) -> OutageRow:
 
 def _describe_causes(outage: Outage, origin: int) -> Iterator[str]:
     """Yield what deposed the leader and what took the majority away. If neither is known, yield what was active."""
+    if not outage.causes:
+        yield from _describe_circumstances(outage, origin)
+        return
+    earlier = _name_active(list_active(outage.active, outage.start, outage.start), origin)
+    if earlier and all(cause.span.start > outage.start + COMMAND_DELAY_US for cause in outage.causes):
+        yield f"active at first: {earlier}"
     first_causes = outage.losses[0].causes if outage.losses else ()
-    earlier = _list_titles(incident for incident in outage.active if incident.span.start <= outage.start)
-    if earlier and outage.causes and all(cause.span.start > outage.start + COMMAND_DELAY_US for cause in outage.causes):
-        yield f"active at first: {_join(earlier, '; ')}"
     if outage.deposed and outage.deposed_by:
         is_before_loss = bool(outage.losses) and outage.deposed.end < outage.losses[0].start - COMMAND_DELAY_US
-        if is_before_loss or outage.deposed_by not in first_causes:
+        if is_before_loss or any(cause not in first_causes for cause in outage.deposed_by):
             leader = outage.deposed.node
-            subject = "" if outage.deposed_by.downtimes and outage.deposed_by.span.nodes == (leader,) else f" node {leader}"
-            yield f"{_describe_start(outage.deposed_by, origin)}, and{subject} lost the lead"
+            last = outage.deposed_by[-1]
+            subject = "" if last.downtimes and last.span.nodes == (leader,) else f" node {leader}"
+            yield f"{_join(_describe_start(cause, origin) for cause in outage.deposed_by)}, and{subject} lost the lead"
     if first_causes:
         yield from _describe_losses(outage, origin)
-    if outage.causes:
-        if holds := _list_titles(incident for incident in outage.active if incident.span.kind == "hold"):
-            yield f"also active: {_join(holds, '; ')}"
-        return
+    if holds := [incident.span.title for incident in reversed(outage.active) if incident.span.kind == "hold"]:
+        yield f"also active: {_join(holds, '; ')}"
+
+
+def _describe_circumstances(outage: Outage, origin: int) -> Iterator[str]:
+    """Yield what was active when an outage without a known cause began, or its leader lost the lead, and what began later."""
+    began = outage.start + COMMAND_DELAY_US
     if outage.deposed:
+        began = max(began, outage.deposed.end)
         yield f"node {outage.deposed.node} lost the lead ({outage.deposed.why})"
-    if active := _list_titles(outage.active):
-        yield f"active meanwhile: {_join(active, '; ')}"
-    else:
+    active = _name_active([incident for incident in outage.active if incident.span.start <= began], origin)
+    later = _name_active([incident for incident in outage.active if incident.span.start > began], origin)
+    if active:
+        yield f"active then: {active}"
+    if later:
+        yield f"active later: {later}"
+    if not active and not later:
         yield "no fault was active, and no node was down"
 
 
@@ -117,9 +137,15 @@ def _describe_losses(outage: Outage, origin: int) -> Iterator[str]:
         yield f"{_join(_describe_start(cause, origin) for cause in later)}, which left none either"
 
 
-def _list_titles(incidents: Iterable[Incident]) -> list[str]:
-    """Return the titles of incidents, the newest first. A removed node is no obstacle."""
-    return [incident.span.title for incident in incidents if incident.span.kind != "removed"][::-1]
+def _name_active(incidents: Sequence[Incident], origin: int) -> str:
+    """Return the titles of incidents, the newest first and with its time, or "". A removed node is no obstacle."""
+    spans = [incident.span for incident in reversed(incidents) if incident.span.kind != "removed"]
+    if not spans:
+        return ""
+    newest, *others = spans
+    when = format_seconds(newest.start - origin)
+    began = f"which began last, at {when}" if others else f"since {when}"
+    return _join([f"{newest.title}, {began}", *(span.title for span in others)], "; ")
 
 
 def _describe_recovery(outage: Outage, origin: int) -> str:
@@ -159,12 +185,14 @@ def _describe_other_events(facts: RunFacts, outages: Sequence[Outage]) -> list[s
     for previous, leader in pairwise(facts.stats.leaderships):
         if leader in named_leaders:
             continue
-        cause = find_cause(facts.incidents, previous, leader.start, find_voters(facts.member_lists, previous.end))
-        if cause is None or cause in consequences or cause in named_causes:
-            when = format_seconds(leader.start - facts.origin)
-            sentences.append((leader.start, f"node {leader.node} took the lead at {when}"))
-        else:
-            consequences[cause] = _describe_consequence(cause, leader, facts.origin)
+        causes = find_causes(facts.incidents, previous, leader.start, facts.member_lists)
+        if causes and causes[-1] not in (*consequences, *named_causes):
+            consequences[causes[-1]] = _describe_consequence(causes[-1], leader, facts.origin)
+            continue
+        text = f"node {leader.node} took the lead at {format_seconds(leader.start - facts.origin)}"
+        if not causes and (active := _name_active(list_active(facts.incidents, previous.end, previous.end), facts.origin)):
+            text += f". Active when node {previous.node} lost it: {active}"
+        sentences.append((leader.start, text))
     for incident in facts.incidents:
         if incident not in named_causes:
             sentences.append((incident.span.start, _describe_start(incident, facts.origin) + consequences.get(incident, "")))

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from math import inf
 from typing import NamedTuple
 
-from votesync_cli.evidence.votelog.downtimes import find_node_downtimes
+from votesync_cli.evidence.votelog.downtimes import MemberList, find_node_downtimes, find_voters, list_members
 from votesync_cli.evidence.votelog.elections import find_elections
 from votesync_cli.evidence.votelog.events import Event, Leader, PeerDown, Start, StepDown, Stop
 from votesync_cli.evidence.votelog.recording import Recording
@@ -92,17 +92,21 @@ def compute_vote_stats(outline: Recording, windows: Iterable[Recording]) -> Vote
     """Compute the statistics of a run from what happened between its rounds, and from its rounds, a window at a time."""
     stats = VoteStats(nodes=[NodeStats(node) for node in outline.nodes])
     by_node = {row.node: row for row in stats.nodes}
+    member_lists = list_members(outline.events)
     for window in windows:
-        _add_rounds(stats, by_node, window)
+        _add_rounds(stats, by_node, window, member_lists)
     stats.rounds.sort(key=lambda round_: (round_.start, round_.round))
     stats.leaderships = list(_end_at_downtimes(list(find_leadership_periods(outline.events)), outline))
     _add_leadership(stats, by_node, outline.events)
     return stats
 
 
-def _add_rounds(stats: VoteStats, by_node: Mapping[int, NodeStats], recording: Recording) -> None:
+def _add_rounds(
+    stats: VoteStats, by_node: Mapping[int, NodeStats], recording: Recording, member_lists: Sequence[MemberList]
+) -> None:
     for view in recording.rounds:
-        _count_votes_and_turns(view, by_node)
+        proposed_at = recording.traces[view.round].proposals[view.digest].first_event.t
+        _count_votes_and_turns(view, by_node, find_voters(member_lists, proposed_at))
         stats.states[view.state] += 1
         if view.state != "replaced" and (row := _summarize_round(view, recording.traces[view.round])) is not None:
             stats.rounds.append(row)
@@ -135,7 +139,8 @@ def _summarize_round(view: RoundView, trace: RoundTrace) -> RoundStats | None:
     )
 
 
-def _count_votes_and_turns(view: RoundView, by_node: Mapping[int, NodeStats]) -> None:
+def _count_votes_and_turns(view: RoundView, by_node: Mapping[int, NodeStats], voters: frozenset[int]) -> None:
+    """Count a round for each node. Only the `voters` of that round can be silent; without any, they are not known."""
     for node, vote in view.votes.items():
         row = by_node.get(node)
         if row is None:
@@ -146,7 +151,7 @@ def _count_votes_and_turns(view: RoundView, by_node: Mapping[int, NodeStats]) ->
             row.yes += 1
         elif vote.kind == "late":
             row.late += 1
-        elif vote.kind == "silent":
+        elif vote.kind == "silent" and (node in voters or not voters):
             row.silent += 1
     if view.state != "written":
         return

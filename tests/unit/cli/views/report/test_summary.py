@@ -10,6 +10,7 @@ from votesync_cli.evidence.votelog.downtimes import Downtime, MemberList
 from votesync_cli.evidence.votelog.fault_intervals import FaultPeriod
 from votesync_cli.views.report import tables
 from votesync_cli.views.report.incidents import list_incidents
+from votesync_cli.views.report.plots import draw_report_plots
 from votesync_cli.views.report.summary import RunFacts, summarize_run
 from votesync_cli.views.report.vote_stats import LeadershipPeriod, NodeStats, VoteStats
 
@@ -48,26 +49,35 @@ def tell(intervals, voters=range(5)):
         [cut_off([1, 2], 19, 40)],
         [fault("down", 1, 18, 40), fault("down", 2, 19, 40), fault("down", 4, 2, 10)],
         [cut_off([0], 20.5, 40)],
+        [fault("delay", 0, 19, 40, links=ALL_LINKS, amount=900)],
+        [fault("drop", 0, 2, 40, links=ALL_LINKS, amount=1), fault("rate", 0, 3, 40, links=ALL_LINKS, amount=10_000)],
+        [fault("eio", 0, 16, 40)],
+        [fault("paused", 0, 18, 18.1)],
+        [cut_off([1, 2], 10, 19.9), cut_off([4], 19.95, 40)],
     ],
-    ids=["healed", "short delay", "duplicates", "local faults", "old pause", "minority", "a majority runs", "too late"],
 )
-def test_a_fault_that_cannot_have_caused_an_election_is_not_blamed(intervals):
+def test_a_fault_that_is_not_known_to_have_caused_an_election_is_not_blamed(intervals):
     story = tell(intervals)
-    assert "Node 3 took the lead at 21 s." in story
+    assert any(sentence.startswith("Node 3 took the lead at 21 s.") for sentence in story)
     assert not any("later" in sentence for sentence in story)
+
+
+def test_an_election_without_a_known_cause_names_what_was_active_and_what_began_last():
+    story = tell([fault("drop", 0, 2, 40, links=ALL_LINKS, amount=1), fault("eio", 0, 16, 40), fault("move", 0, 3, 4)])
+    assert story[-1] == (
+        "Node 3 took the lead at 21 s. Active when node 0 lost it: "
+        "eio when 0 syncs the shared file, which began last, at 16 s; drop 1 % on every link."
+    )
 
 
 @pytest.mark.parametrize(
     ("intervals", "blamed"),
     [
         ([cut_off([0, 1], 19, 40)], 'The fault "cut 0,1 -> 2,3,4" began at 19 s, and node 3 led 2 s later.'),
-        (
-            [fault("delay", 0, 19, 40, links=ALL_LINKS, amount=900)],
-            'The fault "delay 900 ms on every link" began at 19 s, and',
-        ),
+        ([fault("drop", 0, 2, 40, links=ALL_LINKS, amount=1), cut_off([0], 19, 40)], 'The fault "cut 0 -> 1,2,3,4" began'),
+        ([cut_off([0], 19, 40), cut_off([0, 1], 19.5, 40)], 'The fault "cut 0 -> 1,2,3,4" began'),
         ([fault("paused", 0, 19, 30), cut_off([4], 19.5, 40)], "Node 0 was paused at 19 s, and"),
         ([fault("paused", 0, 18, 18.1), fault("down", 0, 20, 40)], "Node 0 went down at 20 s, and"),
-        ([fault("eio", 0, 16, 40)], 'The fault "eio when 0 syncs the shared file" began at 16 s, and'),
         (
             [fault("down", 1, 2, 40), fault("paused", 2, 9, 40), cut_off([4], 19, 21)],
             'The fault "cut 4 -> 0,1,2,3" began at 19 s, and',
@@ -210,3 +220,45 @@ def test_held_timers_and_a_forced_timeout_explain_a_long_election(tmp_path):
     (outage,) = maker.report(tmp_path).outages
     assert outage.cause == "Node 0 went down at 0 s, and lost the lead. Also active: hold the election timer of 1."
     assert outage.ending == "It ended after node 1 timed out on request at 14 s and node 1 was elected at 14 s."
+
+
+def test_an_outage_under_faults_that_prove_nothing_names_them_without_blame(tmp_path):
+    maker = FakeCluster(3)
+    maker.round(0)
+    for kind in "drop", "delay":
+        maker.log_event(0, "fault", after=5 * SECOND, fault=kind, detail={"kind": kind, "from": [0], "to": [1], "amount": 60})
+    maker.log_event(0, "step_down", after=SECOND, reason="no majority was heard")
+    maker.log_event(1, "fault", after=SECOND, fault="move", detail={"kind": "move", "from": [1]})
+    wait(maker, 2)
+    maker.elect(1)
+    (outage,) = maker.report(tmp_path).outages
+    assert outage.cause == (
+        "Node 0 lost the lead (no majority was heard). "
+        "Active then: delay 60 ms on 0 -> 1, which began last, at 10 s; drop 60 % on 0 -> 1. "
+        "Active later: move the clients of 1, since 12 s."
+    )
+
+
+# --- members ---
+
+
+def test_a_node_is_silent_only_while_it_is_a_voter_and_its_addition_is_shown(tmp_path):
+    maker = FakeCluster(4)
+    maker.alive.discard(3)  # it logs its start, and never votes
+    maker.logs[3][0]["joins"] = True
+    for node in range(3):
+        maker.logs[node][0]["nodes"] = 3
+
+    def change_members(voters, learners):
+        maker.log_event(0, "members", after=5 * SECOND, round=maker.index, voters=voters, learners=learners)
+        maker.round(0)
+
+    maker.round(0)
+    change_members([0, 1, 2], [3])
+    change_members([0, 1, 2, 3], [])
+    change_members([0, 1, 2], [])
+    model = maker.report(tmp_path)
+    assert [node.silent for node in model.votes.nodes] == [0, 0, 0, 1]
+    assert "Node 3 was added at 5 s." in model.story
+    assert [(node, round(start / SECOND), round(end / SECOND)) for node, start, end in model.additions] == [(3, 5, 10)]
+    assert ">node 3 added</text>" in draw_report_plots(model)["rate"].wide
