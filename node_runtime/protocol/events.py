@@ -749,11 +749,11 @@ class Fault(ClusterEvent):
 
     # `FaultTracker` sets these:
     active_rules = cast("tuple[FaultRule, ...]", ())  # of the node after this event
-    replaces = cast("tuple[FaultRule, ...]", ())  # a rule of each fault that this partition ends
+    replaces = cast("tuple[FaultRule, ...]", ())  # a rule of each fault that this one ends
 
     @property
     def is_repetition(self) -> bool:
-        """Whether it only replaces a partition with the same sides."""
+        """Whether it only replaces the same fault, such as a partition with the same sides."""
         return bool(self.replaces) and all(old.groups == self.detail.groups for old in self.replaces)
 
     @property

@@ -42,8 +42,9 @@ class FaultTracker:
         self._active: dict[int, list[_ActiveRule]] = defaultdict(list)
         self._last_starts: dict[int, tuple[int, list[_ActiveRule]]] = {}  # the time, and the rules before it
         self._unnamed: dict[object, list[_UnnamedFault]] = defaultdict(list)  # by their parameters and nodes
-        self._last_cuts: dict[int, Fault] = {}  # by node: its first report of the newest cut or partition
-        self._cut_reports: dict[Injection | None, list[Fault]] = defaultdict(list)  # the first of each node
+        # Of the faults that may replace others, which are all cuts and partitions, and those that announce it:
+        self._newest_reports: dict[int, Fault] = {}  # by node: its first report of the newest one
+        self._first_reports: dict[Injection | None, list[Fault]] = defaultdict(list)  # the first report of each node
 
     def apply(self, event: Event) -> None:
         """Apply an event. A `fault` or `heal` gets its complete `detail`, and the attributes that its class lists.
@@ -52,7 +53,7 @@ class FaultTracker:
         """
         if isinstance(event, Start):  # the node logs the faults that survive a restart again
             self._last_starts[event.node] = (event.mono, self._active.pop(event.node, []))
-            self._last_cuts.pop(event.node, None)
+            self._newest_reports.pop(event.node, None)
         elif isinstance(event, Fault):
             self._apply_fault(event)
         elif isinstance(event, Heal):
@@ -83,10 +84,10 @@ class FaultTracker:
         rule = self._complete_rule(event)
         active = self._active[event.node]
         event.is_duplicate = any(other.injection == rule.injection for other, _ in active)
-        if rule.kind == "cut" and not (event.is_duplicate or event.resumed):
-            self._last_cuts[event.node] = event
-            self._cut_reports[rule.injection].append(event)
-            is_announced = rule.injection is not None and rule.injection.replaces
+        is_announced = rule.injection is not None and rule.injection.replaces
+        if (rule.kind == "cut" or is_announced) and not (event.is_duplicate or event.resumed):
+            self._newest_reports[event.node] = event
+            self._first_reports[rule.injection].append(event)
             self._note_replaced(rule, [old for old, _ in active if is_announced and old.is_replaced_by(rule)])
         left_ms = math.inf if rule.left_ms is None else rule.left_ms
         active.append(_ActiveRule(rule, event.mono + 1000 * left_ms))
@@ -99,21 +100,22 @@ class FaultTracker:
         if rule is None:
             return
         event.is_duplicate = any(other.injection == rule.injection for other in event.active_rules)
-        newest = self._last_cuts.get(event.node)
-        if newest is None or not newest.detail.groups or not rule.is_replaced_by(newest.detail):
+        newest = self._newest_reports.get(event.node)
+        if newest is None or not rule.is_replaced_by(newest.detail):
             return
         is_announced = any(old.injection == rule.injection for old in newest.replaces)
         # Up to 0.7.0, a replacement shows only in that the node heals the old partition right after it got the new one.
-        is_inferred = event.ending == "healed" and event.mono - newest.mono < SAME_COMMAND_SECONDS * 1e6
+        is_right_after = event.mono - newest.mono < SAME_COMMAND_SECONDS * 1e6
+        is_inferred = bool(newest.detail.groups) and event.ending == "healed" and is_right_after
         if is_inferred and not is_announced:
             self._note_replaced(newest.detail, [rule])
         if is_announced or is_inferred:
             event.is_replaced = True
             event.is_duplicate = True
 
-    def _note_replaced(self, partition: FaultRule, replaced: Iterable[FaultRule]) -> None:
-        """Note in each node's report of a partition what it replaces. A node that was down or is new may not know that."""
-        reports = self._cut_reports[partition.injection]
+    def _note_replaced(self, new: FaultRule, replaced: Iterable[FaultRule]) -> None:
+        """Note in each node's report of a new fault what it replaces. A node that was down or is new may not know that."""
+        reports = self._first_reports[new.injection]
         known = [old for report in reports for old in report.replaces]
         faults = {old.injection: old for old in (*known, *replaced)}
         for report in reports:
@@ -141,7 +143,7 @@ class FaultTracker:
             # Up to 0.6.0, a heal has only the kind. Either a rule has expired, or a new partition replaces the older cuts
             # that name all nodes, or all rules of that kind are healed at once.
             matching = [each for each in active if each.rule.kind == event.fault]
-            newest = self._last_cuts.get(event.node)
+            newest = self._newest_reports.get(event.node)
             everyone = newest.detail.named_nodes if newest else None
             matching.sort(key=lambda each: (min(each.expires, due), each.rule.named_nodes != everyone))
         if matching:

@@ -31,8 +31,8 @@ Route = tuple[Nodes, Nodes]  # the links from some nodes to others
 class Injection:
     """The identity of a fault, with its `routes`, or with the `groups` of a partition.
 
-    `title` is what `votesync fault` called it. A partition that `replaces` ends the partitions before it. Versions up to
-    0.7.0 report neither.
+    `title` is what `votesync fault` called it. A fault that `replaces` ends those for which
+    `FaultRule.is_replaced_by` is true. Versions up to 0.7.0 report neither.
     """
 
     id: str
@@ -156,11 +156,21 @@ class FaultRule:
             return self.injection.title
         return format_title(self.name, self.amount_text, self._find_place(), is_transport=self.is_transport)
 
-    def is_replaced_by(self, partition: FaultRule) -> bool:
-        """Return whether a new partition ends this fault. It ends partitions, and cuts that name all of its nodes."""
-        if self.kind != "cut" or self.injection == partition.injection is not None:
+    def is_repeated_by(self, other: FaultRule) -> bool:
+        """Return whether another fault does the same as this one, so that both together do no more. Amounts may add up."""
+        is_same = (self.kind, self.groups, self.links, self.nodes) == (other.kind, other.groups, other.links, other.nodes)
+        return is_same and not self.amount_text
+
+    def is_replaced_by(self, new: FaultRule) -> bool:
+        """Return whether a new fault that `replaces` others ends this one.
+
+        A partition ends the other partitions, and the cuts that name all of its nodes. Any other fault ends what it repeats.
+        """
+        if self.injection == new.injection is not None:
             return False
-        return bool(self.groups) or self.named_nodes >= partition.named_nodes
+        if not new.groups:
+            return self.is_repeated_by(new)
+        return self.kind == "cut" and (bool(self.groups) or self.named_nodes >= new.named_nodes)
 
     def _find_place(self) -> str:
         """Return the nodes or the links as `votesync fault` names those that it turns into these routes."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 import secrets
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -43,6 +44,7 @@ class FaultDone:
         page: The sentences that the command prints.
         seconds: After how many seconds the fault heals, or None if it does not heal by itself.
         changed: False if there was nothing to heal.
+        replaced: The titles of the faults that the new one has ended.
     """
 
     text: str
@@ -51,6 +53,7 @@ class FaultDone:
     page: tuple[str, ...] = ()
     seconds: float | None = None
     changed: bool = True
+    replaced: tuple[str, ...] = ()
 
     @property
     def exit_code(self) -> int:
@@ -59,13 +62,17 @@ class FaultDone:
 
     def to_json(self) -> Iterator[dict[str, Any]]:
         """Yield the object for `--json`."""
-        yield {"fault": self.text, "nodes": list(self.applied), "for_s": self.seconds, "unreached": dict(self.unreached)}
+        row = {"fault": self.text, "nodes": list(self.applied), "for_s": self.seconds, "unreached": dict(self.unreached)}
+        yield row | {"replaced": list(self.replaced)} if self.replaced else row
 
 
 def inject_fault(
     engine: Engine, project: ComposeProject, words: Sequence[str], seconds: float | None, seed: int | None
 ) -> FaultDone:
-    """Inject a fault into every running node. A new partition replaces the previous one; an endless cut is not repeated.
+    """Inject a fault into every running node, and say which faults it ends.
+
+    A new partition replaces the previous one. A cut, or another fault without an amount, stays one fault if it is repeated, and
+    lasts until the later of the two ends.
 
     Raises: UsageError, CommandFailed if the cluster allows no faults or a node refuses.
     """
@@ -78,48 +85,106 @@ def inject_fault(
         )
     if injection.kind in TIMER_KINDS:
         _check_timer_control(engine, project)
-    options: Request = {} if seed is None else {"seed": seed}
-    if seconds is not None:
-        options["for_ms"] = seconds * 1000
-    requests = [request | options for request in identify_requests(injection)]
-    is_endless_cut = injection.kind == "cut" and seconds is None
-    repeated = _find_same_cut(engine, project, FaultRule.parse(requests[0])) if is_endless_cut else None
-    applied, unreached = repeated or send_to_all_nodes(engine, project, requests)
+    new = FaultRule.parse(identify_requests(injection)[0])
+    # Listing the faults takes a request to each node, which a fault with an amount does not need: it never replaces another.
+    earlier = _EarlierFaults({}, {}, {}) if new.amount_text else _find_replaced_faults(engine, project, new)
+    is_active = False
+    if earlier.rules and not new.groups:
+        left = earlier.seconds_left
+        outlasts_new = left is None or (seconds is not None and left >= seconds)
+        seconds = left if outlasts_new else seconds
+        is_active = outlasts_new and earlier.is_everywhere(new)
+    if is_active:
+        applied = tuple(node for node in new.nodes if node in earlier.running)
+        unreached = earlier.unreached
+    else:
+        options: Request = {} if seed is None else {"seed": seed}
+        if seconds is not None:
+            options["for_ms"] = seconds * 1000
+        requests = identify_requests(injection, is_repeated=bool(earlier.rules))
+        applied, unreached = send_to_all_nodes(engine, project, [request | options for request in requests])
     if injection.kind in TIMER_KINDS:  # only the named nodes matter
         unreached = {name: why for name, why in unreached.items() if project.service(name).id in injection.groups[0]}
+    replaced = [] if is_active or not applied else [fault for fault, _ in list_faults(earlier.rules)]
+    lines = _describe_injection(project, injection, seconds, applied, unreached, is_active=is_active)
+    lines += [f"That replaces {fault.title}{_describe_time_left(fault)}." for fault in replaced]
+    lines += _describe_unreached(project, unreached)
+    titles = tuple(fault.title for fault in replaced)
+    return FaultDone(injection.describe(), applied, unreached, tuple(lines), seconds, replaced=titles)
+
+
+@dataclass(frozen=True, slots=True)
+class _EarlierFaults:
+    """The rules that a new fault would replace: for each `running` node, and as stopped nodes have `stored` them."""
+
+    running: Mapping[int, Sequence[FaultRule]]
+    stored: Mapping[int, Sequence[FaultRule]]
+    unreached: dict[str, str]
+
+    @property
+    def rules(self) -> list[tuple[int, FaultRule]]:
+        """Each rule with its node."""
+        return [(node, rule) for node, rules in sorted({**self.running, **self.stored}.items()) for rule in rules]
+
+    @property
+    def seconds_left(self) -> float | None:
+        """The time until the last of them ends, or None if one has no end."""
+        longest = max(math.inf if rule.left_ms is None else rule.left_ms for _, rule in self.rules)
+        return None if longest == math.inf else max(0.1, round(longest / 1000, 1))
+
+    def is_everywhere(self, new: FaultRule) -> bool:
+        """Return whether they are one fault, and each running node that the new one concerns has it."""
+        concerned = [rules for node, rules in self.running.items() if node in new.nodes]
+        return bool(concerned) and all(concerned) and len(list_faults(self.rules)) == 1
+
+
+def _find_replaced_faults(engine: Engine, project: ComposeProject, new: FaultRule) -> _EarlierFaults:
+    """Ask all nodes for the rules that a new fault would replace."""
+
+    def select_replaced(rows_by_node: Mapping[int, Sequence[Mapping[str, Any]]]) -> dict[int, list[FaultRule]]:
+        parsed = {node: map(FaultRule.parse, rows) for node, rows in rows_by_node.items()}
+        return {node: [rule for rule in rules if rule.is_replaced_by(new)] for node, rules in parsed.items()}
+
+    answers, unreached = _ask_running(engine, project, partial(_fetch_rules, engine, project))
+    stored = read_stored_faults(project, engine.observe(project)) if unreached else {}
+    return _EarlierFaults(select_replaced(answers), select_replaced(stored), unreached)
+
+
+def _describe_injection(
+    project: ComposeProject,
+    injection: Injection,
+    seconds: float | None,
+    applied: Sequence[int],
+    unreached: Mapping[str, str],
+    *,
+    is_active: bool,
+) -> list[str]:
+    """Return the lines that say what was injected, or that this fault `is_active` already."""
     duration = "" if seconds is None else f" for {seconds:g} s"
     titles = {node.id: node.display_name for node in project.nodes}
     text = injection.describe(titles.__getitem__, ", ")
     if not applied:
-        lines = ["No node accepted the fault."]
-    elif repeated:
-        lines = [f"The {text} is already active."]
-    elif injection.kind == "partition":
+        return ["No node accepted the fault."]
+    if is_active:
+        end = "has no end" if seconds is None else f"ends in {seconds:g} s"
+        subject = text if injection.kind == "cut" else f'fault "{text}"'
+        return [f"The {subject} is already active, and {end}."]
+    if injection.kind == "partition":
         down = {node.id for node in project.nodes if node.name in unreached}
-        lines = [f"Partitioned the cluster{duration}:", *_describe_partition(injection, titles, down)]
-    elif injection.kind == "cut":
-        lines = [f"Cut {text.removeprefix('cut ')}{duration}."]
-    elif injection.kind == "hold":
-        held = "every node" if len(applied) == len(nodes) else format_nodes(applied)
+        return [f"Partitioned the cluster{duration}:", *_describe_partition(injection, titles, down)]
+    if injection.kind == "cut":
+        return [f"Cut {text.removeprefix('cut ')}{duration}."]
+    if injection.kind == "hold":
+        held = "every node" if len(applied) == len(titles) else format_nodes(applied)
         end = duration or f" until {format_command('fault heal hold')}"
-        lines = [f"Holding the election timer of {held}{end}."]
-    elif injection.kind == "timeout":
-        lines = [f"Made {format_nodes(applied)} time out."]
-    else:
-        lines = [f"Injected {text}{duration}."]
-    return FaultDone(injection.describe(), applied, unreached, (*lines, *_describe_unreached(project, unreached)), seconds)
+        return [f"Holding the election timer of {held}{end}."]
+    if injection.kind == "timeout":
+        return [f"Made {format_nodes(applied)} time out."]
+    return [f"Injected {text}{duration}."]
 
 
-def _find_same_cut(engine: Engine, project: ComposeProject, cut: FaultRule) -> tuple[tuple[int, ...], dict[str, str]] | None:
-    """If each running node that a cut concerns has it already, without an end, return what `send_to_all_nodes` would."""
-    answers, unreached = _ask_running(engine, project, partial(_fetch_rules, engine, project))
-    concerned = tuple(node for node in cut.nodes if node in answers)
-
-    def has_cut(node: int) -> bool:
-        rules = map(FaultRule.parse, answers[node])
-        return any((rule.title, rule.links, rule.left_ms) == (cut.title, cut.links, None) for rule in rules)
-
-    return (concerned, unreached) if concerned and all(map(has_cut, concerned)) else None
+def _describe_time_left(fault: FaultRule) -> str:
+    return "" if fault.left_ms is None else f", which would have ended {fault.expiry_text}"
 
 
 def _check_timer_control(engine: Engine, project: ComposeProject) -> None:
@@ -161,10 +226,13 @@ def _describe_partition(partition: Injection, titles: Mapping[int, str], down: s
         yield f"No side has {quorum} running nodes, so nothing can be decided until {remedy}."
 
 
-def identify_requests(fault: Injection) -> list[Request]:
-    """Return the requests of a fault that a person has named, with its identity and its title."""
+def identify_requests(fault: Injection, *, is_repeated: bool = False) -> list[Request]:
+    """Return the requests of a fault that a person has named, with its identity and its title.
+
+    A partition replaces earlier faults, and so does a fault that `is_repeated`.
+    """
     details: Request = {"title": fault.describe()}
-    if fault.kind == "partition":
+    if fault.kind == "partition" or is_repeated:
         details["replaces"] = True
     return add_identity(fault.kind, fault.requests, **details)
 
@@ -185,14 +253,14 @@ def send_to_all_nodes(
 ) -> tuple[tuple[int, ...], dict[str, str]]:
     """Send all requests to every running node. Return the affected nodes, and why others were not reached.
 
-    If they belong to a partition that `replaces`, heal earlier partitions after the new one is in place, so that a link that
-    both cut never works in between.
+    If their fault `replaces` others, heal those after the new one is in place, so that a link that both cut never works in
+    between.
 
     Raises: CommandFailed if a node refuses.
     """
     is_replaced: RuleTest | None = None
     if requests[0].get("injection", {}).get("replaces"):
-        is_replaced = partial(FaultRule.is_replaced_by, partition=FaultRule.parse(requests[0]))
+        is_replaced = partial(FaultRule.is_replaced_by, new=FaultRule.parse(requests[0]))
 
     def send(name: str, request: Request) -> dict[str, Any]:
         reply = ask_node(engine, project, name, dict(request), RESPONSE_TIMEOUT_S)

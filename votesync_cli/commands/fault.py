@@ -67,7 +67,7 @@ def _inject(global_options: GlobalOptions, words: list[str], options: FaultOptio
 def partition(global_options: GlobalOptions, groups: GroupsArgument, options: FaultOptions) -> FaultDone:
     """Split the cluster into groups that cannot reach each other. Nodes that are not named form one more group.
 
-    A new partition replaces the previous one.
+    A new partition replaces the previous one, and any cut of all links of a node. Cuts of single links stay.
 
     Examples:
       votesync fault partition 0,1/2,3,4 --for 10s
@@ -78,7 +78,7 @@ def partition(global_options: GlobalOptions, groups: GroupsArgument, options: Fa
 
 @fault.register()
 def cut(global_options: GlobalOptions, link: LinkArgument, options: FaultOptions) -> FaultDone:
-    """Drop everything that is sent over a link.
+    """Drop everything that is sent over a link. A repeated cut lasts until the later of the two ends.
 
     Examples:
       votesync fault cut 1:3

@@ -57,7 +57,7 @@ class FaultPeriod(NamedTuple):
 def find_fault_periods(recording: Recording, start: int | None = None, end: int | None = None) -> list[FaultPeriod]:
     """Return a period for each fault between two times, clipped to them. By default, these are the ends of the run.
 
-    A fault that is replaced ends when its successor starts. A partition that is injected again continues its period.
+    A fault that is replaced ends when its successor starts. One that is injected again continues its period.
     """
     events = recording.events
     if not events:
@@ -96,7 +96,7 @@ def _build_period(intervals: Sequence[FaultInterval], reports: Sequence[Fault | 
 
 
 def _apply_replacements(periods: dict[Injection | None, FaultPeriod], reports: Sequence[Fault]) -> None:
-    """End each period that a partition replaces, or join the two if the partition is the same."""
+    """End each period that a new fault replaces, or join the two if the fault is the same."""
     ended: set[Injection | None] = set()
     starts = {injection: period.start for injection, period in periods.items()}
     for report in reports:

@@ -12,7 +12,7 @@ from votesync_cli.errors import CommandFailed
 
 @pytest.fixture
 def lab(project):
-    return MemoryEngine(project, project.nodes, leader=3)
+    return MemoryEngine(project, project.nodes, leader=3, voted_for=3)
 
 
 def fault(lab: MemoryEngine, project: ComposeProject, *words: str) -> tuple[str, ...]:
@@ -39,18 +39,41 @@ def test_a_partition_leaves_cuts_of_single_links_alone(lab, project):
 
 def test_a_repeated_cut_stays_one_fault(lab, project):
     first, second = (inject.inject_fault(lab, project, ["cut", "0:2"], None, None) for _ in range(2))
-    assert second.page == ("The cut node 0 -> node 2 is already active.",)
+    assert second.page == ("The cut node 0 -> node 2 is already active, and has no end.",)
     assert list(second.to_json()) == list(first.to_json())
     assert inject.active_faults(lab, project).page[0].rows == (("cut 0 -> 2", "0,2", "never"),)
 
 
 def test_a_cut_is_injected_again_if_it_would_expire_or_a_node_has_missed_it(lab, project):
     inject.inject_fault(lab, project, ["cut", "0:1"], 600, None)
-    assert fault(lab, project, "cut", "0:1") == ("Cut node 0 -> node 1.",)
+    assert fault(lab, project, "cut", "0:1")[0] == "Cut node 0 -> node 1."
     lab.pause(project, "cluster_sync_3")
     fault(lab, project, "cut", "0:2")
     lab.unpause(project, "cluster_sync_3")
-    assert fault(lab, project, "cut", "0:2") == ("Cut node 0 -> node 2.",)
+    assert inject.inject_fault(lab, project, ["cut", "0:2"], 5, None).page[0] == "Cut node 0 -> node 2."
+    assert inject.active_faults(lab, project).page[0].rows == (("cut 0 -> 1", "0,1", "never"), ("cut 0 -> 2", "0,2", "never"))
+
+
+@pytest.mark.parametrize("words", [("cut 0:2", "cut 0:2"), ("cut 0<->2", "cut 2<->0"), ("hold", "hold all"), ("move 1",) * 2])
+@pytest.mark.parametrize(("first", "second", "longest"), [(600, 900, 900), (900, 600, 900), (None, 5, None), (600, None, None)])
+def test_a_repeated_fault_is_listed_once_and_lasts_until_the_later_end(lab, project, words, first, second, longest):
+    inject.inject_fault(lab, project, words[0].split(), first, None)
+    done = inject.inject_fault(lab, project, words[1].split(), second, None)
+    assert done.seconds == pytest.approx(longest, abs=60)
+    assert ("already active" in done.page[0], len(done.replaced)) == ((False, 1) if second == longest else (True, 0))
+    listed = inject.active_faults(lab, project)
+    assert len(listed.page[0].rows) == 1
+    assert listed.rows[0]["left_ms"] == pytest.approx(longest and longest * 1000, abs=60_000)
+
+
+def test_a_partition_names_each_fault_that_it_ends(lab, project):
+    for words in "partition 1", "cut 4", "cut 2:3", "delay 4 5ms":
+        fault(lab, project, *words.split())
+    done = inject.inject_fault(lab, project, ["partition", "0"], None, None)
+    assert done.page[3:] == ("That replaces partition 1 / 0,2,3,4.", "That replaces cut every link of 4.")
+    assert next(done.to_json())["replaced"] == ["partition 1 / 0,2,3,4", "cut every link of 4"]
+    left = {row[0] for row in inject.active_faults(lab, project).page[0].rows}
+    assert left == {"cut 2 -> 3", "delay 5 ms on every link of 4", "partition 0 / 1,2,3,4"}
 
 
 def test_a_partition_without_a_majority_is_a_warning(lab, project):
