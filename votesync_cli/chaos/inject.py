@@ -18,7 +18,13 @@ from votesync_cli.advice import ProjectFlags, format_command
 from votesync_cli.chaos.fault_parser import FAULT_KINDS, TIMER_KINDS, Injection, Request, parse_fault
 from votesync_cli.cluster.deploy.recreation import Cause, find_recreation
 from votesync_cli.cluster.engines.base import Engine, NodeStatus, ServiceState
-from votesync_cli.cluster.engines.node_status import ask_node, no_response_reason, observe_nodes, query_node_statuses
+from votesync_cli.cluster.engines.node_status import (
+    ask_node,
+    no_links_error,
+    no_response_reason,
+    observe_nodes,
+    query_node_statuses,
+)
 from votesync_cli.cluster.engines.polling import query_in_parallel
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import CommandFailed, UsageError
@@ -79,6 +85,8 @@ def inject_fault(
     nodes = [node.id for node in project.nodes]
     words = [_NAME.sub(lambda name: project.to_service_name(name[0]), word) for word in words]
     injection = parse_fault(words, nodes, lambda role: resolve_role(engine, project, role))
+    if project.is_hand_written:
+        raise no_links_error(project)
     if not allows_faults(project):
         raise CommandFailed(
             "Fault injection is off.", f"Turn it on with {format_command('up --faults')}; the cluster keeps its data."
@@ -195,7 +203,7 @@ def _check_timer_control(engine: Engine, project: ComposeProject) -> None:
     if project.has_custom_nodes:
         raise CommandFailed(
             "votesync cannot control the election timers of your own nodes.",
-            f"To cause an election, cut the leader off: {format_command('fault partition leader')}.",
+            f"To make the others time out, cut a node off: {format_command('fault cut 0')}.",
         )
     statuses = query_node_statuses(engine, project, RESPONSE_TIMEOUT_S)
     # The versions that have these faults are those that report `voted_for`.
@@ -209,6 +217,8 @@ def _check_timer_control(engine: Engine, project: ComposeProject) -> None:
 
 def allows_faults(project: ComposeProject) -> bool:
     """Return True if all nodes, or the links between them, allow faults to be injected."""
+    if project.is_hand_written:
+        return False
     disturbed = (project.links,) if project.links else project.nodes
     return all(service.environment.get("FAULTS") in ("1", "true") for service in disturbed)
 
@@ -399,8 +409,8 @@ def resolve_role(engine: Engine, project: ComposeProject, role: str) -> list[int
     """
     nodes = query_node_statuses(engine, project, 1.0)
     matching = nodes_with_role(role, nodes)
-    all_answer_without_role = all(node.status and "role" not in node.status for node in nodes)
-    if not matching and all_answer_without_role:
+    answers = [node.status for node in nodes if node.status]
+    if not matching and answers and not any("role" in answer for answer in answers):
         hint = "Name a node instead, or let the nodes answer `status` (docs/reference/node-contract.md)."
         raise CommandFailed(f"The nodes do not report which of them is the {role}.", hint)
     if not matching:

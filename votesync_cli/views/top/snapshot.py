@@ -124,7 +124,7 @@ class ClusterSnapshot:
     """Everything that `top` shows. `waiting` lists the writers after the current turn; rates are per second.
 
     `idle_hint` says why no client sends anything, if none does, and how to change that. `advice` says what to do if no
-    majority works.
+    majority works. `has_details` is False for custom nodes that report neither roles nor rounds.
     """
 
     project: str
@@ -146,6 +146,7 @@ class ClusterSnapshot:
     rounds: tuple[RoundView, ...] = ()
     idle_hint: str = ""
     advice: str = ""
+    has_details: bool = True
     view: str = "top.text"
 
     @property
@@ -266,6 +267,7 @@ def build_snapshot(
         rounds=tuple(meter.rounds),
         idle_hint=idle_hint,
         advice=advise_on_cluster(nodes),
+        has_details=bool(meter.rounds) or any(not node.is_custom or node.get("role") for node in nodes),
     )
 
 

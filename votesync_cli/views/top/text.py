@@ -12,6 +12,7 @@ from rich.console import Console
 
 from node_runtime.protocol.fault_tracker import list_faults
 from node_runtime.protocol.faults import FaultRule, join_ids
+from votesync_cli.advice import format_command_line
 from votesync_cli.evidence.votelog.rounds import VoteView
 from votesync_cli.evidence.votelog.text import format_count, format_duration, format_nodes, format_time_of_day, sparkline
 from votesync_cli.evidence.votelog.wording import merge_reports
@@ -25,6 +26,7 @@ from votesync_cli.views.top.snapshot import ClusterSnapshot, NodeSnapshot
 MAX_ROUNDS_WIDTH = 110  # a wider table of rounds would add details that nobody can read while it scrolls
 DEFAULT_HEIGHT = 40  # lines, if the output is not a terminal
 NUMBER_COLUMNS = frozenset({"node", "term", "missed", "queue", "lag"})
+STATE_COLUMNS = ("node", "state")  # all that is known of nodes that report no details
 
 
 def lines(snapshot: ClusterSnapshot, output: Console, height: int = DEFAULT_HEIGHT, zone: tzinfo | None = None) -> list[str]:
@@ -55,7 +57,7 @@ def describe_changes(before: ClusterSnapshot, snapshot: ClusterSnapshot, zone: t
 
 
 def _build_summary(snapshot: ClusterSnapshot) -> list[PagePart]:
-    columns = ("node", "role", "term", "vote", "missed", "queue", "lag", "no link")
+    columns = ("node", "role", "term", "vote", "missed", "queue", "lag", "no link") if snapshot.has_details else STATE_COLUMNS
     rows = (node_cells(snapshot, node) for node in snapshot.nodes)
     table = Table(columns, tuple(tuple(row[column] for column in columns) for row in rows), NUMBER_COLUMNS)
     return [*headline_lines(snapshot), "", table, *problem_lines(snapshot)]
@@ -63,6 +65,10 @@ def _build_summary(snapshot: ClusterSnapshot) -> list[PagePart]:
 
 def headline_lines(snapshot: ClusterSnapshot) -> list[str]:
     """Return one line each about the leader, the throughput, the duration of votes and the current writer."""
+    if not snapshot.has_details:
+        health = f"{snapshot.project}: {snapshot.healthy} of {len(snapshot.nodes)} nodes healthy"
+        limits = f"These nodes report no roles or rounds. To see what they print: {format_command_line('tail')}"
+        return list(filter(None, (health, limits, snapshot.idle_hint)))
     if snapshot.quorum:
         p50, p99, maximum = map(format_duration, snapshot.quorum[1:])
         vote_times = f"p50 {p50}, p99 {p99}, max {maximum} {sparkline(snapshot.latency_history[-30:])}"
@@ -116,10 +122,11 @@ def event_lines(snapshot: ClusterSnapshot, zone: tzinfo | None) -> list[str]:
 
 def _describe_state(snapshot: ClusterSnapshot) -> Iterator[str]:
     """Yield the facts that stay true until something happens: the leader, each node's role and health, the faults."""
-    yield _describe_leader(snapshot)
+    if snapshot.has_details:
+        yield _describe_leader(snapshot)
     for node in snapshot.nodes:
         health = "healthy" if node.healthy else node.why or "not healthy"
-        yield f"node {node.node}: {_describe_role(node)}, {health}"
+        yield f"node {node.node}: {_describe_role(node) if snapshot.has_details else node.state}, {health}"
     faults = _describe_faults((node, replace(rule, left_ms=None)) for node, rule in snapshot.faults)
     yield from page.page_in_words(f"fault: {fault}" for fault in faults or ["none"])
     yield from page.page_in_words(filter(None, [snapshot.advice, snapshot.idle_hint]))
@@ -183,6 +190,7 @@ def node_cells(snapshot: ClusterSnapshot, node: NodeSnapshot) -> dict[str, str]:
     missed = sum(rounds for (_, voter), rounds in snapshot.missed_votes.items() if voter == node.node)
     return {
         "node": str(node.node),
+        "state": node.state,
         "role": _describe_role(node),
         "term": format_count(node.term),
         "vote": _describe_vote(node.vote),
