@@ -3,13 +3,14 @@ ARG BASE_IMAGE=python:3.12-slim
 FROM ${BASE_IMAGE}
 USER root
 WORKDIR /opt/votesync
-RUN for python in python3 python; do \
+RUN python -c 'import sys; sys.exit(sys.version_info < (3, 11) or sys.prefix == sys.base_prefix)' 2>/dev/null && exit 0; \
+    for python in python3 python; do \
       $python -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && \
         mkdir -p bin && ln -s "$($python -c 'import sys; print(sys.executable)')" bin/python && exit 0; \
     done; \
     echo "votesync: the base image has no Python 3.11 or newer" >&2; exit 78
-ENV PATH=/opt/votesync/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin \
-    PYTHONPATH=/opt/votesync PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
+ENV PATH=/opt/votesync/bin${PATH:+:$PATH}:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin \
+    PYTHONPATH=/opt/votesync${PYTHONPATH:+:$PYTHONPATH} PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
 # The official Python images have no bytecode, so a read-only container would compile the standard library at every start.
 RUN python -m compileall -q -x '/(site-packages|dist-packages|tests?|idlelib|lib2to3|tkinter|turtledemo)/' \
     "$(python -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')"

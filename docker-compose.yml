@@ -1,8 +1,8 @@
-# Written by votesync, digest 261c0de933128d42. Edit it as you like: `votesync up` and `docker compose up` run what it says.
+# Written by votesync, digest 5f8efcd31892633d. Edit it as you like: `votesync up` and `docker compose up` run what it says.
 # Nodes vote on the order of the messages; clients send them; the result is shared_data/output.txt.
 # More variables of a node: ELECTION_MIN_MS, ELECTION_MAX_MS, HEARTBEAT_MS, TURN_TIMEOUT_MS, ACK_TIMEOUT_MS,
 # ROUNDS_IN_FLIGHT, ROUND_MESSAGES, WRITER_TURNS, QUEUE_MESSAGES, SEGMENT_BYTES, CHECKPOINT_BYTES, FAULTS, SEED.
-# More variables of a client: RATE (WATCH_RATE applies only until `votesync wait`), SESSION, TEXT, TIMEOUT.
+# More variables of a client: RATE (WATCH_RATE applies only until `votesync wait`), SESSION, TEXT, TIMEOUT, ANSWER_TIMEOUT.
 
 # The settings that `votesync up --option` starts from when it rewrites this file; `votesync generate` starts from the
 # defaults. To change the cluster by hand, edit the services and their environments below, not this section.

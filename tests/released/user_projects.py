@@ -1,14 +1,14 @@
 """Projects as users leave them: a release has written the compose file, and the user has changed something.
 
-`tests/e2e/test_user_projects.py` and `tests/e2e/docker/test_docker_user_projects.py` compare today's votesync with the release
-on each of them.
+`tests/e2e/test_user_projects.py` compares today's votesync with the release on each of them, without containers.
+`tests/e2e/docker/project_kinds.py` has the few that are really started.
 """
 
 import json
 import re
 from typing import NamedTuple
 
-LAST_RELEASES = {"0.6.0": "ea60145", "0.7.0": "5b816d0"}
+LAST_RELEASES = {"0.6.0": "ea60145", "0.7.0": "5b816d0", "0.8.0": "b59a5d6"}
 OPTIONS = "--nodes", "3", "--clients", "1", "--messages", "2"  # the user repeats them in every `up`
 NODES = "cluster_sync_1", "cluster_sync_2", "cluster_sync_3"
 OWN_IMAGE = "${OWN_IMAGE}"  # a variable, so that each test can have an image of its own

@@ -40,6 +40,7 @@ from votesync_cli.cluster.project.unmet_options import find_unmet_options
 from votesync_cli.errors import ComposeFileError, EnvironmentFault, UsageError
 from votesync_cli.evidence.runs import store
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations.rendering import render_project, warn_of_different_images
 from votesync_cli.operations.standalone import require_source, warn_if_clone_cannot_start
 from votesync_cli.progress import Step, print_progress, report_step
 from votesync_cli.result import plural
@@ -113,12 +114,14 @@ def draft_compose_file(
         project = _read_unchanged(global_options, old_text, stored, options, fresh=fresh)
         print_progress(f"note: Kept your edits in {sources.main.name}, which was generated with the same options.")
         return ComposeDraft(old_text, project, old_text, author)
-    text, project = _render_project(global_options, sources, spec, fresh=fresh)
+    text, project = render_project(global_options, sources, spec, fresh=fresh)
     if stored.get("pinned") and text != old_text:
         sources = _choose_file_beside(global_options, sources)
-        text, project = _render_project(global_options, sources, replace(spec, pinned=False), fresh=fresh)
+        text, project = render_project(global_options, sources, replace(spec, pinned=False), fresh=fresh)
     _print_notes(project)
     _warn_of_overridden_options(project, spec, requested)
+    if old_text is None:
+        warn_of_different_images(project)
     if spec.first not in (None, spec.nodes) and text != old_text:
         warn_if_clone_cannot_start(project)
     reset = _find_reset_settings(stored, spec, requested) if from_defaults else {}
@@ -153,8 +156,8 @@ def _read_unchanged(
     if new := [name for name in unmet_in_file if not _is_repeated(name, requested[name], stored)]:
         raise _refuse_to_replace(_format_flags(new), sources.main, text)
     edit = f"an edit of {project.file.name}"
-    _accept_unmet_options(project, unmet_in_file, [edit, *(file.name for file in project.overrides)])
-    _accept_unmet_options(project, set(unmet).difference(unmet_in_file), [file.name for file in project.overrides])
+    _warn_of_unmet_options(project, unmet_in_file, [edit, *(file.name for file in project.overrides)])
+    _warn_of_unmet_options(project, set(unmet).difference(unmet_in_file), [file.name for file in project.overrides])
     return project
 
 
@@ -185,19 +188,12 @@ def _find_unmet_options(project: ComposeProject, spec: ClusterSpec, names: Itera
     return find_unmet_options(names, project, wanted)
 
 
-def _accept_unmet_options(project: ComposeProject, names: Collection[str], causes: Sequence[str]) -> None:
-    """Warn that one of the `causes` takes precedence over these options.
-
-    Raises: UsageError for --nodes, because nobody should take a cluster for one of another size.
-    """
-    cause = " or ".join(causes)
-    if "nodes" in names:
-        raise UsageError(
-            f"--nodes cannot be followed: with {cause}, the cluster has {plural(len(project.nodes), 'node')}.",
-            "Change that file, or omit --nodes.",
-        )
+def _warn_of_unmet_options(project: ComposeProject, names: Collection[str], causes: Sequence[str]) -> None:
+    """Warn that one of the `causes` takes precedence over these options."""
     if names:
-        print_progress(f"warning: Not all services follow {_format_flags(names)}, because {cause} takes precedence.")
+        cause = " or ".join(causes)
+        size = f" The cluster has {plural(len(project.nodes), 'node')}." if "nodes" in names else ""
+        print_progress(f"warning: Not all services follow {_format_flags(names)}, because {cause} takes precedence.{size}")
 
 
 def _warn_of_overridden_options(project: ComposeProject, spec: ClusterSpec, requested: Mapping[str, Any]) -> None:
@@ -205,39 +201,7 @@ def _warn_of_overridden_options(project: ComposeProject, spec: ClusterSpec, requ
     if spec.standalone and "base_image" in requested:
         causes.append("VOTESYNC_BASE_IMAGE")
     if causes and requested:
-        _accept_unmet_options(project, _find_unmet_options(project, spec, requested), causes)
-
-
-def _render_project(
-    global_options: GlobalOptions, sources: ComposeSources, spec: ClusterSpec, *, fresh: bool
-) -> tuple[str, ComposeProject]:
-    """Return the text of the compose file, and the project that it describes together with the override files."""
-    has_compacted = not fresh and is_compacted(sources.directory / STATE_DIR_NAME)
-    has_one_builder = _overrides_the_only_build(global_options)
-    text = render(spec, is_compacted=has_compacted, has_one_builder=has_one_builder)
-    project = load_project(sources, global_options.project, text)
-    if project.exposed_service is not None and not project.is_secured:  # an override file may publish the ports, too
-        text = render(spec, is_exposed=True, is_compacted=has_compacted, has_one_builder=has_one_builder)
-        project = load_project(sources, global_options.project, text)
-    return text, project
-
-
-def _overrides_the_only_build(global_options: GlobalOptions) -> bool:
-    """Return whether the existing file has `build` only in its first service, as in 0.7.0, and an override file changes it.
-
-    That change is meant for all services, and would reach only one if each service had a build of its own.
-    """
-    sources = compose_sources(global_options)
-    if len(sources.files) == 1 or not sources.main.exists():
-        return False
-    try:
-        merged = load_project(sources, global_options.project)
-        alone = load_project(replace(sources, files=(sources.main,)), global_options.project)
-    except ComposeFileError:  # the new file does not depend on an old one that cannot be used
-        return False
-    is_shared = any(service.image == merged.image for service in merged.services[1:])
-    is_only_build = all(service.build is None for service in (*merged.services[1:], *alone.services[1:]))
-    return is_shared and is_only_build and merged.build not in (None, alone.build)
+        _warn_of_unmet_options(project, _find_unmet_options(project, spec, requested), causes)
 
 
 def _choose_file_beside(global_options: GlobalOptions, sources: ComposeSources) -> ComposeSources:

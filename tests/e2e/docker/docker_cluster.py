@@ -24,6 +24,11 @@ def docker(*words):
     return subprocess.run(["docker", *words], capture_output=True, text=True, timeout=120, check=True).stdout
 
 
+def find_image_id(name):
+    """The ID of the image that has this name."""
+    return docker("image", "inspect", "--format", "{{.Id}}", name).strip()
+
+
 def containers(project):
     """The names of all containers of a project."""
     return docker("ps", "-a", "--filter", f"label={LABEL}={project}", "--format", "{{.Names}}").split()

@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from tests.e2e.docker.docker_cluster import count_fewest_running, docker, project_tags
+from tests.e2e.docker.docker_cluster import count_fewest_running, docker, find_image_id, project_tags
 from tests.released.user_projects import NODES
 
 ALONE = "--nodes", "1", "--clients", "0"
@@ -44,11 +44,61 @@ def test_an_edit_of_any_file_in_the_image_is_built_once_and_runs_in_every_servic
     helper.write_text("one")
     cluster.cli("up", "--engine", "docker")
     helper.write_text("two")
-    assert list_planned_changes(cluster) == ["its image has changed"] * 2
+    assert "Only a build can tell" in cluster.cli("up", "--dry-run").stderr
+    replaced = cluster.inspect("cluster_sync_1")["Image"]
     assert cluster.cli("up").stderr.count("Building the image") == 1
     for node in "cluster_sync_1", "cluster_sync_2":
         assert docker("exec", cluster.inspect(node)["Id"], "cat", "/helper.txt") == "two"
+    assert replaced not in docker("images", "--all", "--quiet", "--no-trunc")
+    assert "Everything is up to date" in cluster.cli("up").stdout
+    helper.chmod(0o755)
+    cluster.cli("up")
+    docker("exec", cluster.inspect("cluster_sync_1")["Id"], "test", "-x", "/helper.txt")
+
+
+def test_a_script_in_the_source_that_becomes_executable_is_built_again(make_cluster):
+    cluster = make_cluster("modes")
+    cluster.cli("generate", "--standalone", *ALONE)
+    script = cluster.directory / "node_runtime/hook.sh"
+    script.touch(0o644)
+    cluster.cli("up", "--engine", "docker", "--no-wait")
     assert list_planned_changes(cluster) == []
+    script.chmod(0o755)
+    assert list_planned_changes(cluster) == ["its image has changed"]
+
+
+def test_a_name_of_the_user_is_kept_up_to_date_only_while_it_has_the_image_that_up_gave_it(make_image, make_cluster):
+    cluster = make_cluster("named")
+    name = make_image("named", f"FROM {cluster.variables['VOTESYNC_BASE_IMAGE']}\n")
+    other_base = make_image("base", f"FROM {name}\nCOPY Dockerfile /other\n")
+    docker("rmi", name)
+    cluster.cli("generate", *ALONE)
+    override = f"services: {{cluster_sync_1: {{image: '{name}', pull_policy: never}}}}"
+    (cluster.directory / "compose.override.yml").write_text(override)
+    assert "Pulling" not in cluster.cli("up", "--engine", "docker", "--no-wait").stderr
+    first = find_image_id(name)
+    cluster.variables["VOTESYNC_BASE_IMAGE"] = other_base
+    cluster.cli("up", "--no-wait")
+    assert find_image_id(name) != first
+
+    docker("tag", first, name)  # the user goes back to the older image
+    assert f"Your image {name} is used as it is" in cluster.cli("up", "--no-wait").stderr
+    assert find_image_id(name) == cluster.inspect(NODES[0])["Image"] == first
+    cluster.cli("down")
+
+
+def test_a_node_has_the_packages_and_the_programs_of_its_base_image(make_image, make_cluster):
+    cluster = make_cluster("course")
+    recipe = f"""FROM {cluster.variables["VOTESYNC_BASE_IMAGE"]}
+        RUN python3 -m venv --without-pip /venv && cd /venv/lib/python3*/site-packages && touch in_venv.py \\
+            && mkdir /tools && touch /tools/on_path.py && ln -s /bin/true /tools/compiler
+        ENV PATH=/venv/bin:/tools:/usr/bin:/bin PYTHONPATH=/tools
+    """
+    cluster.variables["VOTESYNC_BASE_IMAGE"] = make_image("course", recipe)
+    cluster.cli("up", "--engine", "docker", *ALONE)
+    program = "import in_venv, on_path, node_runtime, shutil; print(shutil.which('compiler'))"
+    assert docker("exec", cluster.inspect(NODES[0])["Id"], "python", "-c", program) == "/tools/compiler\n"
+    cluster.cli("down")
 
 
 def test_an_image_on_top_of_ours_is_never_replaced_and_down_removes_the_tags(make_image, make_cluster):
@@ -56,12 +106,14 @@ def test_an_image_on_top_of_ours_is_never_replaced_and_down_removes_the_tags(mak
     cluster.cli("up", "--engine", "docker", "--nodes", "1", "--clients", "2", "--no-wait")
     assert len(project_tags(cluster.name)) == 3
     derived = make_image("derived", f"FROM {cluster.project.image}\nLABEL io.votesync.content=older\nCOPY Dockerfile /mine\n")
-    image_id = docker("image", "inspect", "--format", "{{.Id}}", derived).strip()
+    image_id = find_image_id(derived)
     (cluster.directory / "compose.override.yml").write_text(f"services: {{client_1: {{image: '{derived}'}}}}")
     assert f"Your image {derived} is used as it is" in cluster.cli("up", "--clients", "1").stderr
     assert cluster.inspect("client_1")["Image"] == image_id
+    backup = f"{cluster.project.image}.backup"
+    docker("tag", cluster.project.image, backup)
     cluster.cli("down")
-    assert project_tags(cluster.name) == []
+    assert project_tags(cluster.name) == [backup]
 
 
 def test_the_nodes_of_a_moved_project_are_replaced_one_at_a_time(make_cluster, engine, tmp_path):
@@ -82,6 +134,4 @@ def test_a_tag_of_the_project_is_taken_back_from_an_image_that_has_inherited_our
     cluster.cli("up", "--engine", "docker", "--no-wait", *ALONE)
     docker("tag", make_image("inherited", f"FROM {cluster.project.image}\nCOPY Dockerfile /mine\n"), cluster.project.image)
     assert "Everything is up to date" in cluster.cli("up").stdout
-    assert (
-        docker("image", "inspect", "--format", "{{.Id}}", cluster.project.image).strip() == cluster.inspect(NODES[0])["Image"]
-    )
+    assert find_image_id(cluster.project.image) == cluster.inspect(NODES[0])["Image"]

@@ -194,7 +194,9 @@ class ComposeProject:
     `settings` is the content of `x-votesync`; `notes` are warnings about parts of the file that votesync ignores. The files in
     `overrides` take precedence over `file`. Paths are as in docker compose: absolute, with symlinks not resolved.
     `other_services` names the services that are not part of the cluster. They are not in `services`, so no command sees them.
-    `with_own_image` names the services to which the user has given an `image`, but no `build` for it.
+    `with_own_image` names the services to which the user has given an `image`, but no `build` for it. `never_pulled` has
+    the images that are named beside `pull_policy: never`. With `overrides_images`, an override file sets an `image` or a
+    `build`.
 
     `is_hand_written` is True if the nodes are the user's own and no `links` service is between them. Such a file may say things
     that only Compose can follow. `start_obstacle` is the first of them; it matters only to commands that create services.
@@ -210,6 +212,8 @@ class ComposeProject:
     converts_windows_paths: bool = False  # COMPOSE_CONVERT_WINDOWS_PATHS, from the shell or from `.env`
     other_services: tuple[str, ...] = ()
     with_own_image: frozenset[str] = frozenset()
+    never_pulled: frozenset[str] = frozenset()
+    overrides_images: bool = False
     is_hand_written: bool = False
     start_obstacle: ComposeFileError | None = field(default=None, compare=False)
 

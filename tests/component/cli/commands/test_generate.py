@@ -262,15 +262,16 @@ def test_an_override_wins_over_an_option_that_an_edited_file_follows(tmp_path):
     assert "follow --messages, because compose.override.yml" in votesync(tmp_path, *DRY_RUN, "--messages", "10").stderr
 
 
-def test_up_refuses_a_number_of_nodes_that_an_override_changes(tmp_path):
+def test_up_follows_an_override_that_changes_the_number_of_nodes_and_warns(tmp_path):
     override = """
     services:
       cluster_sync_1: {environment: {PEERS: "0=cluster_sync_1:6000"}}
       cluster_sync_2: {profiles: [off]}
     """
     (tmp_path / "compose.override.yml").write_text(override, "utf-8")
-    done = votesync(tmp_path, *DRY_RUN, "--nodes", "2", "--clients", "0", code=2)
-    assert "with compose.override.yml, the cluster has 1 node" in done.stderr
+    done = votesync(tmp_path, *DRY_RUN, "--nodes", "2", "--clients", "0")
+    assert "follow --nodes, because compose.override.yml takes precedence. The cluster has 1 node." in done.stderr
+    assert "cluster_sync_2" not in done.stdout
 
 
 def test_an_option_that_an_override_file_contradicts_gets_a_warning(tmp_path):

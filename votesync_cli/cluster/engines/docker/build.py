@@ -12,30 +12,41 @@ from docker.errors import APIError, DockerException
 
 from votesync_cli.cluster.engines.docker.build_output import BASE_IMAGE_HINT as BASE_IMAGE_HINT
 from votesync_cli.cluster.engines.docker.build_output import BuildStep, explain_failed_build, split_steps
+from votesync_cli.cluster.engines.docker.context_archive import pack_context
+from votesync_cli.cluster.engines.docker.image_content import CONTENT_LABEL
 from votesync_cli.cluster.engines.docker.pull import read_event_error
 from votesync_cli.cluster.engines.docker.registry_auth import without_logins
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
-from votesync_cli.cluster.project.services import Build
+from votesync_cli.cluster.project.services import Build, ComposeProject
 from votesync_cli.progress import Step, print_progress, report_step
 
 _CONTROL_CODES = re.compile(r"\x1b\[[\d;]*m|[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 _FAILED_BUILD_LINES = 20  # how much of the output of a failed build is shown
 
 
-def build_image(api: APIClient, name: str, build: Build, labels: Mapping[str, str], *, is_ours: bool) -> None:
-    """Build an image. A Dockerfile that `is_ours` needs nothing but the base image, which is there by now."""
+def build_image(api: APIClient, project: ComposeProject, name: str, build: Build, *, content: str) -> list[BuildStep]:
+    """Build an image, and return the steps of the build.
+
+    `content` is the hash of the source if the Dockerfile is one of votesync's, which needs nothing but the base image. Any
+    other Dockerfile gets no label, so that its image is the one that `docker build` would make.
+
+    Raises: EnvironmentFault.
+    """
+    is_ours = bool(content)
+    archive, dockerfile = pack_context(project, build)
     options: dict[str, Any] = {
-        "path": str(build.context),
+        "fileobj": archive,
+        "custom_context": True,
         "tag": name,
         "buildargs": dict(build.args),
-        "labels": dict(labels),
-        "dockerfile": build.dockerfile or None,
+        "labels": {CONTENT_LABEL: content} if is_ours else None,
+        "dockerfile": dockerfile,
         "target": build.stage or None,
         "network_mode": build.network or ("none" if is_ours else None),
     }
     logins = without_logins(api) if is_ours else contextlib.nullcontext()
     output = ""
-    with translate_sdk_errors("build the image"), logins:
+    with archive, translate_sdk_errors("build the image"), logins:
         for event in _build_events(api, options):
             text = _CONTROL_CODES.sub("", str(event.get("stream", "")))
             output += text
@@ -48,6 +59,7 @@ def build_image(api: APIClient, name: str, build: Build, labels: Mapping[str, st
                 _remove_partial_layers(api, steps[:-1])
                 _print_build_output(failed_step.output if failed_step else output)
                 raise explain_failed_build(reason, failed_step, name, build, is_ours=is_ours)
+    return split_steps(output)
 
 
 def _build_events(api: APIClient, options: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:

@@ -34,19 +34,21 @@ _HASH_PLACEHOLDER = "@content@"
 _STATED_HASH = re.compile(rb'io\.votesync\.content="([0-9a-f]{12})"')
 
 # Some images have only `python3`, some only `python`, which may be 2.7 in an old image. The symlink makes `python` in the
-# compose file's commands mean the right one. PATH is written out because an imported image may have none to extend.
+# compose file's commands mean the right one. A virtual environment gets no link, because Python would not find the
+# environment's packages through it. The usual directories follow the base image's PATH, which may lack them.
 _COMMON_STEPS = rf"""# The image of the nodes and clients. Any image with Python 3.11 or newer will do as its base.
 ARG BASE_IMAGE={DEFAULT_BASE_IMAGE}
 FROM ${{BASE_IMAGE}}
 USER root
 WORKDIR {SOURCE_DIR}
-RUN for python in python3 python; do \
+RUN python -c 'import sys; sys.exit(sys.version_info < (3, 11) or sys.prefix == sys.base_prefix)' 2>/dev/null && exit 0; \
+    for python in python3 python; do \
       $python -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && \
         mkdir -p bin && ln -s "$($python -c 'import sys; print(sys.executable)')" bin/python && exit 0; \
     done; \
     echo "votesync: the base image has no Python 3.11 or newer" >&2; exit {NO_PYTHON_EXIT_CODE}
-ENV PATH={SOURCE_DIR}/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin \
-    PYTHONPATH={SOURCE_DIR} PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
+ENV PATH={SOURCE_DIR}/bin${{PATH:+:$PATH}}:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin \
+    PYTHONPATH={SOURCE_DIR}${{PYTHONPATH:+:$PYTHONPATH}} PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
 # The official Python images have no bytecode, so a read-only container would compile the standard library at every start.
 RUN python -m compileall -q -x '/(site-packages|dist-packages|tests?|idlelib|lib2to3|tkinter|turtledemo)/' \
     "$(python -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')"
@@ -72,6 +74,12 @@ ENV VOTESYNC_STANDALONE=1
 ENTRYPOINT ["python", "-P", "-m", "node_runtime.standalone"]
 CMD ["python", "-m", "node_runtime", "node"]
 """
+_RELEASED_STANDALONE_HASH = "a69becca0692"  # of the Dockerfile that 0.7.0 and 0.8.0 write into a standalone project
+
+
+def is_standalone_dockerfile(data: bytes) -> bool:
+    """Return whether this is the unedited Dockerfile that some version of votesync writes into a standalone project."""
+    return data == STANDALONE_DOCKERFILE.encode() or hash_files({DOCKERFILE: data}) == _RELEASED_STANDALONE_HASH
 
 
 def context_files() -> dict[str, bytes]:

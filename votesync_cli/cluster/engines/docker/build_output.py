@@ -48,12 +48,15 @@ class BuildStep(NamedTuple):
         return shorten(self.instruction, 66, placeholder=" …")
 
     @property
+    def layer(self) -> str:
+        """The image that is the result of this step, or "" if the step did not finish."""
+        layers = _LAYER.findall(self.output)
+        return str(layers[-1]) if layers else ""
+
+    @property
     def new_layer(self) -> str:
         """The image that this step has created, or "" if it took one that was there, or did not finish."""
-        layers = _LAYER.findall(self.output)
-        if not layers or self.keyword == "FROM" or _CACHED.search(self.output):
-            return ""
-        return str(layers[-1])
+        return "" if self.keyword == "FROM" or _CACHED.search(self.output) else self.layer
 
 
 def split_steps(output: str) -> list[BuildStep]:

@@ -41,10 +41,9 @@ from votesync_cli.cluster.engines.docker.image import (
     ensure_images,
     find_image,
     predict_images,
-    remove_project_tags,
-    remove_replaced_images,
 )
 from votesync_cli.cluster.engines.docker.image_identity import find_compose_identity
+from votesync_cli.cluster.engines.docker.image_removal import remove_project_tags, remove_replaced_images
 from votesync_cli.cluster.engines.docker.labels import labelled_service
 from votesync_cli.cluster.engines.docker.logs import ContainerLogs, LogSource, raw_log, read_log
 from votesync_cli.cluster.engines.docker.preflight import check_mounts, describe_arp_shortage, plain_compose_warnings

@@ -1,7 +1,8 @@
-"""The images that the services run: built from their context unless they are up to date.
+"""The images that the services run: built, pulled, or used as they are.
 
-Each service has a tag of its own, but those with the same `build` share one build. This needs a network only if an image has to
-be pulled; votesync's own Dockerfile is built without one.
+votesync moves a tag only if the generator writes that name, if the user's own `build` belongs to it, or if the tag still has
+the ID that votesync gave it. Services with the same `build` share one build. votesync knows which files its own Dockerfiles
+read, so it skips their build if nothing has changed. Any other Dockerfile goes to the engine unchanged, whose cache decides.
 """
 
 from __future__ import annotations
@@ -13,46 +14,35 @@ from docker.api.client import APIClient
 from docker.utils import parse_repository_tag
 
 from votesync_cli.cluster.engines.docker.build import BASE_IMAGE_HINT, build_image
-from votesync_cli.cluster.engines.docker.build_context import (
-    STANDALONE_DOCKERFILE,
-    context_files,
-    find_shared_name,
-    image_name,
-)
+from votesync_cli.cluster.engines.docker.build_context import context_files, image_name, is_standalone_dockerfile
 from votesync_cli.cluster.engines.docker.image_content import (
-    CONTENT_LABEL,
-    ContentReader,
+    Source,
+    SourceReader,
     list_layers,
-    read_context,
-    was_built_by_votesync,
+    read_content_label,
+    read_directory_source,
 )
 from votesync_cli.cluster.engines.docker.image_identity import identify_image
+from votesync_cli.cluster.engines.docker.image_record import RecordedTag, read_image_record, write_image_record
 from votesync_cli.cluster.engines.docker.pull import pull_image
-from votesync_cli.cluster.engines.docker.sdk_errors import (
-    WITHOUT_DOCKER_HINT,
-    translate_sdk_errors,
-)
-from votesync_cli.cluster.project.node_source import DOCKERFILE, hash_files, read_source
-from votesync_cli.cluster.project.services import IMAGE_REPOSITORY, Build, ComposeProject
+from votesync_cli.cluster.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT, translate_sdk_errors
+from votesync_cli.cluster.project.node_source import DOCKERFILE, read_source
+from votesync_cli.cluster.project.services import Build, ComposeProject
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.progress import Step, print_progress, report_step
 
 _FUTURE_IMAGE = "future"  # stands for the ID of an image that has yet to be built or pulled
-_UNKNOWN_CONTENT = "unknown"
-_NAME_LABEL = "io.votesync.built-as"  # the name under which an image was built, which it loses to the next build
 
 
 class _Recipe(NamedTuple):
-    """What a build would produce.
+    """A build, and what votesync knows about its result.
 
-    `content` is the hash of its context. It is `_UNKNOWN_CONTENT` if other settings matter too; then only the engine's cache
-    knows whether an image is up to date. `is_ours` is True for a Dockerfile of votesync. `shared_name` is the name under which
-    votesync's own source is built once for all projects.
+    `content` is the hash of the source if the Dockerfile is one of votesync's, and otherwise empty. `shared_name` is the name
+    under which votesync's own source is built once for all projects.
     """
 
     build: Build
-    content: str
-    is_ours: bool = False
+    content: str = ""
     shared_name: str = ""
 
 
@@ -61,15 +51,14 @@ def ensure_images(api: APIClient, project: ComposeProject) -> dict[str, str]:
 
     Raises: EnvironmentFault if there is no suitable base image, or the engine cannot build.
     """
-    reader = ContentReader(api)
     declared = _list_declared_builds(project)
     for name in dict.fromkeys(service.image for service in project.services if service.name in project.with_own_image):
-        if name not in declared:
+        if name not in declared and name not in project.never_pulled:
             _try_to_pull(api, name)
-    for recipe, names in _group_by_recipe(api, project, reader):
-        _ensure_built(api, recipe, names, reader)
-    hint = "Build it or pull it first: docker pull {}."
-    return {name: _ensure_present(api, name, hint.format(name)) for name in _list_image_names(project)}
+    builder = _Builder(api, project)
+    for recipe, names in builder.group_by_recipe():
+        builder.ensure_built(recipe, names)
+    return {name: _identify_service_image(api, project, name) for name in _list_image_names(project)}
 
 
 def predict_images(api: APIClient, project: ComposeProject) -> dict[str, str]:
@@ -77,46 +66,110 @@ def predict_images(api: APIClient, project: ComposeProject) -> dict[str, str]:
 
     Raises: EnvironmentFault.
     """
-    reader = ContentReader(api)
+    builder = _Builder(api, project)
     sources = {name: name for name in _list_image_names(project)}
-    for recipe, names in _group_by_recipe(api, project, reader):
-        if recipe.content == _UNKNOWN_CONTENT:
+    for recipe, names in builder.group_by_recipe():
+        if recipe.content or builder.has_older_source(recipe, names[0]):
+            current, outdated = builder.find_outdated(recipe, names)
+            sources.update(dict.fromkeys(outdated, current))
+        else:
             print_progress(f"note: Only a build can tell whether the image {names[0]} is up to date. This plan assumes it.")
-            continue
-        current, outdated = _find_outdated(api, recipe, names, reader)
-        sources.update(dict.fromkeys(outdated, current))
     images = {name: find_image(api, source) if source else None for name, source in sources.items()}
     return {name: identify_image(api, image) if image else _FUTURE_IMAGE for name, image in images.items()}
 
 
-def remove_project_tags(api: APIClient, project: ComposeProject) -> None:
-    """Remove the project's tags that are only other names for a shared image, including those of former services."""
-    shared_name = find_shared_name(project.image) if project.nodes else None
-    if shared_name is None or shared_name == project.image:
-        return
-    suffix = project.image.removeprefix(shared_name)
-    with translate_sdk_errors("list the images"):
-        images = api.images(name=IMAGE_REPOSITORY)
-    for image in images:
-        tags = [tag.rpartition("/")[2] for tag in image.get("RepoTags") or ()]  # Podman adds a registry
-        for tag in tags:
-            shared = find_shared_name(tag)
-            if shared in tags and tag.partition(".")[0] == f"{shared}{suffix}":
-                with translate_sdk_errors(f"remove the tag {tag}", ignore=[404, 409]):
-                    api.remove_image(tag, noprune=True)
+class _Builder:
+    """Compares and builds the images of one project, and records the tags that it sets. Methods raise EnvironmentFault."""
 
+    def __init__(self, api: APIClient, project: ComposeProject) -> None:
+        self._api = api
+        self._project = project
+        self._reader = SourceReader(api)
+        self._record = read_image_record(project.state_dir)
 
-def remove_replaced_images(api: APIClient, project: ComposeProject) -> None:
-    """Remove the images that votesync has built for this project and that have no name any more, unless they are in use."""
-    names = _list_image_names(project)
-    with translate_sdk_errors("list the images"):
-        images = api.images(filters={"dangling": True, "label": _NAME_LABEL})
-    for image in images:
-        if (image.get("Labels") or {}).get(_NAME_LABEL) not in names:
-            continue
-        with translate_sdk_errors("remove a replaced image", ignore=[404, 409]):
-            if was_built_by_votesync(api, image):
-                api.remove_image(image["Id"])
+    def group_by_recipe(self) -> list[tuple[_Recipe, list[str]]]:
+        """Return the names of the images that are votesync's to build, grouped by their builds. Print a note for each other."""
+        declared = _list_declared_builds(self._project)
+        builds = {each.image: each.build for each in self._project.services if each.build is not None} | declared
+        groups: list[tuple[_Recipe, list[str]]] = []
+        for name, build in builds.items():
+            image = None if name in declared else find_image(self._api, name)
+            if image is not None and self._record.find_tag(name, image["Id"]) is None:
+                print_progress(
+                    f"note: Your image {name} is used as it is, and `up` does not update it."
+                    " `docker compose build` would replace it."
+                )
+                continue
+            if all(recipe.build != build for recipe, _ in groups):
+                groups.append((_read_recipe(self._project, build), []))
+            next(names for recipe, names in groups if recipe.build == build).append(name)
+        return groups
+
+    def find_outdated(self, recipe: _Recipe, names: Sequence[str]) -> tuple[str, list[str]]:
+        """Return the name of an image that is known to be up to date, or "", and those of `names` that are not."""
+        outdated = [name for name in names if not self._is_current(name, recipe)]
+        if recipe.shared_name and self._is_current(recipe.shared_name, recipe):
+            return recipe.shared_name, outdated
+        return next((name for name in names if name not in outdated), ""), outdated
+
+    def has_older_source(self, recipe: _Recipe, name: str) -> bool:
+        """Return whether an image of a standalone project has a `node_runtime` or a Dockerfile that the project has edited."""
+        image = find_image(self._api, name) if recipe.build.context == self._project.source_dir else None
+        if image is None:
+            return False
+        edited = read_source(recipe.build.context)
+        return any(edited.get(path, data) != data for path, data in self._reader.read(image).files.items())
+
+    def ensure_built(self, recipe: _Recipe, names: Sequence[str]) -> None:
+        """Build an image unless one is known to be up to date, and move the other names to it."""
+        current, outdated = self.find_outdated(recipe, names)
+        if current:
+            report_step(Step("image", recipe.shared_name or names[0], "up to date", "done"))
+        else:
+            current = recipe.shared_name or names[0]
+            self._build(current, recipe)
+        if not outdated:
+            return
+        image = find_image(self._api, current)
+        if image is None:
+            raise EnvironmentFault(
+                f"The image {current} was built but cannot be found.", "Check the engine's disk: docker system df."
+            )
+        for name in outdated:
+            if name != current:
+                with translate_sdk_errors(f"tag the image {current}"):
+                    self._api.tag(current, *parse_repository_tag(name))
+            self._record.tags[name] = RecordedTag(image["Id"], recipe.content)
+        write_image_record(self._project.state_dir, self._record)
+
+    def _build(self, name: str, recipe: _Recipe) -> None:
+        base = recipe.build.args.get("BASE_IMAGE", "")
+        if base:
+            hint = f"{BASE_IMAGE_HINT}, run `docker pull {base}` with network access, {WITHOUT_DOCKER_HINT}."
+            _ensure_present(self._api, base, hint)
+        report_step(Step("image", name, "building"), f"Building the image {name}" + (f" from {base}" if base else ""))
+        steps = build_image(self._api, self._project, name, recipe.build, content=recipe.content)
+        if not recipe.shared_name:  # other projects use the shared image too, so it is never removed
+            self._record.created += [step.new_layer for step in steps if step.new_layer]
+            self._record.cache[name] = [step.layer for step in steps[:-1] if step.layer]
+        report_step(Step("image", name, "built", "done"))
+
+    def _is_current(self, name: str, recipe: _Recipe) -> bool:
+        """Return whether an image is known to have the source and the base of a recipe. A missing base has not changed."""
+        image = find_image(self._api, name) if recipe.content else None
+        if image is None:
+            return False
+        base_layers = list_layers(find_image(self._api, recipe.build.args["BASE_IMAGE"]))
+        if list_layers(image)[: len(base_layers)] != base_layers:
+            return False
+        if recorded := self._record.find_tag(name, image["Id"]):
+            return recorded.content == recipe.content
+        label = read_content_label(image)
+        if not label:
+            return self._reader.read(image).compute_hash(with_modes=not recipe.shared_name) == recipe.content
+        # An image on top of the shared one has its label too.
+        labelled = find_image(self._api, recipe.shared_name) if recipe.shared_name else image
+        return label == recipe.content and labelled is not None and labelled["Id"] == image["Id"]
 
 
 def _list_image_names(project: ComposeProject) -> list[str]:
@@ -129,28 +182,8 @@ def _list_declared_builds(project: ComposeProject) -> dict[str, Build]:
     return {service.image: service.build for service in services if service.build is not None}
 
 
-def _group_by_recipe(api: APIClient, project: ComposeProject, reader: ContentReader) -> list[tuple[_Recipe, list[str]]]:
-    """Return the images that are votesync's to build, grouped by their builds. An image that is the user's is never replaced.
-
-    Raises: EnvironmentFault.
-    """
-    declared = _list_declared_builds(project)
-    builds = {each.image: each.build for each in project.services if each.build is not None} | declared
-    groups: list[tuple[_Recipe, list[str]]] = []
-    for name, build in builds.items():
-        if all(recipe.build != build for recipe, _ in groups):
-            groups.append((_read_recipe(project, build), []))
-        recipe, names = next(group for group in groups if group[0].build == build)
-        image = None if name in declared else find_image(api, name)
-        if image is None or was_built_by_votesync(api, image):
-            names.append(name)
-        elif not _is_current(api, name, recipe, reader):
-            print_progress(f"note: Your image {name} is used as it is. `docker compose build` would replace it.")
-    return [(recipe, names) for recipe, names in groups if names]
-
-
 def _read_recipe(project: ComposeProject, build: Build) -> _Recipe:
-    """Read the context of a build. That of votesync itself counts as up to date, because `up` writes it before it builds.
+    """Read the source of a build. That of votesync itself counts as up to date, because `up` writes it before it builds.
 
     Raises: EnvironmentFault.
     """
@@ -160,48 +193,13 @@ def _read_recipe(project: ComposeProject, build: Build) -> _Recipe:
         raise EnvironmentFault(f"The build context {build.context} has no {dockerfile}.", "Fix `build` in the compose file.")
     base = build.args.get("BASE_IMAGE", "")
     if not base or len(build.args) > 1 or build.dockerfile or build.stage:
-        return _Recipe(build, _UNKNOWN_CONTENT)
-    source = context_files() if is_managed else read_source(build.context)
-    if is_managed or source == context_files():
-        return _Recipe(build, hash_files(source), is_ours=True, shared_name=image_name(base))
-    if source[DOCKERFILE] == STANDALONE_DOCKERFILE.encode():
-        return _Recipe(build, hash_files(source), is_ours=True)
-    return _Recipe(build, hash_files(read_context(build.context)))
-
-
-def _find_outdated(api: APIClient, recipe: _Recipe, names: Sequence[str], reader: ContentReader) -> tuple[str, list[str]]:
-    """Return the name of an image that is up to date, or "" if there is none, and those of `names` that are not up to date."""
-    outdated = [name for name in names if not _is_current(api, name, recipe, reader)]
-    if recipe.shared_name and _is_current(api, recipe.shared_name, recipe, reader):
-        return recipe.shared_name, outdated
-    return next((name for name in names if name not in outdated), ""), outdated
-
-
-def _ensure_built(api: APIClient, recipe: _Recipe, names: Sequence[str], reader: ContentReader) -> None:
-    """Build an image unless one is up to date, and give it those of the names that belong to no image that is up to date."""
-    current, outdated = _find_outdated(api, recipe, names, reader)
-    if current:
-        report_step(Step("image", recipe.shared_name or names[0], "up to date", "done"))
-    else:
-        current = recipe.shared_name or names[0]
-        _pull_base_and_build(api, current, recipe.build, recipe.content, is_ours=recipe.is_ours)
-    for name in outdated:
-        if name != current:
-            with translate_sdk_errors(f"tag the image {current}"):
-                api.tag(current, *parse_repository_tag(name))
-
-
-def _pull_base_and_build(api: APIClient, image: str, build: Build, content: str, *, is_ours: bool) -> None:
-    base = build.args.get("BASE_IMAGE", "")
-    if base:
-        _ensure_present(api, base, f"{BASE_IMAGE_HINT}, run `docker pull {base}` with network access, {WITHOUT_DOCKER_HINT}.")
-    report_step(Step("image", image, "building"), f"Building the image {image}" + (f" from {base}" if base else ""))
-    build_image(api, image, build, {CONTENT_LABEL: content, _NAME_LABEL: image}, is_ours=is_ours)
-    if find_image(api, image) is None:
-        raise EnvironmentFault(
-            f"The image {image} was built but cannot be found.", "Check the engine's disk: docker system df."
-        )
-    report_step(Step("image", image, "built", "done"))
+        return _Recipe(build)
+    source = Source(context_files()) if is_managed else read_directory_source(build.context)
+    if is_managed or source.files == context_files():
+        return _Recipe(build, source.compute_hash(with_modes=False), image_name(base))
+    if is_standalone_dockerfile(source.files[DOCKERFILE]):
+        return _Recipe(build, source.compute_hash(with_modes=True))
+    return _Recipe(build)
 
 
 def find_image(api: APIClient, name: str) -> Mapping[str, Any] | None:
@@ -212,15 +210,6 @@ def find_image(api: APIClient, name: str) -> Mapping[str, Any] | None:
     return cast("Mapping[str, Any] | None", image)
 
 
-def _is_current(api: APIClient, name: str, recipe: _Recipe, reader: ContentReader) -> bool:
-    """Return whether an image has the content and the base of a recipe. A base that is not here cannot have changed."""
-    image = None if recipe.content == _UNKNOWN_CONTENT else find_image(api, name)
-    if image is None:
-        return False
-    base_layers = list_layers(find_image(api, recipe.build.args["BASE_IMAGE"]))
-    return list_layers(image)[: len(base_layers)] == base_layers and reader.hash_content(image) == recipe.content
-
-
 def _try_to_pull(api: APIClient, name: str) -> None:
     """Pull an image unless it exists. If that fails, say that the service's `build` applies, as it does for Compose."""
     try:
@@ -229,8 +218,19 @@ def _try_to_pull(api: APIClient, name: str) -> None:
         print_progress(f"note: {error.message} {error.hint}")
 
 
-def _ensure_present(api: APIClient, name: str, hint: str) -> str:
-    """Pull an image unless it exists, and return its identity.
+def _identify_service_image(api: APIClient, project: ComposeProject, name: str) -> str:
+    """Return the identity of an image of the project. A missing one is pulled, unless the compose file forbids that.
+
+    Raises: EnvironmentFault.
+    """
+    hint = f"Build it or pull it first: docker pull {name}."
+    if name in project.never_pulled and find_image(api, name) is None:
+        raise EnvironmentFault(f"The image {name} is not on this machine, and its `pull_policy` is `never`.", hint)
+    return identify_image(api, _ensure_present(api, name, hint))
+
+
+def _ensure_present(api: APIClient, name: str, hint: str) -> Mapping[str, Any]:
+    """Pull an image unless it exists, and return it as `docker image inspect` shows it.
 
     Raises: EnvironmentFault.
     """
@@ -242,4 +242,4 @@ def _ensure_present(api: APIClient, name: str, hint: str) -> str:
         if image is None:
             raise EnvironmentFault(f"The image {name} was pulled but cannot be found.", hint)
         report_step(Step("image", name, "pulled", "done"))
-    return identify_image(api, image)
+    return image

@@ -1,49 +1,66 @@
-"""Finds out from which source an image was built. Only `up` and other commands that create containers need to know that.
+"""Finds out which source an image of one of votesync's Dockerfiles has. Those copy only themselves and `node_runtime`.
 
-votesync labels the images that it builds with a hash of their context. Compose cannot, so the source in its images is read.
+votesync labels its own builds of these Dockerfiles with a hash of the source. Compose cannot, so its images are read.
 """
 
 from __future__ import annotations
 
 import io
+import os
+import stat
 import tarfile
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from docker.api.client import APIClient
-from docker.utils.build import exclude_paths
 
 from node_runtime.standalone import SOURCE_DIR
 from votesync_cli.cluster.engines.docker import labels
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
-from votesync_cli.cluster.project.node_source import DOCKERFILE, PACKAGE, hash_files, is_source_file, read_files
-from votesync_cli.cluster.project.project_files import translate_os_errors
+from votesync_cli.cluster.project.node_source import DOCKERFILE, PACKAGE, hash_files, is_source_file, read_source
 
 CONTENT_LABEL = "io.votesync.content"
 
 
-class ContentReader:
-    """Reads the content of images. Compose builds an image for each service, but images with the same layers are read once."""
+class Source(NamedTuple):
+    """The Dockerfile and the files of `node_runtime`, by path, and the paths of those that are executable."""
+
+    files: Mapping[str, bytes]
+    executables: frozenset[str] = frozenset()
+
+    def compute_hash(self, *, with_modes: bool) -> str:
+        """Return a hash of the files. Windows has no modes, and Docker makes all files from there executable."""
+        if not (with_modes and self.executables and os.name == "posix"):
+            return hash_files(self.files)
+        return hash_files({**self.files, "executables": os.fsencode("\0".join(sorted(self.executables)))})
+
+
+def read_directory_source(directory: Path) -> Source:
+    """Return the source in a directory.
+
+    Raises: EnvironmentFault.
+    """
+    files = read_source(directory)
+    return Source(files, frozenset(path for path in files if (directory / path).stat().st_mode & stat.S_IXUSR))
+
+
+class SourceReader:
+    """Reads the source in images. Compose builds an image for each service, but images with the same layers are read once."""
 
     def __init__(self, api: APIClient) -> None:
         self._api = api
-        self._hashes: dict[tuple[str, ...], str] = {}
-        self._has_own_label: dict[str, bool] = {}  # by the ID of the image
+        self._sources: dict[tuple[str, ...], Source] = {}
 
-    def hash_content(self, image: Mapping[str, Any]) -> str:
-        """Return the hash of the context that an image was built from. Without a label, that of the node's source in it.
+    def read(self, image: Mapping[str, Any]) -> Source:
+        """Return the source in an inspected image, as far as it exists.
 
-        An image that has inherited the label has further files, so its content is unknown, and the hash is empty.
+        Raises: EnvironmentFault.
         """
-        if label := ((image.get("Config") or {}).get("Labels") or {}).get(CONTENT_LABEL):
-            if image["Id"] not in self._has_own_label:
-                self._has_own_label[image["Id"]] = was_built_by_votesync(self._api, image)
-            return str(label) if self._has_own_label[image["Id"]] else ""
         layers = list_layers(image)
-        if layers not in self._hashes:
-            self._hashes[layers] = hash_files(_read_source(self._api, image["Id"]))
-        return self._hashes[layers]
+        if layers not in self._sources:
+            self._sources[layers] = _read_image_source(self._api, image["Id"])
+        return self._sources[layers]
 
 
 def list_layers(image: Mapping[str, Any] | None) -> tuple[str, ...]:
@@ -51,36 +68,16 @@ def list_layers(image: Mapping[str, Any] | None) -> tuple[str, ...]:
     return tuple(((image or {}).get("RootFS") or {}).get("Layers") or ())
 
 
-def was_built_by_votesync(api: APIClient, image: Mapping[str, Any]) -> bool:
-    """Return whether votesync has built an image. One that was built on top of it has the label too, but also newer files."""
-    with translate_sdk_errors("read the history of an image"):
-        steps = api.history(image["Id"])  # type: ignore[no-untyped-call]  # the stubs have no types for it
-    for step in steps:  # the newest comes first
-        if CONTENT_LABEL in step.get("CreatedBy", ""):
-            return True
-        if step.get("Size"):
-            return False
-    return False
+def read_content_label(image: Mapping[str, Any]) -> str:
+    """Return the hash with which votesync has labelled an inspected image or the image's base, or ""."""
+    return str(((image.get("Config") or {}).get("Labels") or {}).get(CONTENT_LABEL, ""))
 
 
-def read_context(directory: Path) -> dict[str, bytes]:
-    """Return the files of a build context that its `.dockerignore` does not exclude, by relative path.
+def _read_image_source(api: APIClient, image_id: str) -> Source:
+    """Read the source through a container, because the engine gives no access to the files of an image.
 
-    Raises: EnvironmentFault.
-    """
-    ignore_file = directory / ".dockerignore"
-    with translate_os_errors(directory):
-        lines = ignore_file.read_text("utf-8-sig", "replace").splitlines() if ignore_file.is_file() else []
-        patterns = [line for line in map(str.strip, lines) if line and not line.startswith("#")]
-        paths = exclude_paths(str(directory), patterns) - {ignore_file.name}
-        return read_files(directory, (directory / path for path in paths))
-
-
-def _read_source(api: APIClient, image_id: str) -> dict[str, bytes]:
-    """Return the Dockerfile and the files of `node_runtime` in an image, as far as they exist.
-
-    Only a container's files can be read. This container never starts, must not inherit the label of a project, and has no
-    mounts, whose missing directories the engine would create.
+    This container never starts, must not inherit the label of a project, and has no mounts, whose missing directories the
+    engine would create.
     """
     archive = b""
     with translate_sdk_errors("read the source in the image", ignore=[404]):
@@ -90,15 +87,18 @@ def _read_source(api: APIClient, image_id: str) -> dict[str, bytes]:
             archive = b"".join(chunks)
         finally:
             api.remove_container(container, v=True)
-    return _unpack_source(archive) if archive else {}
+    return _unpack_source(archive) if archive else Source({})
 
 
-def _unpack_source(data: bytes) -> dict[str, bytes]:
+def _unpack_source(data: bytes) -> Source:
     files = {}
+    executables = set()
     with tarfile.open(fileobj=io.BytesIO(data)) as archive:
         for member in archive:
             path = member.name.partition("/")[2]
             is_source = path.partition("/")[0] in {DOCKERFILE, PACKAGE} and is_source_file(path)
             if is_source and member.isfile() and (file := archive.extractfile(member)):
                 files[path] = file.read()
-    return files
+                if member.mode & stat.S_IXUSR:
+                    executables.add(path)
+    return Source(files, frozenset(executables))

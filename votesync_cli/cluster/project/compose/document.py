@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Collection, Mapping
-from typing import Any, NoReturn
+from typing import Any, NamedTuple, NoReturn
 
 import yaml
 
@@ -114,6 +114,11 @@ class ComposeDocument:
             return locations[-1]  # the value exists, and the last file's overrides the others
         return locations[0]
 
+    def list_keys_beside(self, path: KeyPath) -> Collection[str]:
+        """Return the keys that are written in the same mapping as the last key of `path`, which may have been inherited."""
+        entries = [entry for part in self._parts if (entry := part.find_entry(path))]
+        return entries[-1].siblings if entries else ()
+
     def line(self, path: KeyPath) -> int:
         """Return the line of the value at `path`."""
         return self.locate(path)[1]
@@ -145,6 +150,14 @@ def _read_documents(name: str, text: str, environment: Mapping[str, str] | None)
     return parts
 
 
+class _Entry(NamedTuple):
+    """A value in a mapping or a list. `siblings` are the keys of the mapping in which it is written."""
+
+    line: int
+    node: yaml.Node
+    siblings: Collection[str] = ()
+
+
 class _YamlDocument:
     """One YAML document of a file: its `data`, and the line of each value.
 
@@ -158,21 +171,27 @@ class _YamlDocument:
         self.value_errors: dict[str, ComposeFileError] = {}  # by service; they count only for those of the cluster
         self._root = root
         self._environment = environment
-        self._keys: dict[int, dict[str, tuple[int, yaml.Node]]] = {}  # by the id of a mapping's node
+        self._keys: dict[int, dict[str, _Entry]] = {}  # by the id of a mapping's node
         self.data: Any = self._convert(root, ())
 
     def find(self, path: KeyPath) -> tuple[int, int]:
         """Return how many steps of `path` exist, and the line of the last one."""
-        node = self._root
-        line = 1
-        depth = 0
-        for step in path:
-            entry = self._child(node, step)
-            if entry is None:
-                break
-            line, node = entry
-            depth += 1
-        return depth, line
+        depth, entry = self._follow(path)
+        return depth, entry.line
+
+    def find_entry(self, path: KeyPath) -> _Entry | None:
+        """Return the value at `path`, or None if there is none."""
+        depth, entry = self._follow(path)
+        return entry if depth == len(path) else None
+
+    def _follow(self, path: KeyPath) -> tuple[int, _Entry]:
+        entry = _Entry(1, self._root)
+        for depth, step in enumerate(path):
+            child = self._child(entry.node, step)
+            if child is None:
+                return depth, entry
+            entry = child
+        return len(path), entry
 
     def _fail(self, line: int, problem: str, hint: str = "") -> NoReturn:
         raise ComposeFileError(self.name, line, problem, hint or fix_line_hint())
@@ -181,7 +200,7 @@ class _YamlDocument:
         """Convert a YAML node to Python data, and substitute its variables."""
         value: Any
         if isinstance(node, yaml.MappingNode):
-            value = {key: self._convert(item, (*path, key)) for key, (_, item) in self._entries(node).items()}
+            value = {key: self._convert(entry.node, (*path, key)) for key, entry in self._entries(node).items()}
             self.characters += sum(map(len, value))
         elif isinstance(node, yaml.SequenceNode):
             value = [self._convert(item, (*path, index)) for index, item in enumerate(node.value)]
@@ -225,15 +244,15 @@ class _YamlDocument:
         except ValueError as error:
             self._fail(self.find(path)[1], f"{error}.", "Use `$$` for a literal `$`.")
 
-    def _entries(self, node: yaml.MappingNode) -> dict[str, tuple[int, yaml.Node]]:
+    def _entries(self, node: yaml.MappingNode) -> dict[str, _Entry]:
         """Return the line and the value of each key.
 
         Keys merged in with `<<` come first; the mapping's own keys override them.
         """
         if id(node) in self._keys:
             return self._keys[id(node)]
-        inherited: dict[str, tuple[int, yaml.Node]] = {}
-        own: dict[str, tuple[int, yaml.Node]] = {}
+        inherited: dict[str, _Entry] = {}
+        own: dict[str, _Entry] = {}
         for key, value in node.value:
             line = key.start_mark.line + 1
             if key.tag == UNQUOTED and key.value == "<<":
@@ -249,16 +268,16 @@ class _YamlDocument:
             if name.startswith(NO_BREAK_SPACE):
                 self._fail(line, "the line is indented with a no-break space (U+00A0).", USE_PLAIN_SPACES)
             if name in own:
-                self._fail(line, f"duplicate key {name!r}, first used in line {own[name][0]}.")
-            own[name] = line, value
+                self._fail(line, f"duplicate key {name!r}, first used in line {own[name].line}.")
+            own[name] = _Entry(line, value, own.keys())
         self._keys[id(node)] = inherited | own
         return self._keys[id(node)]
 
-    def _child(self, node: yaml.Node | None, step: str | int) -> tuple[int, yaml.Node] | None:
+    def _child(self, node: yaml.Node | None, step: str | int) -> _Entry | None:
         if isinstance(node, yaml.MappingNode):
             return self._entries(node).get(str(step))
         if isinstance(node, yaml.SequenceNode):
             for index, item in enumerate(node.value):
                 if index == step or (isinstance(item, yaml.ScalarNode) and item.value.partition("=")[0] == step):
-                    return item.start_mark.line + 1, item
+                    return _Entry(item.start_mark.line + 1, item)
         return None

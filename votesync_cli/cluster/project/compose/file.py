@@ -19,6 +19,7 @@ from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.compose.document import FLATTEN_HINT, ComposeDocument, fix_line_hint
 from votesync_cli.cluster.project.compose.hand_written import find_start_obstacle, has_unlinked_custom_nodes
 from votesync_cli.cluster.project.compose.ignored_keys import notes_on_service
+from votesync_cli.cluster.project.compose.images import mark_images
 from votesync_cli.cluster.project.compose.parser import is_active, read_service
 from votesync_cli.cluster.project.compose.sources import UTF16_BOMS, ComposeSources, normalize_newlines, read_bytes
 from votesync_cli.cluster.project.compose.validation import check_nodes, check_services, unknown_variables
@@ -26,7 +27,6 @@ from votesync_cli.cluster.project.compose.variables import UnsetVariable, substi
 from votesync_cli.cluster.project.node_source import hash_files, read_source
 from votesync_cli.cluster.project.old_versions import add_version_guard
 from votesync_cli.cluster.project.services import (
-    IMAGE_REPOSITORY,
     LOG_DRIVER,
     LOG_OPTIONS,
     ComposeProject,
@@ -99,12 +99,12 @@ def _renderer() -> Callable[..., str]:
     return environment.from_string(template_file().read_text(encoding="utf-8")).render
 
 
-def render(spec: ClusterSpec, *, is_exposed: bool = False, is_compacted: bool = False, has_one_builder: bool = False) -> str:
+def render(spec: ClusterSpec, *, is_exposed: bool = False, is_compacted: bool = False, builders: Collection[str] = ()) -> str:
     """Return the text of the compose file for this cluster.
 
     If other machines can reach the cluster (`is_exposed`), reads without a token are turned off. `is_compacted` says that the
-    journals have already deleted their first rounds, whatever `spec.keep` is now. With `has_one_builder`, only the first
-    service has `build`, and all services run its image, as in the files of 0.7.0.
+    journals have already deleted their first rounds, whatever `spec.keep` is now. If there are `builders`, only these
+    services have `build`, and all services run one image, as in the files of 0.7.0.
     """
     settings = spec.settings()
     if is_compacted or spec.keep == "recent" or spec.generation > 0:
@@ -122,7 +122,7 @@ def render(spec: ClusterSpec, *, is_exposed: bool = False, is_compacted: bool = 
     body = _renderer()(
         spec=spec,
         image=_format_project_image(spec),
-        has_one_builder=has_one_builder,
+        builders=builders,
         shared_dir=SHARED_DIR_NAME,
         state_dir=STATE_DIR_NAME,
         log_driver=LOG_DRIVER,
@@ -172,7 +172,7 @@ def load(sources: ComposeSources, project: str | None = None, text: str | None =
     try:
         files = zip((path.name for path in sources.files), texts, strict=True)
         source = ComposeDocument(*files, environment=environment)
-        built = _mark_own_images(source, _build_project(source, sources, name, environment))
+        built = mark_images(source, _build_project(source, sources, name, environment))
         return _add_source_hash(_disable_faults_if_exposed(built))
     except ComposeFileError as error:
         if error.hint == fix_line_hint() and error.file != sources.main.name:
@@ -271,21 +271,6 @@ def _build_project(
         is_hand_written=is_hand_written,
         start_obstacle=find_start_obstacle(source, services, others, obstacles) if is_hand_written else None,
     )
-
-
-def _mark_own_images(source: ComposeDocument, project: ComposeProject) -> ComposeProject:
-    """Mark the services to which the user has given an image, and which have `build` only because every service has it."""
-
-    def names_own_image(service: Service) -> bool:
-        if service.build is None or service.image.startswith(f"{IMAGE_REPOSITORY}:"):
-            return False
-        if not source.merge_service(service.name, {"image": True}).get("image"):
-            return False  # the image is named after the service
-        image_file, _ = source.locate(("services", service.name, "image"))
-        build_file, _ = source.locate(("services", service.name, "build"))
-        return service.build.context == project.managed_context or build_file == project.file.name != image_file
-
-    return replace(project, with_own_image=frozenset(service.name for service in project.services if names_own_image(service)))
 
 
 def _add_source_hash(project: ComposeProject) -> ComposeProject:

@@ -13,7 +13,7 @@ import pytest
 
 from tests.support.docker_api import FakeDocker
 from tests.support.projects import generated, parse
-from votesync_cli.cluster.engines.docker.build_context import write_context
+from votesync_cli.cluster.engines.docker.build_context import image_name, write_context
 from votesync_cli.cluster.engines.docker.connection import open_api
 from votesync_cli.cluster.engines.docker.contexts import find_endpoint
 from votesync_cli.cluster.engines.docker.create import Isolation, create_request
@@ -81,7 +81,7 @@ def connected(directory, config):
 
 @pytest.mark.parametrize("config", [{"credsStore": "missing"}, {"credHelpers": {"gcr.io": "expired"}}], ids=str)
 def test_the_node_image_is_built_without_asking_a_credential_helper(fake, tmp_path, config, progress):
-    project = generated(tmp_path)
+    project = generated(tmp_path, image=image_name("python:3.12-slim"))
     write_context(project.build.context)
     fake.on("GET", "/images/python:3.12-slim/json", {"Id": "sha256:0"})
     with connected(tmp_path, config) as api:

@@ -1,0 +1,51 @@
+"""Removes the tags and images that a project no longer needs, if votesync has made them."""
+
+from __future__ import annotations
+
+from docker.api.client import APIClient
+
+from votesync_cli.cluster.engines.docker.build_context import find_shared_name
+from votesync_cli.cluster.engines.docker.image import find_image
+from votesync_cli.cluster.engines.docker.image_record import read_image_record, write_image_record
+from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
+from votesync_cli.cluster.project.compose.images import is_generated_name
+from votesync_cli.cluster.project.services import IMAGE_REPOSITORY, ComposeProject
+
+
+def remove_project_tags(api: APIClient, project: ComposeProject) -> None:
+    """Remove the generated tags of a project that are only other names for a shared image, also those of former services."""
+    with translate_sdk_errors("list the images"):
+        images = api.images(name=IMAGE_REPOSITORY)
+    for image in images:
+        tags = [tag.removeprefix("localhost/").removeprefix("docker.io/library/") for tag in image.get("RepoTags") or ()]
+        for tag in tags:
+            shared_name = find_shared_name(tag)
+            if shared_name in tags and tag != shared_name and is_generated_name(project, tag):
+                with translate_sdk_errors(f"remove the tag {tag}", ignore=[404, 409]):
+                    api.remove_image(tag, noprune=True)
+
+
+def remove_replaced_images(api: APIClient, project: ComposeProject) -> None:
+    """Remove the images that the project's builds have created, unless they have a name, are in use, or are in the cache.
+
+    Each is removed by itself. With the containerd store, pruning its parents would also remove those that are still needed.
+    """
+    record = read_image_record(project.state_dir)
+    cached = {image_id for service in project.services for image_id in record.cache.get(service.image, ())}
+    unneeded = [image_id for image_id in reversed(record.created) if image_id not in cached]
+    removed = {image_id for image_id in unneeded if _remove_unless_needed(api, image_id)}
+    if removed:
+        record.created = [image_id for image_id in record.created if image_id not in removed]
+        write_image_record(project.state_dir, record)
+
+
+def _remove_unless_needed(api: APIClient, image_id: str) -> bool:
+    """Remove an image unless it has a name or is in use, and return whether it is gone."""
+    image = find_image(api, image_id)
+    if image is None:
+        return True
+    if not image.get("RepoTags"):
+        with translate_sdk_errors("remove a replaced image", ignore=[404, 409]):
+            api.remove_image(image["Id"], noprune=True)
+            return True
+    return False

@@ -1,0 +1,66 @@
+"""Reads from the compose files which image names are the user's. Nothing here looks at an image.
+
+Every generated service has a `build`, so a `build` alone does not say that votesync may replace the service's image.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+
+from votesync_cli.cluster.project.compose.document import ComposeDocument
+from votesync_cli.cluster.project.services import IMAGE_REPOSITORY, ComposeProject, Service
+
+_SHARED_SETTINGS = "x-service"  # the section of a generated file that all of votesync's services inherit
+
+
+def is_generated_name(project: ComposeProject, image: str) -> bool:
+    """Return whether any version of votesync writes this image name into the compose file of this project."""
+    names = "|".join(re.escape(str(name)) for name in (project.name, project.settings.get("cluster", project.name)))
+    source_hash = "[0-9a-f]{12}"
+    project_tag = rf"({source_hash}|standalone)-({names})(\.(cluster_sync|client)_\d+)?"
+    return re.fullmatch(rf"{IMAGE_REPOSITORY}:({source_hash}|{project_tag})", image) is not None
+
+
+def has_one_builder(source: ComposeDocument) -> bool:
+    """Return whether a generated file has the form of 0.7.0, in which the first service builds the image for all."""
+    shared = source.merge({_SHARED_SETTINGS: {"build": True, "image": True}}).get(_SHARED_SETTINGS)
+    return isinstance(shared, dict) and "image" in shared and "build" not in shared
+
+
+def mark_images(source: ComposeDocument, project: ComposeProject) -> ComposeProject:
+    """Return the project with what its files say about the images of its services."""
+    return replace(
+        project,
+        with_own_image=frozenset(each.name for each in project.services if _names_own_image(source, project, each)),
+        never_pulled=frozenset(each.image for each in project.services if _forbids_pull(source, each)),
+        overrides_images=any(_is_image_overridden(source, project, each) for each in project.services),
+    )
+
+
+def _names_own_image(source: ComposeDocument, project: ComposeProject, service: Service) -> bool:
+    """Return whether the user has named an image for a service, and the service's `build` was not written for that name."""
+    if service.build is None or is_generated_name(project, service.image):
+        return False
+    if not source.merge_service(service.name, {"image": True}).get("image"):
+        return False  # the image is named after the service
+    if service.build.context == project.managed_context:
+        return True
+    image_path = "services", service.name, "image"
+    build_path = "services", service.name, "build"
+    if source.locate(build_path)[0] != project.file.name or "build" in source.list_keys_beside(image_path):
+        return False
+    if project.settings.get("standalone") and service.build.context == project.directory:
+        return not has_one_builder(source)  # the only `build` of a project is meant for any name that its service has
+    return source.locate(image_path)[0] != project.file.name
+
+
+def _forbids_pull(source: ComposeDocument, service: Service) -> bool:
+    """Return whether `pull_policy: never` stands beside the name of the image. An inherited one was meant for another image."""
+    policy = source.merge_service(service.name, {"pull_policy": True}).get("pull_policy")
+    return policy == "never" and "pull_policy" in source.list_keys_beside(("services", service.name, "image"))
+
+
+def _is_image_overridden(source: ComposeDocument, project: ComposeProject, service: Service) -> bool:
+    paths = [("services", service.name, key) for key in ("image", "build")]
+    return any(source.locate(path)[0] != project.file.name for path in paths)
