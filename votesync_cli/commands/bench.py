@@ -1,7 +1,7 @@
 """`votesync bench`: how many messages per second the running cluster acknowledges, and how fast.
 
 One process next to a node (`docker exec`, or on loopback) sends the load to all nodes. The live table shows how fast the
-shared file grows.
+shared file grows. For nodes in an image of the user's, that process runs on this machine.
 """
 
 from __future__ import annotations
@@ -9,14 +9,17 @@ from __future__ import annotations
 import contextlib
 import secrets
 import sys
+from collections.abc import Sequence
 from typing import Annotated
 
 import typer
 
+from votesync_cli.cluster.engines.base import Engine, ExecResult
 from votesync_cli.cluster.engines.context import is_remote, open_project, running_nodes, warn_of_project_above
-from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.commands.options import parse_duration_option
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations.load_here import forward_to_node, run_load_generator
 from votesync_cli.progress import print_progress
 from votesync_cli.result import CommandResult
 from votesync_cli.views.bench.figures import LoadPlan, build_bench_result, parse_load_report
@@ -55,12 +58,23 @@ def bench(
         nodes = running_nodes(engine, project)
         if len(nodes) < len(project.nodes):
             print_progress(f"{len(nodes)} of {len(project.nodes)} nodes are running.")
-        command = plan.command_line({node.id: node.client_address for node in nodes}, f"bench-{secrets.token_hex(3)}")
         with _show_live_table(project, plan.seconds, global_options):
-            result = engine.run_command(project, nodes[0].name, command, b"", plan.seconds + TIMEOUT_MARGIN)
+            result = _generate_load(engine, project, nodes, plan)
     report = parse_load_report(result.code, result.stdout, result.stderr)
     writer = nodes[0].environment.get("WRITER", "turns")
-    return build_bench_result(project.name, len(nodes), writer, report)
+    return build_bench_result(project.name, len(nodes), writer, report, is_custom=project.has_custom_nodes)
+
+
+def _generate_load(engine: Engine, project: ComposeProject, nodes: Sequence[Service], plan: LoadPlan) -> ExecResult:
+    """Run the load generator beside the first node if that has votesync's image, and otherwise on this machine."""
+    name = f"bench-{secrets.token_hex(3)}"
+    timeout = plan.seconds + TIMEOUT_MARGIN
+    if not project.is_hand_written and not project.settings.get("node_image"):
+        command = plan.command_line({node.id: node.client_address for node in nodes}, name)
+        return engine.run_command(project, nodes[0].name, command, b"", timeout)
+    with contextlib.ExitStack() as stack:
+        addresses = {node.id: stack.enter_context(forward_to_node(engine, project, node)) for node in nodes}
+        return run_load_generator(project, plan.command_line(addresses, name), timeout)
 
 
 def _show_live_table(

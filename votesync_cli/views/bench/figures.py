@@ -89,8 +89,10 @@ class FileMeter(LineCounter):
         return Table(columns, tuple(rows), frozenset(columns)), summary
 
 
-def build_bench_result(project: str, nodes: int, writer: str, report: Mapping[str, Any]) -> CommandResult:
-    """Build the output of `bench` from the `report` of `python -m node_runtime bench`.
+def build_bench_result(
+    project: str, nodes: int, writer: str, report: Mapping[str, Any], *, is_custom: bool = False
+) -> CommandResult:
+    """Build the output of `bench` from the `report` of `python -m node_runtime bench`. Custom nodes have no `writer` setting.
 
     The exit code is 1 if nothing was acknowledged or the outcome of some messages is unknown.
     """
@@ -99,8 +101,9 @@ def build_bench_result(project: str, nodes: int, writer: str, report: Mapping[st
         in_flight = f"{report['in_flight']} in flight each"
     head = (
         f"{report['rate']:,.0f} messages/s acknowledged: {report['clients']} clients, {in_flight}, {report['size']} bytes, "
-        f"{report['seconds']:g} s, {nodes} nodes, writer {writer}."
+        f"{report['seconds']:g} s, {nodes} nodes"
     )
+    head += "." if is_custom else f", writer {writer}."
     names = (("p50", "p50_us"), ("p90", "p90_us"), ("p99", "p99_us"), ("p99.9", "p999_us"), ("max", "max_us"))
     latencies = "  ".join(f"{name} {format_duration(report[key])}" for name, key in names)
     parts: list[PagePart] = [head, f"latency  {latencies}", "", _histogram_table(rebin_histogram(report["histogram"]))]
