@@ -30,7 +30,7 @@ from votesync_cli.cluster.engines.context import (
     read_project,
     warn_of_project_above,
 )
-from votesync_cli.cluster.engines.node_status import query_node_statuses
+from votesync_cli.cluster.engines.node_status import no_links_error, query_node_statuses
 from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands import completions
@@ -100,6 +100,8 @@ def chaos(
         global_options = in_current_directory(global_options)
     warn_of_project_above(global_options)
     project = _ensure_cluster(global_options, nodes)
+    if project.is_hand_written and not set(FAULT_KINDS).isdisjoint(fault_kinds):
+        raise CommandFailed(no_links_error(project).message, f"Run {format_command('chaos --kinds kill,pause,stop')}.")
     if not allows_faults(project) and not set(FAULT_KINDS).isdisjoint(fault_kinds):
         raise CommandFailed(
             f"Fault injection is off in project {project.name}.",

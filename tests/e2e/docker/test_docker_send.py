@@ -1,4 +1,4 @@
-"""`send` through `docker exec`: one process beside the node, whatever the container runs."""
+"""`send` through `docker exec`: one process beside votesync's own node, and none beside a custom node."""
 
 import random
 import shutil
@@ -54,7 +54,10 @@ def test_a_stream_reaches_custom_nodes(make_cluster):
     cluster = make_cluster("custom-send")
     shutil.copy(ROOT / "examples" / "nodes" / "central_lock.py", cluster.directory / "my_node.py")
     cluster.cli(*UP, "--nodes", "2", "--node", "python my_node.py")
-    stop_and_check(cluster, begin_through_exec(cluster))
+    stream = Stream(cluster, "exec", random.Random(1), "--timeout", str(LIMIT))
+    stream.await_acks(100)
+    assert not list_tunnels(cluster), "nothing runs in the container of a custom node"
+    stop_and_check(cluster, stream)
 
 
 @pytest.mark.long

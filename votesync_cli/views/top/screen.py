@@ -34,6 +34,7 @@ from votesync_cli.views.tui.reading import DiagramScreen, Keys, Lines, ResultScr
 
 # Columns of the table of nodes and their widths. On narrow terminals, the last ones are left out.
 NODE_COLUMNS = {"node": 5, "role": 14, "term": 5, "round": 7, "written": 9, "no link": 9, "lag": 5, "vote": 12}
+STATE_COLUMNS = {"node": 5, "state": 14}  # for nodes that report no details
 NUMBER_COLUMNS = frozenset({"term", "round", "written", "lag"})
 TIMELINE_ROUNDS = 20
 RESERVED_LINES = 10  # the heading of the nodes, the margins, the keys, and the smallest list of rounds
@@ -87,7 +88,7 @@ class Nodes(Listing):
         """Show the nodes."""
         self.snapshot = snapshot
         self.selected &= {node.node for node in snapshot.nodes}
-        widths = dict(NODE_COLUMNS)
+        widths = dict(NODE_COLUMNS if snapshot.has_details else STATE_COLUMNS)
         while sum(widths.values()) > self.size.width and len(widths) > 3:
             widths.popitem()
         rows = []
@@ -201,6 +202,7 @@ class TopApp(Application):
         self._set_text("#headline", headline)
         self._set_text("#troubles", top.fit_problem_lines(snapshot, self.size.width, free_lines))
         self.query_one(Nodes).draw(snapshot)
+        self.query_one(Rounds).display = snapshot.has_details
         self.query_one(Rounds).draw(snapshot)
         self.query_one("#events", Lines).show([DiagramRow(line) for line in top.event_lines(snapshot, None)])
 

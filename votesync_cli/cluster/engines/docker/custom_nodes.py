@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import secrets
 import socket
 import threading
 from collections.abc import Mapping
@@ -104,7 +105,8 @@ class CustomNodeConnector:
             },
             "HostConfig": {"NetworkMode": network, "AutoRemove": True, "ReadonlyRootfs": True, "CapDrop": ["ALL"]},
         }
-        container = str(self._api.create_container_from_config(request)["Id"])
+        name = f"{project.name}-votesync-{_TUNNEL}-{secrets.token_hex(4)}"
+        container = str(self._api.create_container_from_config(request, name)["Id"])
         self._cleanup.callback(self._remove, container)
         stdin = self._api.attach_socket(container, {"stdin": 1, "stream": 1})
         self._cleanup.callback(stdin.close)

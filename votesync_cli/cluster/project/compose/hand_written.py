@@ -8,13 +8,12 @@ from typing import Any
 
 from votesync_cli.cluster.project.compose.document import ComposeDocument, fix_line_hint
 from votesync_cli.cluster.project.compose.parser import CLUSTER_SERVICE, collect_error
-from votesync_cli.cluster.project.compose.validation import check_hand_written_services
+from votesync_cli.cluster.project.compose.validation import COMPOSE_HINT, check_hand_written_services
 from votesync_cli.cluster.project.services import IMAGE_REPOSITORY, Service
 from votesync_cli.errors import ComposeFileError
 
 # Without these keys, a node would run another program, or have other names, neighbors or files.
 KEYS_FOR_COMPOSE = ("entrypoint", "network_mode", "networks", "links", "volumes_from")
-_COMPOSE_HINT = "Or start the nodes with `docker compose up --build -d`; votesync's other commands work with them."
 
 
 def has_unlinked_custom_nodes(services: Sequence[Service], settings: Mapping[str, Any]) -> bool:
@@ -37,7 +36,7 @@ def find_start_obstacle(
             _check_supported_keys(source, service)
     if only_for_compose:
         first = only_for_compose[0]
-        first.hint = f"{'Change that line.' if first.hint == fix_line_hint() else first.hint} {_COMPOSE_HINT}"
+        first.hint = f"{'Change that line.' if first.hint == fix_line_hint() else first.hint} {COMPOSE_HINT}"
         return first
     try:
         check_hand_written_services(source, services, others)
@@ -61,4 +60,5 @@ def _runs_votesync(node: Service) -> bool:
     if not node.command and node.image.startswith(f"{IMAGE_REPOSITORY}:"):
         return True
     has_journal = node.data_dir is not None and os.path.exists(node.data_dir / "promised")
-    return has_journal or "TLS_CERT" in node.environment  # the node contract has no TLS
+    has_own_feature = "TLS_CERT" in node.environment or node.environment.get("FILE") == "copies"  # the contract has neither
+    return has_journal or has_own_feature

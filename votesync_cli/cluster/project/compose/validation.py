@@ -33,6 +33,8 @@ _VARIABLES = {
     "links": {*_LINKS_VARIABLES.split()},
 }
 
+COMPOSE_HINT = "Or start the nodes with `docker compose up --build -d`; votesync's other commands work with them."
+
 LinkAddresses = Mapping[tuple[int, int], Address]  # (from, to) -> the address that the link listens on
 T = TypeVar("T", NodeConfig, LoadConfig, LinksConfig)
 
@@ -83,8 +85,11 @@ def _check_own_peers(source: ComposeDocument, node: Service, nodes: Sequence[Ser
         other = by_id[peer]
         port = other.environment.get("CLUSTER_PORT") or str(address.port)
         has_name = other is node or address.host in (other.name, *other.aliases)
-        if not has_name or port != str(address.port):
-            _fail(source, node, "PEERS", f"PEERS says that node {peer} is at {address}, but it is at {other.name}:{port}")
+        problem = f"PEERS says that node {peer} is at {address}, but it is at {other.name}:{port}"
+        if not has_name:  # it may be a `container_name` or a `hostname`, which only Compose gives to a container
+            _fail(source, node, "PEERS", problem, f"Use the name of the service. {COMPOSE_HINT}")
+        if port != str(address.port):
+            _fail(source, node, "PEERS", problem)
 
 
 def check_services(source: ComposeDocument, services: Sequence[Service], others: Sequence[str]) -> None:

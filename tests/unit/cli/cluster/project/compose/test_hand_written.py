@@ -1,0 +1,79 @@
+"""A compose file whose nodes are the user's is read whenever Compose reads it. Only `up` refuses what it cannot start."""
+
+import pytest
+import yaml
+
+from votesync_cli.cluster.project.compose.file import load
+from votesync_cli.cluster.project.compose.sources import find_sources
+from votesync_cli.errors import ComposeFileError
+
+SHARED = "./shared_data:/shared"
+DATA = "./data{id}:/data"
+
+
+def read(directory, *, variables=None, volumes=(SHARED,), first_id=0, **keys):
+    services = {"writer": {"build": ".", "environment": {"ID": 0, "NODE": "alpha:5000"}}}
+    for node, name in enumerate(("alpha", "beta"), first_id):
+        environment = {"ID": node, "PORT": 5000, "CLUSTER_PORT": 6000, "PEERS": "0=alpha:6000,1=beta:6000", **(variables or {})}
+        mounts = [volume.format(id=node) for volume in volumes]
+        services[name] = {"build": ".", "volumes": mounts, "environment": environment, **keys}
+    (directory / "compose.yml").write_text(yaml.safe_dump({"services": services}), "utf-8")
+    return load(find_sources(directory / "compose.yml", {}))
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {},
+        {"command": "python3 node.py"},
+        {"variables": {"PEERS": "alpha,beta", "LOGS": "verbose", "FILE": "out.txt", "CLUSTER": "My Cluster"}},
+        {"variables": {"PEERS": "1=alpha:6000,2=beta:6000"}, "first_id": 1},
+        {"networks": ["default"]},
+    ],
+)
+def test_nodes_of_the_user_need_no_data_directory_and_their_variables_are_their_own(tmp_path, changes):
+    project = read(tmp_path, **changes)
+    project.require_startable()
+    assert project.has_custom_nodes
+    assert [node.name for node in project.nodes] == ["alpha", "beta"]
+    assert project.other_services == ("writer",)
+    assert project.output == tmp_path / "shared_data" / "output.txt"
+    assert project.describe_services() == "2 nodes"
+    assert project.to_evidence_name("beta") == f"cluster_sync_{project.nodes[1].id + 1}"
+
+
+@pytest.mark.parametrize(
+    ("changes", "problem", "is_for_compose"),
+    [
+        ({"volumes": (SHARED, "state{id}:/data")}, "state0:/data", True),
+        ({"networks": ["backend"]}, "`networks`", True),
+        ({"entrypoint": "./node"}, "`entrypoint`", True),
+        ({"build": "https://example.org/node.git"}, "only from a directory", True),
+        ({"variables": {"PEERS": "0=node-a:6000,1=node-b:6000"}}, "at node-b:6000, but it is at beta:6000", True),
+        ({"variables": {"CLUSTER_PORT": 7000}}, "but it is at alpha:7000", False),
+        ({"volumes": ()}, "no volume is mounted", False),
+        ({"volumes": ("./shared{id}:/shared",)}, "shared directory differs", False),
+    ],
+)
+def test_what_keeps_the_nodes_from_starting_matters_only_for_a_start(tmp_path, changes, problem, is_for_compose):
+    project = read(tmp_path, **changes)
+    assert len(project.nodes) == 2
+    with pytest.raises(ComposeFileError, match=problem) as caught:
+        project.require_startable()
+    assert ("docker compose up" in caught.value.hint) == is_for_compose
+
+
+@pytest.mark.parametrize(
+    "keys", [{"command": "python -m node_runtime node"}, {"command": "sh -c 'python -m node_runtime node'"}]
+)
+def test_a_hand_written_file_may_run_the_built_in_node(tmp_path, keys):
+    assert not read(tmp_path, volumes=(SHARED, DATA), **keys).has_custom_nodes
+    with pytest.raises(ComposeFileError, match="DATA_DIR"):
+        read(tmp_path, **keys)
+
+
+def test_a_journal_shows_that_an_unknown_image_runs_the_built_in_node(tmp_path):
+    assert read(tmp_path, volumes=(SHARED, DATA)).has_custom_nodes
+    (tmp_path / "data1").mkdir()
+    (tmp_path / "data1" / "promised").touch()
+    assert not read(tmp_path, volumes=(SHARED, DATA)).has_custom_nodes
