@@ -23,7 +23,7 @@ from votesync_cli.evidence.runs.evidence import (
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.diagnosis import diagnose
-from votesync_cli.verify.edited_source import explain_edited_source
+from votesync_cli.verify.edited_source import explain_failure
 from votesync_cli.verify.normalize import normalized_file
 from votesync_cli.verify.verdict import Report
 
@@ -97,10 +97,9 @@ def _check_run(
     if run_evidence.file.exists() and not run_evidence.file.is_file():
         return run_evidence, report  # a pipe cannot be read again
     can_restore = isinstance(subject, ComposeProject) and evidence.is_project and not is_remote(global_options, subject)
-    report = diagnose(report, run_evidence.file, evidence, can_restore=can_restore)
     if report.failed:
         source_dir = subject.source_dir if isinstance(subject, ComposeProject) else None
-        report = explain_edited_source(report, run_evidence.file, find_source_edits(source_dir))
+        report = explain_failure(report, run_evidence.file, evidence, find_source_edits(source_dir), can_restore=can_restore)
     if report.failed and not can_advise:
         report = replace(report, notes=(*report.notes, "For advice on a repair, repeat this in the project's directory."))
     return run_evidence, report

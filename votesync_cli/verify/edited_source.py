@@ -1,61 +1,160 @@
-"""Corrects a failed report for nodes whose source was edited, so that it claims only what the file shows.
+"""Finds out whether nodes with an edited source write lines of another form, and withdraws the failures that only this causes.
 
-If the nodes write their lines in another form, the checker finds no message in them. That does not mean that any is lost.
+The checker finds no message in such a line, but the message is not lost. That the source was edited proves nothing about the
+form, because the edit may be a comment. So the lines decide: those of the journals, or without journals those of the file.
 """
 
 from __future__ import annotations
 
+import tempfile
+from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
+from typing import NamedTuple
 
-from node_runtime.protocol.blocks import parse_body
+from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.cluster.project.node_source import LINE_FORM_FILE, SourceEdits
-from votesync_cli.verify.findings import printable_text
+from votesync_cli.verify.check import Evidence, check
+from votesync_cli.verify.diagnosis import MAX_FILE_BYTES, diagnose
+from votesync_cli.verify.findings import locate_block
+from votesync_cli.verify.reader import BlockBatch, read_blocks
+from votesync_cli.verify.rules_journal import FileFacts, JournalChecker
 from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, Verdict
 
 _NEEDS_KNOWN_FORM = "lines in the form that votesync's nodes write"
-_MAX_LINE_BYTES = 200  # that are read of the first message
+_MESSAGE_RULES = frozenset({"no-loss", "no-invention", "majority"})  # may fail only because the messages cannot be read
+_ROUND_RULES = frozenset({"order", "complete", "majority", "agreement"})  # the same if the end of a round cannot be found
 
 
-def explain_edited_source(report: Report, path: Path, edits: SourceEdits) -> Report:
-    """Return the report on the file at `path`, with a note about the edits and no failure that only the form causes."""
-    if not report.failed:
+class _Messages(NamedTuple):
+    """How many blocks of a file name their client and their time, how many do not, and the first that does not."""
+
+    known: int
+    free_form: int
+    first_free_form: Place | None
+
+
+class _OtherForm(NamedTuple):
+    """The `rules` that fail because the messages have another form. `example` is one of them, if `framing` has none."""
+
+    rules: frozenset[str]
+    example: Place | None = None
+
+
+def explain_failure(report: Report, path: Path, evidence: Evidence, edits: SourceEdits, *, can_restore: bool = False) -> Report:
+    """Return the report on the file at `path` with the causes of its failures, and without those that another form causes.
+
+    For `can_restore`, see `diagnose`.
+    """
+    corrected = withdraw_form_failures(report, path, evidence, edits)
+    if corrected is report:
+        if report.failed and edits.files:
+            report = _add_note(report, f"{edits.describe()} These rules are those of the unedited nodes.")
+        return diagnose(report, path, evidence, can_restore=can_restore)
+    if "agreement" not in _name_failed(corrected):
+        return corrected
+    return diagnose(corrected, path, replace(evidence, histories=None), can_restore=can_restore)
+
+
+def withdraw_form_failures(report: Report, path: Path, evidence: Evidence, edits: SourceEdits) -> Report:
+    """Return the report without the failures that only another form of the lines causes; `report` itself if they have none."""
+    if not report.failed or not path.is_file() or evidence.has_custom_nodes:
+        return report
+    may_differ = LINE_FORM_FILE in edits.files
+    other_messages = _find_other_messages(report, path, evidence, may_differ=may_differ)
+    withdrawn = other_messages.rules if other_messages else frozenset[str]()
+    if may_differ and (other_messages or _count_messages(path).known) and _has_other_separator(path):
+        withdrawn |= _ROUND_RULES
+    elif other_messages is None:
         return report
     verdicts = {verdict.rule: verdict for verdict in report.verdicts}
-    framing = verdicts["framing"]
-    is_form_edited = LINE_FORM_FILE in edits.files
-    is_as_decided = verdicts["agreement"].status is Status.PASS
-    if is_form_edited and framing.status is not Status.FAIL and verdicts["no-loss"].status is Status.FAIL:
-        framing = _check_first_body(path, framing)
-    if framing.status is not Status.FAIL or not (is_form_edited or is_as_decided):
-        if not edits.files:
-            return report
-        return _add_note(report, f"{edits.describe()} These rules are those of the unedited nodes.")
-    kept = {"framing": framing} | {rule: verdict for rule, verdict in verdicts.items() if _is_about_bytes(verdict)}
-    corrected = (kept.get(rule) or Verdict(rule, Status.NOT_CHECKED, "", _NEEDS_KNOWN_FORM) for rule in verdicts)
-    report = replace(report, verdicts=tuple(corrected), diagnoses=(), advice="")
+    for rule in withdrawn & _name_failed(report):
+        verdicts[rule] = Verdict(rule, Status.NOT_CHECKED, "", _NEEDS_KNOWN_FORM)
+    if other_messages and other_messages.example and "framing" not in _name_failed(report):
+        verdicts["framing"] = _fail_framing(other_messages.example)
+    effect = ", so their messages cannot be checked" if "no-loss" in withdrawn else ""
     cause = edits.describe() if edits.files else "The journals have the same lines, so nodes with an edited source wrote them."
-    return _add_note(report, f"The lines have another form, so their messages cannot be checked. {cause}")
+    return _add_note(replace(report, verdicts=tuple(verdicts.values())), f"The lines have another form{effect}. {cause}")
 
 
-def _is_about_bytes(verdict: Verdict) -> bool:
-    """Return whether a verdict holds whatever form the lines have."""
-    return verdict.rule == "copies" or (verdict.rule == "agreement" and verdict.status is Status.PASS)
+def _find_other_messages(report: Report, path: Path, evidence: Evidence, *, may_differ: bool) -> _OtherForm | None:
+    """Return what follows from it if the nodes write their messages in another form, and otherwise None.
+
+    With `may_differ`, the source that renders the lines is not the installed one.
+    """
+    agreement = next((verdict.status for verdict in report.verdicts if verdict.rule == "agreement"), None)
+    if agreement is Status.PASS:
+        return _judge_written_file(report, path, may_differ=may_differ)
+    if not may_differ:
+        return None
+    with tempfile.TemporaryDirectory(prefix="votesync-verify-") as directory:
+        decided = Path(directory) / "decided.txt"
+        if _write_decided_file(report, path, evidence, decided):
+            decided_report = check(decided, Evidence(evidence.histories, evidence.votes))
+            return _judge_written_file(decided_report, decided, may_differ=True)
+    # Nothing shows what the nodes wrote. A single message of the known form is then a reason to report every failure.
+    return None if _count_messages(path).known else _judge_written_file(report, path, may_differ=True)
 
 
-def _check_first_body(path: Path, framing: Verdict) -> Verdict:
-    """Return a failure of `framing` if the file's first message names no client and no time, and otherwise `framing`."""
-    if not path.is_file():
-        return framing
+def _write_decided_file(report: Report, path: Path, evidence: Evidence, target_path: Path) -> bool:
+    """Write the file as the journals have it. Return whether they have any of it."""
+    with path.open("rb") as file, target_path.open("w+b") as target:
+        decided = JournalChecker(file, evidence.journals, FileFacts(report.size)).write_decided_file(target, MAX_FILE_BYTES)
+    return decided is not None and decided.size > 0 and not decided.is_compacted  # or else it begins with bytes of `path`
+
+
+def _judge_written_file(report: Report, path: Path, *, may_differ: bool) -> _OtherForm | None:
+    """Return what follows from it if a file that is as the nodes wrote it has messages of another form, and otherwise None."""
+    failed = {verdict.rule: verdict for verdict in report.failed}
+    rules = _MESSAGE_RULES.intersection(failed)
+    if "framing" in failed:
+        return _OtherForm(rules)
+    if may_differ and "no-loss" in failed:
+        # `framing` allows any text after `Mensagem:`, as clients of the text protocol send it.
+        messages = _count_messages(path)
+        if messages.free_form >= failed["no-loss"].violations:
+            return _OtherForm(rules, messages.first_free_form)
+    return None
+
+
+def _count_messages(path: Path) -> _Messages:
+    blocks = 0
+    free_form = 0
+    first_free_form = None
     with path.open("rb") as file:
-        file.readline(_MAX_LINE_BYTES)
-        line = file.readline(_MAX_LINE_BYTES).removesuffix(b"\n")
-    if not line or parse_body(line.decode(errors="replace").partition(": ")[2]) is not None:
-        return framing
-    what = "line 2 lacks `client <session> time: <microseconds> - message: <text>`"
-    return Verdict(
-        "framing", Status.FAIL, "", violations=1, counterexample=Counterexample(what, (Place(2, printable_text(line)),))
-    )
+        for batch in read_blocks(file):
+            if not isinstance(batch, BlockBatch):
+                continue
+            blocks += len(batch)
+            free_form += batch.times.count(b"")
+            if free_form and first_free_form is None:
+                first_free_form = locate_block(batch, batch.times.index(b""))
+    return _Messages(blocks - free_form, free_form, first_free_form)
+
+
+def _has_other_separator(path: Path) -> bool:
+    """Return whether no line is the known separator, and the last line, which then has to be the nodes' own, is repeated."""
+    last_line = b""
+    with path.open("rb") as file:
+        for last_line in _strip_lines(file):
+            if last_line == SEPARATOR.strip():
+                return False
+        file.seek(0)
+        return not last_line.startswith(b"Mensagem:") and sum(line == last_line for line in _strip_lines(file)) > 1
+
+
+def _strip_lines(lines: Iterable[bytes]) -> Iterable[bytes]:
+    """Return the lines that are not empty, without the whitespace at their ends, which an editor may have changed."""
+    return filter(None, map(bytes.strip, lines))
+
+
+def _fail_framing(block: Place) -> Verdict:
+    what = f"line {block.line + 1} lacks `client <session> time: <microseconds> - message: <text>`"
+    return Verdict("framing", Status.FAIL, "", violations=1, counterexample=Counterexample(what, (block,)))
+
+
+def _name_failed(report: Report) -> set[str]:
+    return {verdict.rule for verdict in report.failed}
 
 
 def _add_note(report: Report, note: str) -> Report:

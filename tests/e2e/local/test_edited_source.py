@@ -59,15 +59,31 @@ def test_lines_of_another_form_are_not_called_lost(make_cluster, old, new):
     assert "not found" not in tail.stdout
     assert "was edited: node_runtime/protocol/blocks.py." in tail.stderr
 
-
-def test_a_real_loss_is_reported_although_the_source_was_edited(make_cluster):
-    cluster = start_edited(make_cluster, "loss", ("protocol/blocks.py", "import re\n", "import re  # mine\n"))
     cluster.cli("stop", "all")
-    cluster.project.output.write_bytes(b"".join(cluster.data().splitlines(keepends=True)[:3]))
-    failed, notes = verify_failing(cluster)
-    assert "no-loss" in failed
-    assert "was edited" in notes
-    assert "another form" not in notes
+    cluster.project.output.write_bytes(b"".join(cluster.data().splitlines(keepends=True)[2:]))
+    failed, _ = verify_failing(cluster)
+    assert ("no-loss" if "#" in old else "agreement") in failed, "the first message was deleted"
+
+
+def test_damage_is_reported_alike_with_and_without_a_comment_in_the_source(make_cluster):
+    cluster = start_edited(make_cluster, "loss")
+    cluster.cli("stop", "all")
+    source = cluster.directory / "node_runtime/protocol/blocks.py"
+    original = source.read_text("utf-8")
+    data = cluster.data()
+    lines = data.splitlines(keepends=True)
+    damaged_files = [b"".join(lines[:index] + lines[index + 1 :]) for index in range(len(lines))]
+    damaged_files += [b"".join(lines[:3]), b"x\nx\n", data.replace(b"\n", b"\r\n"), data.decode().encode("utf-16")]
+    damaged_files += [data.replace(b"Mensagem", b"Message"), data.replace(b" time: ", b" hora: ", 1)]
+    note = "The source of the nodes was edited: node_runtime/protocol/blocks.py. These rules are those of the unedited nodes."
+    for damaged in damaged_files:
+        cluster.project.output.write_bytes(damaged)
+        source.write_text(original, "utf-8")
+        unedited = " ".join(cluster.cli("verify", code=1).stdout.split())
+        source.write_text(original + "# read on Monday\n", "utf-8")
+        edited = " ".join(cluster.cli("verify", code=1).stdout.split())
+        assert note in edited
+        assert edited.replace(f"{note} ", "") == unedited
 
 
 @pytest.mark.long

@@ -22,7 +22,7 @@ from votesync_cli.evidence.runs.logs import ClusterLogs
 from votesync_cli.evidence.runs.verdicts import Row, RunVerdict
 from votesync_cli.result import plural
 from votesync_cli.verify.check import Evidence, check, check_missing
-from votesync_cli.verify.edited_source import explain_edited_source
+from votesync_cli.verify.edited_source import withdraw_form_failures
 from votesync_cli.verify.history import read_histories
 from votesync_cli.verify.own_votes import select_own_votes
 from votesync_cli.verify.reader import BlockBatch
@@ -40,8 +40,8 @@ def check_file(
     observers: Sequence[Callable[[BlockBatch], None]] = (),
 ) -> Report:
     """Check the file. One that is missing fails if the evidence proves that it had content. Raises: as `require_file`."""
-    report, _ = check_with_own_votes(run_evidence, evidence, progress, observers)
-    return explain_edited_source(report, run_evidence.file, SourceEdits())
+    report, evidence = check_with_own_votes(run_evidence, evidence, progress, observers)
+    return withdraw_form_failures(report, run_evidence.file, evidence, SourceEdits())
 
 
 def check_with_own_votes(
