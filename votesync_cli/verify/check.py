@@ -14,12 +14,13 @@ from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.same_entry import is_same_entry
 from votesync_cli.verify.findings import EarlierBlockQuery, RuleResult, Violations, locate_block
 from votesync_cli.verify.history import Histories
-from votesync_cli.verify.promises import RULES
+from votesync_cli.verify.promises import NEEDS_OF_CUSTOM_NODES, RULES
 from votesync_cli.verify.reader import BlockBatch, FileEnd, Malformed, read_blocks
 from votesync_cli.verify.rules_copies import check_copies
 from votesync_cli.verify.rules_file import FramingChecker, RoundOrderChecker, SessionOrderChecker
 from votesync_cli.verify.rules_history import HistoryChecker
 from votesync_cli.verify.rules_journal import FileFacts, JournalChecker
+from votesync_cli.verify.rules_sections import PrintedSections, check_sections, choose_result, describe_sections
 from votesync_cli.verify.rules_votes import VotesChecker
 from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, Verdict
 from votesync_cli.verify.vote_evidence import VoteIndex
@@ -40,6 +41,7 @@ class Evidence:
     is_original: bool = False  # all nodes write this very file, so it must have everything that they logged as written
     is_project: bool = False  # the file and the journals are those of the project that suggested commands act on
     has_custom_nodes: bool = False  # their blocks may name the node that wrote them, and not the one that the client asked
+    sections: PrintedSections | None = None  # what custom nodes have printed about their critical sections
 
 
 def check(
@@ -92,6 +94,8 @@ class _Checker:
             self._check_framing_after(end)
         verdicts = self._make_verdicts(self._finish_rules(end, is_growing=extra_bytes > 0))
         notes = self._evidence.notes
+        if self._evidence.sections is not None:
+            notes = (*describe_sections(self._evidence.sections, has_votes=self._votes is not None), *notes)
         if self._framing.has_zeros and self._evidence.journals and self._evidence.is_project:
             remedy = f"{format_command('up')} restores it from the journals"
             notes = (*notes, f"The file contains zero bytes. If a power cut caused this, {remedy}.")
@@ -143,14 +147,15 @@ class _Checker:
         """Return the results of all rules for which there is evidence."""
         evidence = self._evidence
         results = [self._framing.finish(), self._order.finish()]
-        results.append(self._framing.check_end(end, is_growing=is_growing, recorded_size=evidence.recorded_size or 0))
+        recorded_size = evidence.recorded_size or 0
+        can_repair = not evidence.has_custom_nodes
+        results.append(self._framing.check_end(end, is_growing=is_growing, recorded_size=recorded_size, can_repair=can_repair))
         if histories := self._histories:
             results += histories.finish()
             results.append(self._sessions.finish(histories.swaps, histories.recorded_sessions(), histories.disputed_sessions()))
         else:
             results.append(self._sessions.finish(Violations(), ()))
-        if self._votes:
-            results += self._votes.finish()
+        results += self._finish_rules_of_nodes()
         synced_sizes = {}
         if evidence.journals:
             journals = self._read_journals(end.size)
@@ -161,6 +166,14 @@ class _Checker:
             is_final = not evidence.is_running
             results.append(check_copies(evidence.copies, evidence.copy_sizes, synced_sizes, is_final=is_final, hint=hint))
         return results
+
+    def _finish_rules_of_nodes(self) -> list[RuleResult]:
+        """Return the results of `majority` and `one-writer`, as far as the nodes have logged votes or printed sections."""
+        results = {result.rule: result for result in self._votes.finish()} if self._votes else {}
+        if self._evidence.sections is not None:
+            by_sections = check_sections(self._evidence.sections, self._framing.blocks)
+            results["one-writer"] = choose_result(results.get("one-writer"), by_sections)
+        return list(results.values())
 
     def _read_journals(self, checked_size: int) -> JournalChecker:
         """Return the checker of the rule `agreement` for the first `checked_size` bytes of the file."""
@@ -177,9 +190,10 @@ class _Checker:
     def _make_verdicts(self, results: Sequence[RuleResult]) -> tuple[Verdict, ...]:
         """Return the verdicts in the order of `RULES`. A rule without a result is NOT CHECKED."""
         verdicts = {}
+        needs = NEEDS_OF_CUSTOM_NODES if self._evidence.has_custom_nodes else {}
         for name, rule in RULES.items():
             if name != "copies":  # that rule is listed only if there are copies
-                verdicts[name] = Verdict(name, Status.NOT_CHECKED, "", rule.needs)
+                verdicts[name] = Verdict(name, Status.NOT_CHECKED, "", needs.get(name, rule.needs))
         for result in results:
             verdicts[result.rule] = self._make_verdict(result)
         return tuple(verdicts.values())

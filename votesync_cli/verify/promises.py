@@ -20,6 +20,8 @@ PROMISES = {
 _HISTORIES = "the clients' histories (--history DIR)"
 _VOTES = "the nodes' vote logs (--votes FILE)"
 _JOURNALS = "the nodes' journals (--journals DIR)"
+# Nodes of the user's have no such files, so no option can name them.
+NEEDS_OF_CUSTOM_NODES = {"majority": "nodes that log their votes", "agreement": "votesync's own nodes"}
 
 
 class CheckedRule(NamedTuple):

@@ -28,6 +28,7 @@ EXPECTED_FORM = """Each message is two lines, the first with a space at its end,
   Mensagem: client <session> time: <microseconds> - message: <text>
   ########################################################"""
 _RESTART_HINT = "If the nodes were stopped while they wrote it, starting them completes the file."
+_STOP_HINT = "The nodes may have been stopped while they wrote it."
 
 
 class FramingChecker:
@@ -62,10 +63,11 @@ class FramingChecker:
             detail += f"; {plural(self._free_form_blocks, 'free-form message')}"
         return RuleResult("framing", detail, self.findings, Coverage(self.blocks, self.blocks, "block"), "at least one block")
 
-    def check_end(self, end: FileEnd, *, is_growing: bool, recorded_size: int = 0) -> RuleResult:
+    def check_end(self, end: FileEnd, *, is_growing: bool, recorded_size: int = 0, can_repair: bool = True) -> RuleResult:
         """Return the result of `complete`.
 
         An unfinished last round or line is a violation, unless the file is growing. So is a file that is shorter than recorded.
+        `can_repair` says that the nodes are known to complete the file when they start.
         """
         findings = Violations()
         if is_growing and (end.torn is not None or end.open_round_line):
@@ -73,17 +75,18 @@ class FramingChecker:
             needs = "a file that is no longer being written"
             return RuleResult("complete", "the last round is still being written", findings, coverage, needs)
         detail = "restarting the cluster may complete the file"
+        hint = _RESTART_HINT if can_repair else _STOP_HINT
         if end.size < recorded_size:
             findings.add(f"the file has {plural(end.size, 'byte')}, but had {recorded_size:,} when the run was recorded")
             detail = ""
         elif end.torn is not None:
             self.has_zeros |= b"\0" in end.torn
             what = f"the file ends in the middle of a line or a block (line {end.torn_line})"
-            findings.add(what, Place(end.torn_line, printable_text(end.torn)), hint=_RESTART_HINT)
+            findings.add(what, Place(end.torn_line, printable_text(end.torn)), hint=hint)
         elif end.open_round_line and self._last:
             last = locate_block(self._last, len(self._last) - 1)
             findings.add(
-                f"the last round starts at line {end.open_round_line} and has no separator at its end", last, hint=_RESTART_HINT
+                f"the last round starts at line {end.open_round_line} and has no separator at its end", last, hint=hint
             )
         else:
             detail = "the last round is complete"

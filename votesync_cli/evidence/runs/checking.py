@@ -19,6 +19,7 @@ from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.evidence import ROUND_END_WAIT_SECONDS, RunEvidence
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.runs.logs import ClusterLogs
+from votesync_cli.evidence.runs.sections import read_printed_sections
 from votesync_cli.evidence.runs.verdicts import Row, RunVerdict
 from votesync_cli.result import plural
 from votesync_cli.verify.check import Evidence, check, check_missing
@@ -81,6 +82,8 @@ def _check_once(
         return Report(str(file), size=0, blocks=0, rounds=0, sessions=0, seconds=0.0, verdicts=())
     run_evidence.require_file()
     report = check(file, evidence, run_evidence.size if file.is_file() else None, progress, observers)
+    if evidence.has_custom_nodes and not evidence.votes:
+        return report
     if any(verdict.rule == "majority" for verdict in report.unchecked) and not (report.failed and evidence.votes):
         return replace(report, notes=(*report.notes, *run_evidence.lost_vote_notes))
     return report  # the logs cover the file, or its damage may be the reason why they do not
@@ -158,6 +161,7 @@ def read_for_checker(run_evidence: RunEvidence, *, keep_logs: bool = False) -> E
         is_original=run_evidence.is_original,
         is_project=run_evidence.is_live and not run_evidence.overrides.journals,
         has_custom_nodes=run_evidence.logs.has_links,
+        sections=read_printed_sections(run_evidence) if run_evidence.logs.has_links else None,
     )
 
 

@@ -71,12 +71,12 @@ def _extend_history(known: Sequence[Run], runs: Sequence[Run], file: Path, gener
 def _has_written(run: Run, file: Path, start: int) -> bool:
     """Return whether a run has vote logs, and has added bytes from `start` on that are at the same place in `file`."""
     size = run.size or 0
-    if size <= start or run.gathering or not _list_own_logs(run):
+    if size <= start or run.gathering or not list_own_logs(run):
         return False
     return _have_same_bytes(run.path / OUTPUT_FILE, file, start, size)
 
 
-def _list_own_logs(run: Run) -> list[Path]:
+def list_own_logs(run: Run) -> list[Path]:
     """Return the vote logs of a run, without those that may be about other files."""
     return [log for log in files_in(run.path / store.VOTES, "*.log", "*.jsonl") if log.stem not in run.cut_logs]
 
@@ -99,7 +99,7 @@ def read_vote_logs(runs: Sequence[Run]) -> Iterator[bytes]:
     """
     copies: dict[bytes, Path] = {}  # the latest copy of each log, by its first line
     for run in runs:
-        for log in _list_own_logs(run):
+        for log in list_own_logs(run):
             with log.open("rb") as stream:
                 first_line = stream.readline(_LOG_END_BYTES)
                 earlier_copy = copies.get(first_line)
@@ -142,7 +142,7 @@ def find_earlier_parts(runs: Sequence[Run], first_lines: Iterable[bytes]) -> Ite
     for run in reversed(runs):
         line_counts = {}
         is_continued = False
-        for log in _list_own_logs(run):
+        for log in list_own_logs(run):
             line_counts[log] = 0
             for line in read_file_lines(log):
                 if line.rstrip() in later_first_lines:

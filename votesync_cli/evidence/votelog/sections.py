@@ -6,7 +6,7 @@ The node takes the times itself, while it holds its lock. So an overlap is real 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from decimal import Decimal
 from typing import NamedTuple
 
@@ -73,6 +73,23 @@ def is_section_marker(line: str) -> bool:
 def is_marker_without_time(line: str) -> bool:
     """Return whether a line begins with ENTER or LEAVE, but has no Unix time."""
     return _BARE_MARKER.match(line) is not None and not is_section_marker(line)
+
+
+def explain_unusable_sections(sections: Sequence[CriticalSection], has_marker_without_time: bool) -> str:
+    """Say why these sections could not have overlapped, whatever the nodes did; "" if they could."""
+    entered = {section.node for section in sections}
+    if not entered and has_marker_without_time:
+        return "ENTER and LEAVE have no Unix time"
+    if not entered:
+        return "needs ENTER and LEAVE lines, printed and flushed (docs/reference/node-contract.md)"
+    if len(entered) == 1:
+        return "only one node at all printed ENTER"
+    left = [section for section in sections if section.has_left]
+    if len({section.node for section in left}) < 2:
+        return "the nodes print ENTER, but no LEAVE"
+    if len({section.node for section in left if section.end > section.start}) < 2:
+        return "ENTER and LEAVE have the same time: print microseconds"
+    return ""
 
 
 def find_overlaps(sections: Iterable[CriticalSection]) -> list[Overlap]:

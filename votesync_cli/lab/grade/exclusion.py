@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from itertools import pairwise
 
-from votesync_cli.evidence.votelog.sections import CriticalSection, is_marker_without_time
+from votesync_cli.evidence.votelog.sections import CriticalSection, explain_unusable_sections, is_marker_without_time
 from votesync_cli.lab.grade.trial import Trial
 
 SPLIT_DELAY = 0.2  # seconds for which a writer is held while both sides of a cut answer
@@ -24,19 +24,8 @@ def was_held(sections: Iterable[CriticalSection], delay: float) -> bool:
 
 def explain_missing_sections(trial: Trial) -> str:
     """Say why the sections that the nodes printed could not have overlapped; "" if they could."""
-    entered = {section.node for section in trial.sections}
-    if not entered and any(is_marker_without_time(line) for output in trial.outputs.values() for line in output.lines):
-        return "ENTER and LEAVE have no Unix time"
-    if not entered:
-        return "needs ENTER and LEAVE lines, printed and flushed (docs/reference/node-contract.md)"
-    if len(entered) == 1:
-        return "only one node at all printed ENTER"
-    left = [section for section in trial.sections if section.has_left]
-    if len({section.node for section in left}) < 2:
-        return "the nodes print ENTER, but no LEAVE"
-    if len({section.node for section in left if section.end > section.start}) < 2:
-        return "ENTER and LEAVE have the same time: print microseconds"
-    return ""
+    lines = (line for output in trial.outputs.values() for line in output.lines)
+    return explain_unusable_sections(trial.sections, any(map(is_marker_without_time, lines)))
 
 
 def explain_untested_exclusion(trial: Trial) -> str:
