@@ -1,0 +1,107 @@
+"""examples/assignment: its size, and a copy of its programs as local processes, with the edits that its README describes."""
+
+import os
+import re
+import subprocess
+import sys
+from contextlib import ExitStack
+
+import pytest
+
+from tests.component.examples.test_example_nodes import EXAMPLES, environment
+from tests.support.assignment import EDITS, FOLDER, add_second_file, copy_assignment, edit_line
+from tests.support.cli import ROOT
+from tests.support.ports import free_ports
+from tests.support.verify_builders import blocks
+from tests.support.waiting import LIMIT
+from votesync_cli.verify.check import Evidence, check
+from votesync_cli.verify.history import read_histories
+
+NODES = 3
+
+
+def test_it_is_five_files_of_at_most_500_lines_and_an_empty_directory():
+    listed = subprocess.run(["git", "ls-files"], cwd=FOLDER, capture_output=True, check=True, text=True).stdout.split()
+    assert listed == ["Dockerfile", "README.md", "client.py", "compose.yml", "node.py", "shared_data/.gitkeep"]
+    assert sum((FOLDER / name).read_bytes().count(b"\n") for name in listed) <= 500
+
+
+def test_its_node_is_the_example_node():
+    assert (FOLDER / "node.py").read_bytes() == (EXAMPLES / "timestamp_vote.py").read_bytes(), "copy the one that you edited"
+
+
+def test_the_readme_and_the_guide_of_the_repository_lead_to_it():
+    for page in "README.md", "docs/guides/assignment.md":
+        assert "examples/assignment" in (ROOT / page).read_text("utf-8")
+
+
+@pytest.fixture
+def folder(tmp_path):
+    """A copy whose clients send two messages without a pause."""
+    copy_assignment(tmp_path)
+    edit_line(tmp_path, "MESSAGES", "client.py", "MESSAGES = 2")
+    edit_line(tmp_path, "choose_pause", "client.py", "return 0")
+    return tmp_path
+
+
+def run_programs(folder):
+    """Run the nodes until the clients are done, and return the report on the file. All rules about the clients have to pass."""
+    ports = free_ports(2 * NODES)
+    shared = folder / "shared_data"
+    with ExitStack() as stack:
+
+        def start(program, node):
+            variables = os.environ | environment(node, ports, shared) | {"NODE": f"127.0.0.1:{ports[node]}"}
+            process = stack.enter_context(subprocess.Popen([sys.executable, "-I", program], cwd=folder, env=variables))
+            stack.callback(process.kill)
+            return process
+
+        for node in range(NODES):
+            start("node.py", node)
+        started = [start("client.py", node) for node in range(NODES)]
+        assert [client.wait(LIMIT) for client in started] == [0] * NODES
+    report = check(shared / "output.txt", Evidence(read_histories((shared / "history").glob("*.jsonl"))))
+    assert report.exit_code == 0, report.sentence
+    may_be_unchecked = {"one-writer", "majority", "agreement"} | (set() if sys.platform == "linux" else {"real-time"})
+    assert {verdict.rule for verdict in report.unchecked} <= may_be_unchecked
+    return report
+
+
+def test_a_second_start_continues_the_file_and_a_deleted_file_begins_again(folder):
+    assert run_programs(folder).blocks == 6
+    assert run_programs(folder).blocks == 12
+    (folder / "shared_data/output.txt").unlink()
+    assert run_programs(folder).blocks == 6
+
+
+def test_a_start_after_a_stop_within_a_round_does_not_join_two_rounds(folder):
+    """The block of the stopped round has a later time than all that follow, so that one round of both would not be sorted."""
+    unfinished = blocks((1, "stopped", 10**17, "1"))
+    (folder / "shared_data/output.txt").write_bytes(unfinished)
+    history = '{"event":"begin","session":"stopped","from":1,"to":1,"boot":"b","mono":0,"ts":1}\n'
+    history += f'{{"event":"invoke","session":"stopped","seq":1,"time":{10**17},"text":"1","node":1,"mono":1}}\n'
+    history += '{"event":"ok","session":"stopped","seq":1,"mono":2}\n'
+    (folder / "shared_data/history").mkdir()
+    (folder / "shared_data/history/stopped.jsonl").write_text(history, "utf-8")
+    run_programs(folder)
+    assert (folder / "shared_data/output.txt").read_bytes().startswith(unfinished + b"#" * 56 + b"\nContainer")
+
+
+def test_the_edits_of_the_readme_work_together(folder):
+    for goal in "random timestamps", "10 to 50 messages from each client", "another text":
+        edit_line(folder, *EDITS[goal])
+    edit_line(folder, "WINDOW", "node.py", "WINDOW = 0.01")  # for speed, once the first clients are done
+    add_second_file(folder)
+    report = run_programs(folder)
+    output = (folder / "shared_data/output.txt").read_text("utf-8")
+    assert all(10 <= output.count(f"client {node} ") <= 50 for node in range(NODES))
+    assert len(re.findall(r"time: \d{1,6} - message: Olá, mensagem \d+\n", output)) == report.blocks
+    turns = (folder / "shared_data/turns.txt").read_text("utf-8")
+    assert re.findall(r"node (\d)", turns) == re.findall(r"Container (\d)", output)
+
+
+@pytest.mark.long
+def test_the_slow_edits_of_the_readme_work(folder):
+    for goal in "a pause of 1 to 5 seconds", "a critical section of a second":
+        edit_line(folder, *EDITS[goal])
+    assert run_programs(folder).blocks == 6
