@@ -48,20 +48,16 @@ def explain_doubt(trial: Trial) -> str:
 
 
 def _explain_quick_handovers(trial: Trial) -> str:
-    """Say so if nodes entered sooner after another one had left than a message could have told them; "" if they did not.
-
-    The links do not delay the end of a connection, from which a coordinator may learn of a release. So one node may do that.
-    """
+    """Say so if a node entered sooner after another one had left than a message could have told it; "" if none did."""
     if not trial.link_delay or not trial.peer_messages or explain_missing_sections(trial):
         return ""
     origin = trial.origin
     sections = sorted(section for section in trial.sections if section.has_left and section.start >= origin)
     limit = 0.75 * trial.link_delay * 1e6  # the rest allows for times that are printed in milliseconds
-    quick = {later.node for first, later in pairwise(sections) if first.node != later.node and later.start - first.end < limit}
-    if len(quick) < 2:
+    if not any(first.node != later.node and later.start - first.end < limit for first, later in pairwise(sections)):
         return ""
     return (
-        f"nodes entered less than {trial.link_delay * 1000:g} ms after another one had left, although every message took "
+        f"a node entered less than {trial.link_delay * 1000:g} ms after another one had left, although every message took "
         "that long. Enter only when a message has given the permission, and use no file lock"
     )
 
