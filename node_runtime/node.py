@@ -66,7 +66,7 @@ class Node:
         self._clock = clock
         self._faults = LinkFaults(config.node, config.peers, config.seed)
         self.events = EventLog(core.state, clock, log)
-        self.transport = create_transport(config, self, self._faults, core.state.identity.journal)
+        self.transport = create_transport(config, self, self._faults, core.state.identity.journal, self._is_member)
         self.backend = Backend(config, self, core.state, file, clock, self._faults, disks)
         self.gateway = self.backend.gateway
         self._inbox: list[Input] = []
@@ -127,6 +127,9 @@ class Node:
             {member.node_id: Address.parse(member.address) for member in members if member.address},
             dict.fromkeys(removed, ANY_JOURNAL) | {member.node_id: member.journal for member in members},
         )
+
+    def _is_member(self, peer: NodeId) -> bool:
+        return peer in self._core.state.peers
 
     async def close(self, reason: str) -> None:
         """Fsync the shared file, log the reason and close everything.

@@ -9,7 +9,7 @@ from node_runtime.net.faults.delay_queue import DelayQueue
 from node_runtime.net.faults.rate_limit import RateLimiter, ThrottledTransport
 from node_runtime.net.faults.rules import LinkFaults
 from node_runtime.net.peers.inbound import PeerEvents
-from node_runtime.net.peers.outbound import MAX_QUEUE, LinkContext, OutboundConnection, PeerLink
+from node_runtime.net.peers.outbound import MAX_QUEUE, LinkContext, MemberTest, OutboundConnection, PeerLink
 from node_runtime.net.peers.transport import Transport
 from node_runtime.protocol.config import Address, NodeConfig
 from node_runtime.protocol.messages import NodeId, PeerMessage
@@ -17,20 +17,30 @@ from node_runtime.protocol.messages import NodeId, PeerMessage
 MAX_DELAYED = 1024 * 1024  # bytes that a connection may hold back before it counts as congested
 
 
-def create_transport(config: NodeConfig, events: PeerEvents, faults: LinkFaults, journal: bytes) -> Transport:
+def create_transport(
+    config: NodeConfig, events: PeerEvents, faults: LinkFaults, journal: bytes, is_member: MemberTest
+) -> Transport:
     """Create a `FaultyTransport` if the node allows faults, or else a plain `Transport`."""
     if config.faults_allowed:
-        return FaultyTransport(config, events, faults, journal=journal)
-    return Transport(config, events, journal=journal)
+        return FaultyTransport(config, events, faults, journal=journal, is_member=is_member)
+    return Transport(config, events, journal=journal, is_member=is_member)
 
 
 class FaultyTransport(Transport):
     """Applies faults to what the node sends, and drops messages from peers that it is cut off from."""
 
-    def __init__(self, config: NodeConfig, events: PeerEvents, faults: LinkFaults, *, journal: bytes) -> None:
+    def __init__(
+        self,
+        config: NodeConfig,
+        events: PeerEvents,
+        faults: LinkFaults,
+        *,
+        journal: bytes,
+        is_member: MemberTest = lambda _: True,
+    ) -> None:
         self._faults = faults
         self._events = events
-        super().__init__(config, events, journal=journal)
+        super().__init__(config, events, journal=journal, is_member=is_member)
         self._server.on_message = self._deliver
 
     def _new_link(self, peer: NodeId, address: Address) -> PeerLink:

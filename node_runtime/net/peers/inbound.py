@@ -23,9 +23,7 @@ from node_runtime.protocol.config import NodeConfig
 from node_runtime.protocol.messages import ANY_JOURNAL, MAX_NODES, NodeId, PeerMessage
 from node_runtime.tls import TlsError, peer_identity, server_context
 
-MAX_CONNECTIONS_PER_PEER = (
-    8  # connections per claimed node id: a peer has two, and perhaps two stale ones from before it reconnected
-)
+MAX_CONNECTIONS_PER_PEER = 8  # per claimed node id: a peer has two, and perhaps stale ones from before it reconnected
 MAX_UNIDENTIFIED = 16  # further connections that have not identified themselves yet
 # Deadlines are counted in sweeps, so that an hour's pause of the process counts as one second (invariant 49).
 FIRST_FRAME_SWEEPS = 5

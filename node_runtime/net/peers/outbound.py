@@ -2,6 +2,9 @@
 
 Bulk data (rounds, clients' messages) has its own connection, so that votes, heartbeats and grants never queue behind it in this
 node, in the kernel or in the peer (invariant 63).
+
+A member is dialed until it answers. Any other node, such as one that joins or was removed, is dialed only when there is
+something to send to it, or when it has connected to this node.
 """
 
 from __future__ import annotations
@@ -10,7 +13,7 @@ import asyncio
 import contextlib
 import socket
 import ssl
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Any, cast
 
@@ -35,6 +38,11 @@ MAX_BACKOFF_SECONDS = 1.0
 LOOKUP_PAUSE_SECONDS = 0.1  # for each peer
 LOOKUPS_PER_PAUSE = 8
 STABLE_TICKS = 1_000_000  # a link that lasted this long resets the backoff
+# A connection from the peer ends the backoff only once in this time. Otherwise, two nodes that refuse each other, such as those
+# of incompatible versions, would make each other dial without a pause.
+HURRY_INTERVAL_TICKS = 1_000_000
+
+MemberTest = Callable[[NodeId], bool]  # returns whether a node is in the current list of members
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +57,7 @@ class LinkContext:
     dirty: list[OutboundConnection]  # connections that wait for the next flush
     early_peers: set[NodeId]  # peers whose last hello used the early version of the protocol
     peers: set[NodeId]  # all other nodes that this one knows of
+    is_member: MemberTest
     lookup_slots: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(LOOKUPS_PER_PAUSE))
 
 
@@ -69,7 +78,11 @@ class PeerLink:
         self.addresses: tuple[Address, ...] = (address,)
         self.connections: tuple[OutboundConnection, OutboundConnection] | None = None  # (control messages, bulk data)
         self._busy = False  # as last reported to the driver
+        self.is_needed = False  # since the last dial, there was a reason to reach the peer even if it is no member
         self._peer_started = asyncio.Event()
+        self._unanswered_dial: asyncio.Timeout | None = None  # interrupts the pause, or a dial that has no connection yet
+        self._skips_pause = False
+        self._next_hurry_at = 0  # the ticks from which a connection of the peer may end the backoff again
 
     @property
     def is_up(self) -> bool:
@@ -107,24 +120,59 @@ class PeerLink:
     async def maintain(self) -> None:
         """Keep the link up until cancelled: reconnect whenever it goes down, with exponential backoff."""
         await self._wait_for_peer_to_start()
-        backoff = MIN_BACKOFF_SECONDS
+        pause = 0.0
         while True:
-            self.dials += 1
-            try:
-                connections = await self._dial()
-            except (OSError, UnicodeError) as error:
-                self.error = f"{type(error).__name__}: {error}"
-            else:
-                began = steady_ticks()
-                await self._bring_up(connections)
-                if steady_ticks() - began >= STABLE_TICKS:
-                    backoff = MIN_BACKOFF_SECONDS
-            await asyncio.sleep(backoff)
-            backoff = min(backoff * 2, MAX_BACKOFF_SECONDS)
+            connections = await self._dial_after(pause)
+            pause = min(max(2 * pause, MIN_BACKOFF_SECONDS), MAX_BACKOFF_SECONDS)
+            if connections is None:
+                continue
+            began = steady_ticks()
+            await self._bring_up(connections)
+            if steady_ticks() - began >= STABLE_TICKS:
+                pause = MIN_BACKOFF_SECONDS
 
-    def note_peer_started(self) -> None:
-        """Take note that the peer has connected to this node, which shows that it can be dialed."""
+    def note_peer_connected(self) -> None:
+        """Take note that the peer has connected to this node. It runs, so dial it now, unless the link is up."""
+        self.is_needed = True
         self._peer_started.set()
+        now = steady_ticks()
+        if self.is_up or now < self._next_hurry_at:
+            return
+        self._next_hurry_at = now + HURRY_INTERVAL_TICKS
+        self._skips_pause = True
+        if self._unanswered_dial is not None and not self._unanswered_dial.expired():
+            self._unanswered_dial.reschedule(asyncio.get_running_loop().time())
+
+    def _should_dial(self) -> bool:
+        return self.is_needed or self.context.is_member(self.peer)
+
+    async def _dial_after(self, pause: float) -> tuple[OutboundConnection, OutboundConnection] | None:
+        """Pause, and then dial the peer if there is a reason to. Return the connections, or None if there are none.
+
+        `note_peer_connected` interrupts the pause, and also a dial that has reached nobody yet. Such a dial may wait for
+        seconds for a name or an address that a restarted container no longer has. The first dial, which has no pause, is
+        not interrupted: when a cluster starts, all nodes dial each other at once, and would repeat thousands of lookups.
+        """
+        attempt = asyncio.timeout(None)
+        self._unanswered_dial = attempt if pause else None
+        try:
+            async with attempt:
+                if not self._skips_pause:
+                    await asyncio.sleep(pause)
+                self._skips_pause = False
+                if not self._should_dial():
+                    return None
+                self.is_needed = False
+                self.dials += 1
+                return await self._dial()
+        except (OSError, UnicodeError) as error:
+            if attempt.expired():
+                self._skips_pause = True
+            else:
+                self.error = f"{type(error).__name__}: {error}"
+            return None
+        finally:
+            self._unanswered_dial = None
 
     async def _wait_for_peer_to_start(self) -> None:
         """Wait until the peer has connected to this node, or until its name can be resolved.
@@ -141,6 +189,9 @@ class PeerLink:
 
     async def _look_up_until_found(self) -> None:
         while True:
+            if not self._should_dial():
+                await asyncio.sleep(MAX_BACKOFF_SECONDS)
+                continue
             async with self.context.lookup_slots:
                 for address in self.addresses:
                     try:
@@ -149,6 +200,7 @@ class PeerLink:
                     except (OSError, UnicodeError) as error:
                         self.dials += 1
                         self.error = f"{type(error).__name__}: {error}"
+                self.is_needed = False
                 await asyncio.sleep(max(MAX_BACKOFF_SECONDS, LOOKUP_PAUSE_SECONDS * len(self.context.peers)))
 
     def on_connection_lost(self, connection: OutboundConnection, error: str) -> None:
@@ -245,6 +297,7 @@ class PeerLink:
         if self.context.tls is not None:
             protocol = TlsTransport(connection, self.context.tls, connection.refuse, is_server=False)
         await asyncio.get_running_loop().create_connection(lambda: protocol, host, port)
+        self._unanswered_dial = None
         return connection
 
     def _bring_up(self, connections: tuple[OutboundConnection, OutboundConnection]) -> asyncio.Future[None]:
@@ -252,6 +305,7 @@ class PeerLink:
         self.connections = connections
         self._went_down = asyncio.get_running_loop().create_future()
         self.error = ""
+        self._skips_pause = False
         self.context.reporter.link_changed(self.peer, True)
         return self._went_down
 
@@ -259,6 +313,7 @@ class PeerLink:
         """Take the link down, and drop the queues of both connections."""
         connections = self.connections or ()
         self.connections = None
+        self.is_needed = False
         self.error = error
         _abort_all(connections)
         self._busy = False

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from node_runtime.net.peers.inbound import CertificateChecker, EventReporter, PeerEvents, PeerServer
-from node_runtime.net.peers.outbound import LinkContext, OutboundConnection, PeerLink
+from node_runtime.net.peers.outbound import LinkContext, MemberTest, OutboundConnection, PeerLink
 from node_runtime.protocol.codec import encode_frame
 from node_runtime.protocol.config import Address, NodeConfig
 from node_runtime.protocol.messages import ANY_JOURNAL, NodeId, PeerMessage
@@ -44,9 +44,18 @@ class Transport:
     """The node's links to its peers."""
 
     def __init__(
-        self, config: NodeConfig, events: PeerEvents, *, journal: bytes = ANY_JOURNAL, sweep_seconds: float = SWEEP_SECONDS
+        self,
+        config: NodeConfig,
+        events: PeerEvents,
+        *,
+        journal: bytes = ANY_JOURNAL,
+        is_member: MemberTest = lambda _: True,
+        sweep_seconds: float = SWEEP_SECONDS,
     ) -> None:
-        """`journal` is the id of this node's journal, which is sent to every peer that connects."""
+        """`journal` is the id of this node's journal, which is sent to every peer that connects.
+
+        Only the nodes that pass `is_member` at the time are dialed again and again.
+        """
         self._me = config.node
         self._tag = config.cluster_tag
         self._config = config
@@ -66,6 +75,7 @@ class Transport:
             self.dirty,
             self._server.early_peers,
             self._server.peers,
+            is_member,
         )
         self._links = {peer: self._new_link(peer, config.peers[peer]) for peer in sorted(config.peers) if peer != config.node}
         self._tasks: list[asyncio.Task[None]] = []
@@ -87,7 +97,7 @@ class Transport:
 
     def _on_peer_connected(self, peer: NodeId) -> None:
         if peer in self._links:
-            self._links[peer].note_peer_started()
+            self._links[peer].note_peer_connected()
 
     def _start_link(self, link: PeerLink) -> None:
         task = self._loop.create_task(link.maintain(), name=f"dial {link.peer}")
@@ -109,6 +119,7 @@ class Transport:
                 self._links[peer] = self._new_link(peer, configured)
                 self._start_link(self._links[peer])
             self._links[peer].addresses = (address,) if configured == address else (configured, address)
+            self._links[peer].is_needed = True
         for peer, journal in (journals or {}).items():
             if peer in self._links:
                 self._links[peer].expect_journal(journal)
@@ -126,6 +137,7 @@ class Transport:
                 continue  # a member whose address this node does not know yet
             if link.connections is None:
                 link.dropped += 1
+                link.is_needed = True
             else:
                 link.connections[bulk].put(data)
 

@@ -7,8 +7,10 @@ from typing import Any
 import pytest
 
 from node_runtime.clock import steady_ticks
+from node_runtime.net.peers import outbound
 from node_runtime.net.peers.inbound import USER_TIMEOUT_MS, configure_socket
 from node_runtime.net.peers.outbound import MAX_QUEUE, STALLED_SWEEPS
+from node_runtime.net.peers.transport import Transport
 from node_runtime.protocol.codec import (
     MAX_FRAME,
     encode_frame,
@@ -19,7 +21,7 @@ from node_runtime.protocol.codec import (
 )
 from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import Forward, PeerMessage, RoundMessage
-from tests.support.peers import FaultyPeer, Peer, each_loop, free_addresses, peers_of, vote
+from tests.support.peers import FaultyPeer, Peer, RawConnection, each_loop, free_addresses, peers_of, vote
 from tests.support.waiting import LIMIT, eventually
 
 
@@ -112,6 +114,78 @@ async def test_a_returning_peer_is_reconnected():
         assert one.refused == []
 
 
+@each_loop
+async def test_a_peers_own_connection_ends_the_backoff(monkeypatch):
+    monkeypatch.setattr(outbound, "MIN_BACKOFF_SECONDS", 2 * LIMIT)
+    monkeypatch.setattr(outbound, "MAX_BACKOFF_SECONDS", 2 * LIMIT)
+    one, two = peers_of(2)
+    async with one:
+        await eventually(lambda: "Refused" in one.transport.links()[1].error)
+        async with two:
+            await eventually(one.linked)
+
+
+@each_loop
+async def test_a_peers_own_connection_ends_a_lookup_that_hangs(monkeypatch):
+    lookups = []
+
+    async def resolve(host, port):
+        lookups.append(port)
+        if len(lookups) == 3:  # after the check that the peer has a name, and the first dial
+            await asyncio.Event().wait()
+        return [host]
+
+    monkeypatch.setattr(outbound, "resolve", resolve)
+    one, two = peers_of(2)
+    async with one:
+        await eventually(lambda: len(lookups) == 3)
+        async with two:
+            await eventually(one.linked)
+
+
+async def test_many_connections_of_a_peer_end_the_backoff_only_once(monkeypatch):
+    monkeypatch.setattr(outbound, "MIN_BACKOFF_SECONDS", 2 * LIMIT)
+    monkeypatch.setattr(outbound, "MAX_BACKOFF_SECONDS", 2 * LIMIT)
+    monkeypatch.setattr(outbound, "HURRY_INTERVAL_TICKS", 2 * LIMIT * 1_000_000)
+    one, _ = peers_of(2)
+    async with one:
+        await eventually(lambda: "Refused" in one.transport.links()[1].error)
+        for _ in range(10):
+            connection = await RawConnection.dial(one.address, encode_hello(one.config.cluster_tag, 1))
+            await connection.reader.read(1)
+            await eventually(lambda: one.transport.links()[1].dials > 1)
+            connection.close()
+        assert one.transport.links()[1].dials == 2
+
+
+@pytest.mark.parametrize("host", ["127.0.0.1", "no..name"])
+async def test_a_removed_node_is_dialed_only_when_there_is_a_message_for_it(monkeypatch, host):
+    monkeypatch.setattr(outbound, "MAX_BACKOFF_SECONDS", 0.002)
+    monkeypatch.setattr(outbound, "LOOKUP_PAUSE_SECONDS", 0)
+    one = Peer(0, {node: Address(host, address.port) if node else address for node, address in free_addresses(3).items()})
+    members = {1, 2}
+    one.transport = Transport(one.config, one, is_member=members.__contains__)
+
+    def count_dials(node):
+        return one.transport.links()[node].dials
+
+    async def await_dials_of_member():
+        target = count_dials(1) + 20
+        await eventually(lambda: count_dials(1) > target)
+
+    async with one:
+        await eventually(lambda: count_dials(2) > 2)
+        members.remove(2)
+        await await_dials_of_member()
+        before = count_dials(2)
+        await await_dials_of_member()
+        assert count_dials(2) == before
+        one.say(2, vote(1))
+        await eventually(lambda: count_dials(2) > before)
+        await await_dials_of_member()
+        assert count_dials(2) == before + 1
+
+
 async def test_a_node_that_took_over_a_node_id_is_found_at_its_own_address():
     one, two = peers_of(2)
     moved = free_addresses(1)[0]
@@ -149,11 +223,12 @@ async def test_invariant_89_a_node_of_the_first_release_is_spoken_to_in_its_own_
         server.setblocking(False)
         own.setblocking(False)
         async with one:
+            unanswered = [(await loop.sock_accept(server))[0] for _ in range(2)]  # each has a hello of another version
             await loop.sock_connect(own, (one.address.host, one.address.port))
             own.send(encode_legacy_hello(tag, 1) + to_legacy_frame(encode_frame(tag, 1, vote(1))))
             await eventually(lambda: one.messages == [(1, vote(1))])
-            for _ in range(2):
-                (await loop.sock_accept(server))[0].close()  # a hello of another version
+            for connection in unanswered:
+                connection.close()
             first, bulk = [(await loop.sock_accept(server))[0] for _ in range(2)]
             await eventually(one.linked)
             one.say(1, vote(2))
