@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from votesync_cli.evidence.votelog.events import ClusterEvent, Event, Vote
+from votesync_cli.evidence.votelog.events import ClusterEvent, Event, Refused, Vote
 from votesync_cli.evidence.votelog.recording import ManualAction
 from votesync_cli.evidence.votelog.wording import (
     merge_reports,
 )
 
 DISRUPTIVE_COMMANDS = frozenset({"kill", "stop", "pause", "restart"})
+MAX_REFUSED_ROWS = 10
 
 
 class EventRow(NamedTuple):
@@ -42,3 +43,18 @@ def event_rows(logged: Sequence[Event]) -> Iterator[EventRow]:
             yield EventRow(vote.t, "refusal", "bad", f"node {vote.node} voted no on round {vote.round}: {vote.reason}")
     for line in merge_reports(event for event in logged if isinstance(event, ClusterEvent) and not event.is_routine):
         yield EventRow(line.event.t, line.event.kind, line.event.severity, line.text)
+
+
+def omit_refused_input(rows: Sequence[EventRow]) -> tuple[list[EventRow], str]:
+    """Keep only the first and the last rows about refused input. Return the remaining rows, and a note if any are omitted.
+
+    A node logs such an event every second for as long as some program sends it something wrong. In a table with a limit, these
+    rows would take the place of the elections and the faults.
+    """
+    half = MAX_REFUSED_ROWS // 2
+    positions = [position for position, row in enumerate(rows) if row.kind == Refused.kind]
+    omitted = set(positions[half:-half])
+    if not omitted:
+        return list(rows), ""
+    note = f"Of {len(positions):,} rows about rejected input, only the first {half} and the last {half} are shown."
+    return [row for position, row in enumerate(rows) if position not in omitted], note

@@ -12,7 +12,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from votesync_cli.evidence.votelog.elections import find_elections
-from votesync_cli.evidence.votelog.events import ClusterEvent, Event, Follow, Voted
+from votesync_cli.evidence.votelog.events import ClusterEvent, Event, Follow, Refused, Voted
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
 from votesync_cli.evidence.votelog.rounds import RoundTrace
 from votesync_cli.evidence.votelog.text import format_duration
@@ -190,7 +190,12 @@ def draw_highlights(highlights: Sequence[Highlight], votes: VoteLogIndex, violat
 
 
 def _is_detail(event: Event | None) -> bool:
-    """Return whether an event is routine and no arrow needs it, such as each pre-vote of a long outage."""
+    """Return whether a diagram leaves an event out: refused input, and what is routine and needed by no arrow.
+
+    A long outage has hundreds of both, such as one for each pre-vote.
+    """
+    if isinstance(event, Refused):
+        return True
     return isinstance(event, ClusterEvent) and event.is_routine and not isinstance(event, Voted | Follow)
 
 
