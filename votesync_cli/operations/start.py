@@ -260,6 +260,7 @@ def _record_run(
     """Return a context for a rollout, which keeps the logs of the nodes that it removes, and opens a run afterwards."""
     begun = recorder.prepare_run_start(rollout.engine, previous, steps, is_new_cluster=not before, old_compose=old_compose)
     rollout.before_removal = partial(recorder.save_final_log, rollout.engine, previous, begun)
+    rollout.after_step = partial(recorder.record_step, previous)
     return recorder.open_run_afterwards(rollout.engine, rollout.project, options, begun)
 
 

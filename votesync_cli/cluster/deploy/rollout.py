@@ -35,6 +35,7 @@ class Rollout:
     `before_removal` is called with the name of each node that is about to be removed. `is_upgrade` is True if the nodes get
     another version, but no setting that would keep new nodes from talking to old ones. `after_undo` is called if a rollback
     leaves the services as they were before. With `patience`, any progress moves the deadline to that many seconds later.
+    `after_step` is called with each step that has been executed, including those of a rollback.
     """
 
     engine: Engine
@@ -42,6 +43,7 @@ class Rollout:
     deadline: float
     done: list[Operation] = field(default_factory=list)
     before_removal: Callable[[str], None] = lambda _: None
+    after_step: Callable[[Operation], None] = lambda _: None
     after_undo: Callable[[], None] = lambda: None
     is_upgrade: bool = False
     patience: float | None = None
@@ -141,6 +143,7 @@ class Rollout:
                 engine.pause(project, name)
         if step not in self.done:
             self.done.append(step)
+        self.after_step(step)
 
     def _unpause(self, name: str) -> None:
         """Resume a service, unless another process has done so since the plan was made.

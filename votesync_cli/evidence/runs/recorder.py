@@ -198,6 +198,12 @@ def record_manual_action(project: ComposeProject, command: str, target: str) -> 
                 project_files.chown_to_invoking_user(path)
 
 
+def record_step(project: ComposeProject, step: Operation) -> None:
+    """Record a step of `up` that ends or begins the downtime of a node, as the command with the same name does."""
+    if step.role == "node" and step.kind in ("start", "unpause", "stop", "pause"):
+        record_manual_action(project, step.kind, step.service)
+
+
 # --- gathering ---
 
 
