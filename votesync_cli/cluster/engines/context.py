@@ -13,6 +13,7 @@ from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine, ServiceState, no_such_service_error
 from votesync_cli.cluster.project.compose import file as files
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, ComposeSources, find_sources
+from votesync_cli.cluster.project.compose.validation import NoNodeService
 from votesync_cli.cluster.project.first_members import load_project
 from votesync_cli.cluster.project.ownership import require_own_state
 from votesync_cli.cluster.project.services import ComposeProject, Service
@@ -81,7 +82,9 @@ def read_project_or_empty(global_options: GlobalOptions) -> ComposeProject:
         return read_project(global_options)
     except UsageError as error:
         file = compose_file_path(global_options)
-        if file.exists():
+        if isinstance(error, NoNodeService):
+            print_progress(f"note: No service of {file.name} has ID and PEERS, so all of them are left to `docker compose`.")
+        elif file.exists():
             print_progress(f"{error.message} Continuing without the file.")
         return ComposeProject(name=resolve_project_name(global_options), directory=file.parent, file=file, services=())
 

@@ -271,5 +271,9 @@ def _client_address(project: ComposeProject, inspected: Mapping[str, Any], port:
         if ":" in host:  # IPv6
             host = f"[{host}]"
         return f"{host}:{binding['HostPort']}"
-    address = ((network.get("Networks") or {}).get(labels.network_name(project)) or {}).get("IPAddress")
+    endpoints = network.get("Networks") or {}
+    endpoint = endpoints.get(labels.network_name(project))
+    if endpoint is None and project.is_hand_written:  # it may have networks of its own
+        endpoint = next(iter(endpoints.values()), None)
+    address = (endpoint or {}).get("IPAddress")
     return f"{address}:{port}" if reachable and address else None

@@ -102,6 +102,8 @@ class LocalEngine(Engine):
             if any(node.name not in lifecycle.state.ports for node in project.nodes):
                 lifecycle.state.ports = self._assign_ports(project, lifecycle.state.ports)
             directory = service.host_path(service.working_dir) if service.working_dir else None
+            if directory is None and project.is_hand_written:  # the files that its image would have
+                directory = service.build.context if service.build else project.directory
             record = ServiceRecord(
                 service=service.name,
                 role=service.role,

@@ -257,6 +257,9 @@ def _build_project(
     notes = [sources.note, *_notes_on_services(source, services, others, sources.directory)]
     notes += _notes_on_file(source, name, others)
     notes.append(describe_other_services(others))
+    start_obstacle = find_start_obstacle(source, services, others, obstacles) if is_hand_written else None
+    if start_obstacle is not None:  # the notes are about a start, and would bury the reason why there is none
+        notes = [sources.note]
     services.sort(key=lambda service: (_ROLES.index(service.role), service.id))
     return ComposeProject(
         name=name,
@@ -269,7 +272,7 @@ def _build_project(
         overrides=sources.files[1:],
         converts_windows_paths=environment.get("COMPOSE_CONVERT_WINDOWS_PATHS", "").lower() in _TRUE,
         is_hand_written=is_hand_written,
-        start_obstacle=find_start_obstacle(source, services, others, obstacles) if is_hand_written else None,
+        start_obstacle=start_obstacle,
     )
 
 

@@ -50,7 +50,7 @@ def _check_supported_keys(source: ComposeDocument, service: Service) -> None:
     raw = source.merge_service(service.name, CLUSTER_SERVICE)
     for key in KEYS_FOR_COMPOSE:
         if key in raw and (key != "networks" or any(name != "default" for name in raw[key] or ())):
-            source.fail(("services", service.name, key), f"{service.name}: votesync cannot start a node with this `{key}`.")
+            source.fail(("services", service.name, key), f"{service.name}: votesync ignores `{key}`, so it cannot start it.")
 
 
 def _runs_votesync(node: Service) -> bool:

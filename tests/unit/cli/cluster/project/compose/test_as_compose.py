@@ -23,8 +23,9 @@ POSIX_CASES = {"COMPOSE_FILE", "a volume in the home directory"}  # Windows has 
 def read(directory, environment):
     with contextlib.chdir(directory):
         project = load(find_sources(None, environment))
-    if not any(f"ignores `{key}" in note for key in KEYS_FOR_COMPOSE for note in project.notes):
-        project.require_startable()  # the nodes of these files are the user's own, so some errors wait for `up`
+    # The nodes of these files are the user's own, so some errors wait for `up`. It also refuses keys that are read correctly.
+    if project.start_obstacle and not any(f"ignores `{key}`" in project.start_obstacle.message for key in KEYS_FOR_COMPOSE):
+        raise project.start_obstacle
     return project
 
 
@@ -54,7 +55,8 @@ def test_a_file_means_what_compose_makes_of_it(tmp_path, name):
         as_json = json.dumps({"project": project.name, **asdict(service)}, default=Path.as_posix)
         portable = as_json.replace(tmp_path.as_posix(), "/cases").replace(f'"{tmp_path.drive}/', '"/')
         assert json.loads(portable) == expected_service(answer)
-        assert [case.note in note for note in project.notes] == ([True] if case.note else []), project.notes
+        notes = [project.start_obstacle.message] if project.start_obstacle else project.notes
+        assert [case.note in note for note in notes] == ([True] if case.note else []), notes
 
 
 def expected_service(answer):
