@@ -323,7 +323,7 @@ def test_whatever_is_not_exercised_has_a_reason_and_nothing_else_has(tmp_path, c
         ([(0, 0), (5, 1), (10, 2)], 0.0, False),
         ([(0, 0), (41, 1), (82, 2)], 0.04, False),
         ([(0, 0), (5, 0), (50, 1), (55, 1)], 0.04, False),  # a node keeps the lock
-        ([(0, 1), (5, 0), (50, 2), (55, 0)], 0.04, False),  # a coordinator sees connections end
+        ([(0, 1), (5, 0), (50, 2), (55, 0)], 0.04, True),  # only one node enters too soon
         ([(-20, 0), (-15, 1), (-10, 2), (50, 0)], 0.04, False),  # before the links were slow
     ],
 )
