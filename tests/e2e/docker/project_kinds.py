@@ -4,6 +4,7 @@ The keys of a service need no containers: `tests/e2e/test_user_projects.py` comp
 """
 
 import json
+import re
 import shutil
 import subprocess
 from functools import partial
@@ -38,6 +39,7 @@ class User:
         self.context = context
         self.prebuilt = []
         self.tags = []
+        self.generated_tags = []
         context.mkdir()
 
     def run(self, *command):
@@ -51,6 +53,7 @@ class User:
 
     def generate(self, *options):
         self.run_release("generate", *OPTIONS, *options)
+        self.generated_tags = re.findall(r"votesync-node:\w+", (self.cluster.directory / "compose.yml").read_text("utf-8"))[:1]
 
     def start(self):
         if self.starter == "up":
