@@ -153,3 +153,14 @@ def test_each_election_is_played_once_and_moments_do_not_overlap(seed):
     assert viewer.wins == won
     assert [moment.term for moment in viewer.states.moments if moment.kind == "election"] == won
     assert all(one.end < other.start for one, other in pairwise(viewer.states.moments))
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_process_changes_only_in_a_moment_that_a_live_page_plays_at_once(seed):
+    states = watch_promptly(seed).states
+    urgent = [moment for moment in states.moments if moment.kind in ("down", "paused", "up", "fault", "heal")]
+    for before, after in pairwise(states.frames):
+        nodes = after.content["nodes"]
+        changed = [number for number, node in before.content["nodes"].items() if node["process"] != nodes[number]["process"]]
+        if {*changed} & {*before.content["members"]} & {*after.content["members"]}:
+            assert any(moment.start <= after.t <= moment.end for moment in urgent), after.content["caption"]

@@ -5,8 +5,7 @@ import { run } from "./run.js";
 
 /** @import { Scene } from "./data.js" */
 
-const FAILURES = ["down", "paused", "fault"];
-const CHANGES = [...FAILURES, "up", "heal"]; // of a process or a fault
+const CHANGES = ["down", "paused", "up", "fault", "heal"]; // of a process or a fault
 const MIN_CHANGE_MS = 500; // a change stays on the screen this long, even if the next one is waiting
 const MIN_WIN_MS = 1000; // the same for the winner of an election
 const MAX_CHANGE_AGE_US = 1.5e6; // a change that is this much older than the newest one gets no scene of its own
@@ -32,11 +31,11 @@ export function isImportantMoment(scene) {
  * @param {Scene} current
  * @param {number} ms
  * @param {Scene[]} waiting
- * @param {boolean} awaitsElection then only a failure is urgent, and a heal waits for its turn
+ * @param {boolean} awaitsElection then a heal waits for its turn
  */
 export function findUrgentScene(current, ms, waiting, awaitsElection) {
   if (CHANGES.includes(current.kind) && ms < MIN_CHANGE_MS) return undefined;
-  const changes = waiting.filter(({ kind }) => (awaitsElection ? FAILURES : CHANGES).includes(kind));
+  const changes = waiting.filter(({ kind }) => CHANGES.includes(kind) && !(awaitsElection && kind === "heal"));
   const newest = changes.at(-1);
   if (newest) return changes.find(({ start }) => newest.start - start <= MAX_CHANGE_AGE_US);
   return isFailedPreVote(current) ? waiting.find((scene) => isImportantMoment(scene) && !isFailedPreVote(scene)) : undefined;

@@ -31,6 +31,16 @@ function describeTimeLeft({ expires }, t) {
   return seconds < 120 ? `${seconds} s left` : `${Math.round(seconds / 60)} min left`;
 }
 
+/**
+ * Return the words below the title of a fault.
+ * @param {ActiveFault} fault
+ * @param {number} t
+ */
+function describeStatus(fault, t) {
+  if (!fault.note) return describeTimeLeft(fault, t);
+  return fault.expires === null ? fault.note : `${fault.note}, ${describeTimeLeft(fault, t)}`;
+}
+
 /** Return the time of the run that it is now. It comes from the server's clock, since that of a phone may differ. */
 function findPresentTime() {
   return ((data.live?.openedAt ?? 0) - run.began) * 1e6 + performance.now() * 1000;
@@ -45,7 +55,9 @@ export const faultList = {
 
   /** @param {Picture} picture */
   draw({ snapshot }) {
-    const faults = [...snapshot.faults].reverse(); // the newest is in sight, even if the list has to scroll
+    // No node logs that a fault has expired while its nodes are down.
+    const faults = snapshot.faults.filter(({ note, expires }) => !note || expires === null || snapshot.t < expires);
+    faults.reverse(); // the newest is in sight, even if the list has to scroll
     for (const [id, { item }] of this.rows) {
       if (faults.some((fault) => fault.id === id)) continue;
       item.remove();
@@ -59,7 +71,8 @@ export const faultList = {
       const row = this.rows.get(fault.id) ?? this.addRow(fault, index);
       const isStillActive = present.some(({ id }) => id === fault.id);
       // Slow motion lets the time of the picture stand still, but a teacher needs to know when the fault really ends.
-      setText(row.left, describeTimeLeft(fault, isStillActive && player.keepsUp ? findPresentTime() : snapshot.t));
+      setText(row.left, describeStatus(fault, isStillActive && player.keepsUp ? findPresentTime() : snapshot.t));
+      row.item.classList.toggle("stored", Boolean(fault.note));
       setVisible(row.button, isStillActive && server.isPresenter);
     });
   },

@@ -177,6 +177,17 @@ def test_the_button_beside_a_fault_heals_only_that_one(page, cluster):
     expect(page.locator("#faults")).to_be_hidden()
 
 
+def test_the_fault_of_a_node_that_is_down_stays_in_the_list_until_it_is_healed(page, cluster):
+    node = next(row["node"] for row in cluster.status() if row.get("role") == "follower")
+    cluster.fault(f"skew {node} +1s")
+    cluster.kill(node)
+    expect(page.locator("#fault-list li")).to_contain_text(f"node {node} went down with it")
+    page.locator("#fault-list button").click()
+    expect_caption(page, "A fault has ended: skew")
+    expect(page.locator("#faults")).to_be_hidden()
+    heal(page, cluster)
+
+
 @pytest.mark.long
 def test_a_message_to_the_smaller_side_waits_until_the_cluster_is_healed(page, cluster):
     expect_status(page, cluster)

@@ -71,7 +71,8 @@ def term_at(terms: Terms, index: int) -> int | None:
 class ClusterState:
     """All nodes. The rounds up to `decided` are known to be decided, and have the `decided_terms`.
 
-    `faults` has each fault once, if a node applies it that is neither down nor silent.
+    `faults` has each fault once, if a node applies it that is neither down nor silent. `stored_faults` has those whose
+    members are all down or silent. They have no effect now, and continue when one of these nodes starts again.
     """
 
     nodes: dict[int, NodeState] = field(default_factory=dict)
@@ -81,6 +82,7 @@ class ClusterState:
     decided_terms: Terms = ()
     faults: tuple[ActiveFault, ...] = ()
     fault_history: FaultHistory = field(default_factory=FaultHistory)
+    stored_faults: tuple[ActiveFault, ...] = ()
 
     @property
     def majority(self) -> int:
@@ -184,6 +186,7 @@ class ClusterTracker:
         self._nodes = {number: NodeState() for number in nodes}
         self._last: dict[int, int] = {}  # the last round of each log; kept apart because it changes with every round
         self._faults = ActiveFaults()
+        self._stored_ids: dict[int, frozenset[str]] = {}  # of the faults on the disk of a node that is down, if they were read
         self._logged_voters = tuple(self._nodes)  # for nodes that log no `state`
         self._logged_learners: tuple[int, ...] = ()
         self._members_round = 0
@@ -220,6 +223,16 @@ class ClusterTracker:
         self._nodes[number] = replace(node, process=process)
         return True
 
+    def set_stored_faults(self, number: int, ids: frozenset[str]) -> bool:
+        """Set the faults that a node which is down has on its disk. Return True if they changed.
+
+        `fault heal` deletes them there, and no node logs that.
+        """
+        if self._process_of(number) != "down" or self._stored_ids.get(number) == ids:
+            return False
+        self._stored_ids[number] = ids
+        return True
+
     def last_round(self, number: int) -> int | None:
         """Return the last round in a node's log, or None if that is unknown."""
         return self._last.get(number)
@@ -238,7 +251,21 @@ class ClusterTracker:
             if node.process == "unknown" and self._nodes.get(number, node).term is not None
         }
         faults = tuple(fault for fault in faults if not fault.nodes <= silent)
-        return ClusterState(nodes, voters, learners, self.decided, self._decided_terms, faults, self._faults.history)
+        stored = self._list_stored_faults(faults, {*voters, *learners} or {*nodes})
+        return ClusterState(nodes, voters, learners, self.decided, self._decided_terms, faults, self._faults.history, stored)
+
+    def _list_stored_faults(self, active: Iterable[ActiveFault], members: set[int]) -> tuple[ActiveFault, ...]:
+        """Return the faults that are not active, with the members that still have them. A removed node loses its faults."""
+        active_injections = {fault.rule.injection for fault in active}
+        stored = []
+        for fault in self._faults.list_faults():
+            injection = fault.rule.injection
+            if injection is None or injection in active_injections:
+                continue
+            healed = {number for number, ids in self._stored_ids.items() if injection.id not in ids}
+            if nodes := (fault.nodes & members) - healed:
+                stored.append(replace(fault, nodes=nodes))
+        return tuple(stored)
 
     def _build_node_state(self, number: int, newest_term: int) -> NodeState:
         node = replace(self._nodes[number], last=self._last.get(number))
@@ -259,8 +286,10 @@ class ClusterTracker:
 
     def _mark_running(self, event: Event) -> NodeState:
         node = self._nodes.get(event.node, NodeState())
+        # Older versions log no `state` event, so the role has to be inferred: a candidate that logs an event of a later term
+        # has become a follower. If it has begun that term itself, the event is `election`, which makes it a candidate again.
         if node.role == "candidate" and node.term != event.term and not node.logs_state:
-            node = replace(node, role="follower")  # it has adopted a higher term; if that is its own, the event is `election`
+            node = replace(node, role="follower")
         return replace(node, process="running", term=event.term)
 
     def _apply_round_event(self, event: events.RoundEvent) -> bool:
@@ -299,6 +328,7 @@ class ClusterTracker:
                 return replace(votes, role=event.role, leader=event.leader, terms=event.terms)
             case events.Start():
                 self._last.pop(event.node, None)
+                self._stored_ids.pop(event.node, None)
                 return NodeState("running", "recovering" if event.recovering else "follower", event.term)
             case events.Dropped() | events.Thinned():
                 self._last.pop(event.node, None)

@@ -32,13 +32,14 @@ from typing import Any, NamedTuple
 
 from votesync_cli.evidence.votelog.clocks import Clocks, measure_zero
 from votesync_cli.evidence.votelog.cluster_state import ClusterState, ProcessState
+from votesync_cli.evidence.votelog.downtimes import RECORDING_DELAY_US
 from votesync_cli.evidence.votelog.events import Election, Event, Members, PeerDown, RoundEvent, Start, State, Vote, Written
 from votesync_cli.evidence.votelog.recording import (
     ManualAction,
+    ManualStop,
     Recording,
     build_recording,
     clock_offset,
-    find_downtimes,
     find_stops,
 )
 from votesync_cli.evidence.votelog.rounds import RoundTrace
@@ -102,6 +103,7 @@ class RoundFeed:
         self._new_items: list[Item] = []  # not passed to the builder yet
         self._crashes: set[ProcessChange] = set()
         self._manual_actions: Sequence[ManualAction] = ()
+        self._undrawn_action_times: list[int] = []  # a command changes no frame if the engine has reported its effect before
         self._events: deque[Event] = deque(maxlen=MAX_EVENTS)  # the events between the rounds
         self._last_events: dict[int, Event] = {}  # the last event of each node, which dates its crash if it has crashed
         self._round_events: list[RoundEvent] = []  # of the latest rounds
@@ -148,16 +150,20 @@ class RoundFeed:
         for action in actions:
             if action not in known and action.node is not None and action.command in _PROCESS_AFTER:
                 self.record_processes({action.node: _PROCESS_AFTER[action.command]}, action.t, action.ts, now)
+                self._undrawn_action_times.append(action.time_on_axis(self._base))
         self._manual_actions = actions
 
     def record_processes(self, processes: Mapping[int, ProcessState], t: int, ts: float, now: float) -> None:
         """Record the state of processes at `t`, in microseconds of this machine's monotonic clock. `ts` is its Unix time."""
         t += self._find_shift(measure_zero(ts, t))
         for node, process in processes.items():
-            self.lane_count = max(self.lane_count, node + 1)
-            change = ProcessChange(t, node, process)
-            self._held.append((now + MAX_WAIT, change))
-            self._new_items.append(change)
+            self._add_process_change(ProcessChange(t, node, process), now)
+
+    def record_stored_faults(self, ids: Mapping[int, frozenset[str]], t: int, ts: float, now: float) -> None:
+        """Record the ids of the faults on the disks of nodes that are down. The times are as in `record_processes`."""
+        t += self._find_shift(measure_zero(ts, t))
+        for node, stored in ids.items():
+            self._add_process_change(ProcessChange(t, node, "down", stored), now)
 
     def show_exchanges(self, since: float, t: int, ts: float) -> ExchangeFeed:
         """Show custom nodes that log no votes, from `since` on. That and `ts` are Unix seconds; `t` is `ts` on the axis."""
@@ -178,7 +184,8 @@ class RoundFeed:
         if self.builder.items and (self.origin is not None or self._knows_earliest_event(now)):
             self._begin_at(self.builder.items[0].t)
             states = self.builder.advance(self._release(now))
-        if states is not None and (states.frames or self._has_event_since(states.since)):
+        has_news = states is not None and (bool(states.frames) or self._has_event_since(states.since))
+        if has_news or self._take_due_action():
             between = self._redraw_between_rounds()
         rows = self._take_rows(now) if self.exchanges is None else self._take_exchange_rows(self.exchanges)
         if rows:
@@ -200,6 +207,11 @@ class RoundFeed:
         if self._base is None:
             self._base = clock_start
         return clock_offset(clock_start, self._base)
+
+    def _add_process_change(self, change: ProcessChange, now: float) -> None:
+        self.lane_count = max(self.lane_count, change.node + 1)
+        self._held.append((now + MAX_WAIT, change))
+        self._new_items.append(change)
 
     def _add_round_event(self, event: RoundEvent) -> None:
         """Open the round of an event, and the earlier rounds about which it tells more than their rows have."""
@@ -252,6 +264,12 @@ class RoundFeed:
             self.builder.remove(lambda item: isinstance(item, ProcessChange) and item in withdrawn)
         self.builder.add(crashes - self._crashes)
         self._crashes = crashes
+
+    def _take_due_action(self) -> bool:
+        """Return whether the history has reached a manual action since the last call."""
+        times = self._undrawn_action_times
+        self._undrawn_action_times = [t for t in times if t > self.builder.built_until]
+        return len(self._undrawn_action_times) < len(times)
 
     def _has_event_since(self, since: int) -> bool:
         """Return whether there is an event between the rounds from this time of the page on."""
@@ -311,14 +329,38 @@ class RoundFeed:
         assert self.origin is not None
         last = int(self.builder.built_until) + 1  # one more, so that what has just ended does not count as open
         recording = self._make_recording(event for event in (*self._events, *self._last_events.values()) if event.t <= last)
-        recording.paused = find_downtimes(self._manual_actions, self._base, last)
-        recording.stops = find_stops(self._manual_actions, self._base)
+        # The bands come from the frames that the ring shows, since a node may be frozen or killed without a recorded command.
+        recording.paused = [(start, end or last, node) for start, end, node in self._list_process_spans("paused")]
+        recording.stops = self._list_stops()
         diagram = draw_rounds(recording, {}, self.origin, last)
         before = describe_between_rounds(self.diagram)
         diagram.has_votes = self.exchanges is None
         self.diagram = diagram
         after = describe_between_rounds(diagram)
         return after if after != before else None
+
+    def _list_process_spans(self, process: ProcessState) -> list[tuple[int, int | None, int]]:
+        """Return (start, end, node) for each time in which a process was in this state. One that still is has no end."""
+        spans: list[tuple[int, int | None, int]] = []
+        since: dict[int, int] = {}
+        for frame in self.builder.states.frames:
+            t = frame.t + (self.origin or 0)
+            for number, node in frame.content["nodes"].items():
+                if node["process"] == process:
+                    since.setdefault(number, t)
+                elif number in since:
+                    spans.append((since.pop(number), t, number))
+        return spans + [(start, None, number) for number, start in since.items()]
+
+    def _list_stops(self) -> list[ManualStop]:
+        """Return the recorded commands that ended a process, and a stop without a command for each other time it was down."""
+        recorded = find_stops(self._manual_actions, self._base)
+        observed = []
+        for start, end, node in self._list_process_spans("down"):
+            latest = math.inf if end is None else end + RECORDING_DELAY_US
+            if not any(stop.node == node and start - RECORDING_DELAY_US <= stop.t <= latest for stop in recorded):
+                observed.append(ManualStop(start, end, node, ""))
+        return recorded + observed
 
     def _store_rows(self, rows: Iterable[list[Any]]) -> None:
         by_round = self.rows | {row[0]: row for row in rows}  # a copy, because other threads read it

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import sys
 import threading
 import time
@@ -13,7 +14,9 @@ from typing import Any
 
 from node_runtime import platform
 from node_runtime.client.history import now_mono
+from node_runtime.protocol.faults import FaultRule
 from node_runtime.protocol.votelog import decode
+from votesync_cli.chaos.inject import read_stored_faults
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.context import last_lines
 from votesync_cli.cluster.project.services import ComposeProject
@@ -161,12 +164,13 @@ class ClusterWatcher(threading.Thread):
             self._observe_at = now
 
     def _observe(self, now: float) -> None:
-        """Record which nodes are running."""
+        """Record which nodes are running, and which faults the others have stored."""
         self._observe_at = now + OBSERVE_SECONDS
         start_mono = now_mono()
         zero = self.feed.clocks.find_zero(platform.boot_id(), measure_zero(time.time(), start_mono))
         try:
             processes = observe_processes(self._engine, self.project, self.feed.state.nodes)
+            stored_faults = self._read_stored_faults()
         except VotesyncError as error:
             self._report_problem(error.message)
             return
@@ -177,6 +181,26 @@ class ClusterWatcher(threading.Thread):
         self.feed.record_processes(running, start_mono, (zero + start_mono) / 1e6, time.monotonic())
         end_mono = now_mono()
         self.feed.record_processes(others, end_mono, (zero + end_mono) / 1e6, time.monotonic())
+        self.feed.record_stored_faults(stored_faults, end_mono, (zero + end_mono) / 1e6, time.monotonic())
+
+    def _read_stored_faults(self) -> dict[int, frozenset[str]]:
+        """Return the ids of the faults that stopped nodes still have, for the nodes whose faults the page lists as stored.
+
+        A node is left out if its disk cannot be read here, or if its faults have no ids, as up to 0.6.0.
+        """
+        listed = {node for fault in self.feed.state.stored_faults for node in fault.nodes}
+        if not listed or self.project.has_custom_nodes:
+            return {}
+        observed = self._engine.observe(self.project)
+        stopped = {service.service for service in observed if service.state == "exited"}
+        stored = read_stored_faults(self.project, observed)
+        ids = {}
+        for node in self.project.nodes:
+            is_readable = node.data_dir is not None and os.access(node.data_dir, os.R_OK | os.X_OK)
+            injections = [FaultRule.parse(row).injection for row in stored.get(node.id, ())]
+            if node.id in listed and node.name in stopped and is_readable and all(injections):
+                ids[node.id] = frozenset(injection.id for injection in injections if injection)
+        return ids
 
     def _report_problem(self, problem: str) -> None:
         if problem != self._problem:

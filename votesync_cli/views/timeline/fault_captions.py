@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from operator import attrgetter
 from typing import Any
 
 from node_runtime.protocol.faults import LOCAL_KINDS
@@ -14,15 +15,24 @@ _MAX_NAMED_FAULTS = 2  # in a caption; the list of active faults has all of them
 
 
 def list_faults(state: ClusterState, origin: int) -> list[dict[str, Any]]:
-    """Return a row of the page's list for each active fault. It `expires` at that time after `origin`."""
+    """Return a row of the page's list for each fault, the oldest first. It `expires` at that time after `origin`.
+
+    A fault whose nodes are all down has a `note` that says so.
+    """
     return [
         {
             "id": fault.rule.injection.id if fault.rule.injection else "",
             "title": fault.rule.title,
             "expires": None if fault.expires is None else fault.expires - origin,
+            "note": _describe_stored_fault(fault, state) if fault in state.stored_faults else "",
         }
-        for fault in state.faults
+        for fault in sorted((*state.faults, *state.stored_faults), key=attrgetter("number"))
     ]
+
+
+def _describe_stored_fault(fault: ActiveFault, state: ClusterState) -> str:
+    is_down = all(state.nodes[node].process == "down" for node in fault.nodes)
+    return f"{format_nodes(sorted(fault.nodes))} {'went down' if is_down else 'fell silent'} with it"
 
 
 def describe_links(state: ClusterState) -> dict[str, dict[str, Any]]:
@@ -77,6 +87,15 @@ def describe_fault_changes(before: ClusterState, after: ClusterState) -> Iterato
         yield _name_faults(healed, "is healed", "are healed")
     if expired:
         yield _name_faults(expired, "has expired", "have expired")
+    if deleted := _find_deleted_faults(before, after):
+        yield _name_faults(deleted, "has ended", "have ended")
+
+
+def _find_deleted_faults(before: ClusterState, after: ClusterState) -> list[ActiveFault]:
+    """Return the stored faults that were healed or have expired while their nodes are down."""
+    remaining = {fault.rule.injection for fault in (*after.faults, *after.stored_faults)}
+    down = {node for node in (*after.voters, *after.learners) if after.nodes[node].process == "down"}
+    return [fault for fault in before.stored_faults if fault.rule.injection not in remaining and fault.nodes <= down]
 
 
 def _subtract_faults(state: ClusterState, other: ClusterState) -> list[ActiveFault]:

@@ -28,11 +28,15 @@ UNKNOWN = -1  # in place of a round
 
 
 class ProcessChange(NamedTuple):
-    """A change of a node's process, as seen from outside. `t` is on the axis of the events."""
+    """A change of a node's process, as seen from outside. `t` is on the axis of the events.
+
+    `stored_faults` has the ids of the faults with which a node that is down would start again, if they are known.
+    """
 
     t: int
     node: int
     process: ProcessState
+    stored_faults: frozenset[str] | None = None
 
 
 class Frame(NamedTuple):
@@ -141,6 +145,7 @@ class StateHistory:
         self._state = ClusterState()  # as of the last frame
         self._moment_finder = MomentFinder()
         self._step_time: int | None = None  # `now` on the axis of the events, and not limited to `origin`
+        self._previous_now = 0  # of the step before the current one
         self._shown_rounds = shown_rounds
         self._fold = ClusterTracker(nodes)
         self._rows = StateRows()
@@ -155,9 +160,12 @@ class StateHistory:
         if self._step_time is None or item.t > self._step_time:
             self._finish_step()
             self._step_time = item.t
+            self._previous_now = self.now
             self.now = max(0, item.t - self.origin)
         if isinstance(item, ProcessChange):
             self._has_changed |= self._fold.set_process(item.node, item.process)
+            if item.stored_faults is not None:
+                self._has_changed |= self._fold.set_stored_faults(item.node, item.stored_faults)
             return
         self._has_changed |= self._fold.apply(item)
         self._touched.add(item.node)
@@ -186,27 +194,37 @@ class StateHistory:
             if last is not None and last != self._rounds.get(node):
                 self._moment_finder.add_progress(node, last, self._fold.decided)
         if self._has_changed or self._moment_finder.changes:
-            self._add_frame(self._step_time)
+            self._add_frames(self._step_time)
         for node, last in last_rounds.items():
             self._add_progress(node, UNKNOWN if last is None else last)
         self._add_progress(DECIDED, self._fold.decided)
         self._touched.clear()
         self._has_changed = False
 
-    def _add_frame(self, t: int) -> None:
+    def _add_frames(self, t: int) -> None:
+        """Add the frame of the current step, and before it that of a process or a fault which an election would hide."""
         nodes = {number: self._with_last_round(number, node) for number, node in self._state.nodes.items()}
         before = replace(self._state, nodes=nodes, decided=self._rounds.get(DECIDED, 0))
-        self._state = self._fold.state()
-        if moment := self._moment_finder.finish_step(t, before, self._state):
-            self._add_moment(moment)
+        after = self._fold.state()
+        finder = self._moment_finder
+        is_time_free = self._previous_now < self.now - 1
+        if is_time_free and (between := finder.find_state_before_election(before, after)):
+            self._add_frame(self.now - 1, between, finder.insert_step(t - 1, before, between))
+            before = between
+        self._add_frame(self.now, after, finder.finish_step(t, before, after))
+
+    def _add_frame(self, now: int, state: ClusterState, moment: Moment | None) -> None:
+        self._state = state
+        if moment:
+            self._add_moment(now, moment)
         content = describe_frame(self._state, self._moment_finder.newest, self.origin)
         if content != self._content:
             self._content = content
             self._flush_skipped()
-            self._rows.frames.append(Frame(self.now, content))
-            self.changed_at = self.now
+            self._rows.frames.append(Frame(now, content))
+            self.changed_at = now
 
-    def _add_moment(self, moment: Moment) -> None:
+    def _add_moment(self, now: int, moment: Moment) -> None:
         """Add the row of a moment that has just begun, or replace that of one that continues."""
         if moment.end < self.origin:
             return  # before the part of the run that is shown
@@ -214,12 +232,12 @@ class StateHistory:
         arrows = [_place_in_moment(message, start) for message in moment.list_messages()]
         kind, nodes, sentences, term = moment.describe(self._state)
         won_at = next((change.event.t - start for change in moment.changes if isinstance(change.event, events.Leader)), None)
-        row = MomentRow(start - self.origin, self.now, kind, nodes, term, " ".join(sentences), arrows, won_at)
+        row = MomentRow(start - self.origin, now, kind, nodes, term, " ".join(sentences), arrows, won_at)
         moments = self._rows.moments
         if moments and moments[-1].start == row.start:
             moments.pop()
         moments.append(row)
-        self.changed_at = self.now
+        self.changed_at = now
 
     def _with_last_round(self, number: int, node: NodeState) -> NodeState:
         last = self._rounds.get(number, UNKNOWN)

@@ -8,6 +8,8 @@ The rules:
    over slow links. Any other change begins a moment.
 3. Only the newest moment is ever continued, so moments never overlap.
 4. If a node changes several things in one step, the first topic in `TOPICS` counts, and the others are added to its caption.
+   But an election is played slowly and may be skipped, so it must not contain a change of a process or a fault. Such a change
+   gets a step of its own, just before: a node that answers a candidate was running again before it did so.
 5. Each state gets a caption of its own, which describes the newest moment in that state. So it cannot contradict the state.
 6. A note that another node has already made begins no moment, until a process, a fault or the leader has changed.
 
@@ -17,7 +19,7 @@ Times are on the axis of the events.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from votesync_cli.evidence.votelog import events
@@ -193,10 +195,29 @@ class MomentFinder:
             self._behind.remove(node)
             self.changes.append(Change("log", node=node))
 
+    def find_state_before_election(self, before: ClusterState, after: ClusterState) -> ClusterState | None:
+        """Return the state with only the processes and faults changed, if the step has such a change and an election."""
+        if not any(change.topic == "election" for change in self.changes):
+            return None
+        nodes = dict(before.nodes)
+        for number in captions.changed_processes(before, after):
+            nodes[number] = replace(nodes.get(number, NodeState()), process=after.nodes[number].process)
+        state = replace(
+            before, nodes=nodes, faults=after.faults, stored_faults=after.stored_faults, fault_history=after.fault_history
+        )
+        return state if captions.describe_change(before, state) else None
+
+    def insert_step(self, t: int, before: ClusterState, after: ClusterState) -> Moment | None:
+        """Add a step without events before the current one. Return the moment that it began or continued, if any."""
+        return self._apply_rules(t, before, after, [*_compare_states(before, after)])
+
     def finish_step(self, t: int, before: ClusterState, after: ClusterState) -> Moment | None:
         """Return the moment that the step began or continued, if any."""
         changes = [*self.changes, *_compare_states(before, after)]
         self.changes = []
+        return self._apply_rules(t, before, after, changes)
+
+    def _apply_rules(self, t: int, before: ClusterState, after: ClusterState, changes: Sequence[Change]) -> Moment | None:
         if any(change.topic == "recovery" for change in changes):
             self._behind.update(_find_behind(before))
         if any(change.topic in ("failure", "recovery") or isinstance(change.event, events.Leader) for change in changes):
@@ -267,7 +288,7 @@ def _follows_closely(event: Event, earlier: Event) -> bool:
 def _compare_states(before: ClusterState, after: ClusterState) -> Iterator[Change]:
     """Yield the changes of processes, faults and logs that no single event tells."""
     changed = captions.changed_processes(before, after)
-    if changed or before.faults != after.faults:
+    if changed or before.faults != after.faults or before.stored_faults != after.stored_faults:
         is_failure = bool(find_begun_faults(before, after))
         if changed:
             is_failure = any(after.nodes[node].process != "running" for node in changed)

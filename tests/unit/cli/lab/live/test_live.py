@@ -249,6 +249,51 @@ def test_a_node_that_was_frozen_by_hand_is_told():
     assert [(band[3], band[6]) for band in update.between["bands"]] == [("paused", True)]
 
 
+def observe(feed, maker, second, processes):
+    """Let a second pass, and the engine report these processes. Return the bands of the lanes."""
+    maker.now += 1_000_000
+    feed.record_processes(processes, maker.now, maker.ts, second)
+    feed.take_update(second + MAX_WAIT)
+    return [(band.lane, band.kind, band.is_open) for band in feed.diagram.bands if band.downtime]
+
+
+@pytest.mark.parametrize("process", ["paused", "down"])
+def test_a_node_has_a_band_as_soon_as_the_engine_reports_it_although_no_command_is_recorded(process):
+    feed = Listener(maker := FakeCluster())
+    feed.listen(0.0)
+    assert observe(feed, maker, 2.0, {2: process}) == [(2, process, True)]
+    if process == "down":
+        maker.start(2)
+        feed.listen(4.0)
+    assert observe(feed, maker, 4.0, {2: "running"}) == [(2, process, False)]
+
+
+def test_a_band_names_its_command_although_that_is_recorded_after_the_engine_has_reported_the_effect():
+    feed = Listener(maker := FakeCluster())
+    maker.kill(2)
+    feed.listen(0.0)
+    observe(feed, maker, 2.0, {2: "down"})
+    row = {"ts": maker.ts, "mono": maker.now + 1, "verb": "kill", "what": "cluster_sync_3"}
+    feed.set_manual_actions(parse_manual_actions([json.dumps(row).encode()]), 4.0)
+    assert [band[-1] for band in feed.take_update(4.0 + MAX_WAIT).between["bands"]] == ["killed"]
+
+
+def test_the_fault_of_a_node_that_is_down_is_listed_as_long_as_it_is_on_its_disk():
+    feed = Listener(maker := FakeCluster())
+    maker.log_event(2, "fault", after=1000, fault="skew", detail={"kind": "skew", "from": [2], "amount": 5.0})
+    feed.listen(0.0)
+    observe(feed, maker, 2.0, {2: "down"})
+    (row,) = feed.builder.states.frames[-1].content["faults"]
+    assert row["note"] == "node 2 went down with it"
+    for second, ids, listed in ((4.0, [row["id"]], [row]), (6.0, [], [])):
+        maker.now += 1_000_000
+        feed.record_stored_faults({2: frozenset(ids)}, maker.now, maker.ts, second)
+        feed.take_update(second + MAX_WAIT)
+        assert feed.builder.states.frames[-1].content["faults"] == listed
+    moment = feed.builder.states.moments[-1]
+    assert (moment.kind, moment.text) == ("heal", f"A fault has ended: {row['title']}.")
+
+
 def test_a_node_without_a_vote_log_is_down_from_its_kill_to_its_start():
     feed, rows = RoundFeed(lambda *_: [], range(3)), []
     feed.origin = 0
