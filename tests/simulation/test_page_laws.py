@@ -10,7 +10,6 @@ from tests.simulation.fault_schedules import END, NODES, SPARE, STEP_US, VERSION
 from tests.support.pages import page_data
 from votesync_cli.evidence.votelog.events import LogReader
 from votesync_cli.lab.live.feed import MAX_WAIT, RoundFeed
-from votesync_cli.views.timeline.page import MAX_FAULT_ROWS
 
 TITLE = re.compile(r"(?:partition|cut|delay|drop|skew) .*?(?= and (?:part|cut|delay|drop|skew)| replaces|;|\.(?: |$))")
 STILL_ACTIVE = re.compile(r"still ha(?:s|ve) a fault: [^;.]*")  # of a node that runs again
@@ -77,9 +76,21 @@ def list_running(run, step):
 
 def test_the_list_has_each_active_fault_once_with_its_end(page):
     for step in page.run.statuses:
-        listed = [(row["title"], row["expires"] and round(row["expires"] / STEP_US)) for row in page.frame_at(step)["faults"]]
+        rows = [row for row in page.frame_at(step)["faults"] if not row["note"]]
+        listed = [(row["title"], row["expires"] and round(row["expires"] / STEP_US)) for row in rows]
         expected = [(fault.title, fault.lasts and fault.start + fault.lasts) for fault in page.run.list_active(step)]
         assert sorted(listed, key=str) == sorted(expected, key=str)
+
+
+def test_the_list_keeps_a_fault_whose_nodes_are_down_and_says_so(page):
+    """No log tells if it is healed meanwhile, so it may be listed until they start."""
+    run = page.run
+    for step in run.statuses:
+        noted = {row["title"] for row in page.frame_at(step)["faults"] if row["note"]}
+        down = {*run.members[step]} - {*list_running(run, step)}
+        inactive = [fault for fault in run.faults if fault.start < step and not fault.holders(step)]
+        stored = [fault for fault in inactive if fault.holders(fault.start) & down]
+        assert {fault.title for fault in stored if step < fault.end} <= noted <= {fault.title for fault in stored}
 
 
 def test_a_link_shows_each_direction_that_is_cut_and_all_its_faults(page):
@@ -143,11 +154,7 @@ def test_each_command_gets_one_caption_which_names_no_other_fault(page):
         assert f"ode {SPARE} is down" not in " ".join(final)
 
 
-def test_the_lanes_name_each_fault_once_in_a_row_of_its_own(page):
+def test_the_lanes_name_each_fault_once(page):
     rows = page.between["faults"]
-    shown = [(round(start / STEP_US), END if end is None else round(end / STEP_US), title) for start, end, title, _ in rows]
-    periods = page.run.list_periods()
-    is_crowded = any(sum(start <= step <= end for start, end, _ in periods) > MAX_FAULT_ROWS for step in range(END))
-    assert sorted(shown) == periods or (is_crowded and {*shown} <= {*periods})
-    for (_, end, _, row), (start, _, _, later_row) in combinations(rows, 2):
-        assert row != later_row or end <= start
+    shown = [(round(start / STEP_US), END if end is None else round(end / STEP_US), title) for start, end, title in rows]
+    assert sorted(shown) == page.run.list_periods()

@@ -72,8 +72,8 @@
  */
 
 /**
- * The time in which a fault was active, and its row above the lanes.
- * @typedef {{ start: number, end: number, title: string, row: number }} FaultPeriod
+ * The time in which a fault was active.
+ * @typedef {{ start: number, end: number, title: string }} FaultPeriod
  */
 
 /**
@@ -96,7 +96,10 @@
  * @typedef {{ from: number, to: number, delayMs: number, loss: number }} HeartbeatRoute
  */
 
-/** @typedef {{ id: string, title: string, expires: number | null }} ActiveFault */
+/**
+ * A fault in the list. It has a `note` if all of its nodes are down.
+ * @typedef {{ id: string, title: string, expires: number | null, note: string }} ActiveFault
+ */
 /** @typedef {{ nodes: number[], hasMajority: boolean | null, label: string }} Side */
 
 /**
@@ -332,14 +335,13 @@ function decodeBand([lane, start, duration, kind, text, _links, isOpen, label]) 
 
 /**
  * @param {Record<string, any[][]>} between
- * @returns {{ events: LoggedEvent[], bands: Band[], faults: FaultPeriod[], faultRows: number, repairs: Repair[] }}
+ * @returns {{ events: LoggedEvent[], bands: Band[], faults: FaultPeriod[], repairs: Repair[] }}
  */
 function decodeBetweenRounds({ marks, bands, faults, repairs }) {
   return {
     events: marks.map(([t, lane, kind, _term, text]) => ({ t, lane, kind, text })),
     bands: bands.map(decodeBand),
-    faults: faults.map(([start, end, title, row]) => ({ start, end: end ?? Infinity, title, row })),
-    faultRows: faults.reduce((count, [, , , row]) => Math.max(count, row + 1), 0),
+    faults: faults.map(([start, end, title]) => ({ start, end: end ?? Infinity, title })),
     repairs: repairs.map(([t, text]) => ({ t, text })),
   };
 }

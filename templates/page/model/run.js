@@ -24,7 +24,6 @@ export const run = {
   bands: [],
   /** @type {FaultPeriod[]} */
   faults: [],
-  faultRows: 0,
   /** @type {Repair[]} */
   repairs: [],
   /** @type {Moment[]} */

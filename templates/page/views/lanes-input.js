@@ -26,7 +26,7 @@ let drag = null;
 function describeAt(x, y) {
   const lane = Math.floor((y - lanes.top) / lanes.laneHeight);
   const t = lanes.xToTime(x);
-  const fault = lanes.findFault(y, t);
+  const fault = lanes.findFault(x, y);
   if (fault) return { lines: [fault.title, `for ${formatDuration(Math.min(run.end, fault.end) - fault.start)}`] };
   const rounds = lanes.findVisibleRounds();
   const event = describeNearestEvent(lane, t, rounds.length <= MAX_DETAILED_ROUNDS ? rounds : []);

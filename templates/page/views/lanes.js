@@ -4,6 +4,7 @@
 import { player } from "../control/player.js";
 import { data, eventTypes } from "../model/data.js";
 import { findLeadUp, STOPPED_SYMBOLS } from "../model/exchanges.js";
+import { placeFaultBars } from "../model/fault-rows.js";
 import { clamp, indexAfter } from "../model/numbers.js";
 import { run } from "../model/run.js";
 import { joinWords } from "../model/words.js";
@@ -12,7 +13,13 @@ import { findElement } from "./dom.js";
 import { MOMENT_SYMBOLS } from "./icons.js";
 
 /** @import { Arrow, Hold, Moment, Round, Scene } from "../model/data.js" */
+/** @import { PlacedBar } from "../model/fault-rows.js" */
 /** @import { Point } from "./dom.js" */
+
+/**
+ * A text on the canvas. One with a `backdrop` stays readable on top of arrows.
+ * @typedef {{ text: string, x: number, y: number, color: string, align?: "left" | "center" | "right", isBold?: boolean, backdrop?: boolean }} Label
+ */
 
 // The arrows and the clients' events that each filter button hides. An event of a node names its button as its topic.
 const RAFT_GROUPS = {
@@ -58,6 +65,10 @@ const DASHES = {
 export const MAX_DETAILED_ROUNDS = 160; // more rounds than this are not drawn one by one
 const MOMENT_PADDING_US = 1.5e6; // a fault has no messages, so the lanes show what happened around it
 const LANES_FONT = "12px system-ui, sans-serif";
+const LABEL_HEIGHT = 13;
+// Of two labels that would overlap, the one of the earlier kind is drawn.
+const LABEL_KINDS = /** @type {const} */ (["frame", "violation", "process", "current", "term", "symbol", "detail"]);
+const MAX_FAULT_SHARE = 0.4; // of the height, for the rows of the faults
 // The margins, in pixels:
 export const LEFT_MARGIN = 78;
 const RIGHT_MARGIN = 12;
@@ -86,14 +97,18 @@ export const lanes = {
   /** @type {Set<string>} */
   hiddenGroups: new Set(),
   /**
-   * Of the labels in the last frame.
-   * @type {{ left: number, right: number, y: number }[]}
+   * The labels of this frame, which are drawn last.
+   * @type {(Label & { rank: number })[]}
    */
-  labelBoxes: [],
+  labels: [],
+  /** @type {PlacedBar[]} */
+  faultBars: [],
+  faultRows: 0, // it only grows, so that the lanes stay in place while the visible time changes
   drawn: { rounds: 0, arrows: 0 }, // the numbers of rounds and arrows in the last frame, for tests
 
   resize() {
     Object.assign(this, fitCanvas(this.canvas));
+    this.faultRows = 0;
   },
 
   /** @returns {number} */
@@ -101,10 +116,12 @@ export const lanes = {
     return this.width - LEFT_MARGIN - RIGHT_MARGIN;
   },
 
-  /** @returns {number} */
-  /** Where the lanes begin, below the ruler and the rows of the faults. */
+  /**
+   * Where the lanes begin, below the ruler and the rows of the faults.
+   * @returns {number}
+   */
   get top() {
-    return RULER_HEIGHT + FAULT_ROW_HEIGHT * run.faultRows;
+    return RULER_HEIGHT + FAULT_ROW_HEIGHT * this.faultRows;
   },
 
   /** @returns {number} */
@@ -207,32 +224,33 @@ export const lanes = {
   },
 
   /**
-   * @param {string} color
-   * @param {CanvasTextAlign} align
-   * @param {string} text
-   * @param {number} x
-   * @param {number} y
+   * Add a label to this frame, unless it belongs to a time that is out of sight.
+   * @param {(typeof LABEL_KINDS)[number]} kind
+   * @param {Label} label
    */
-  drawLabel(color, align, text, x, y) {
-    const { context } = this;
-    context.fillStyle = color;
-    context.textAlign = align;
-    context.fillText(text, x, y);
+  addLabel(kind, label) {
+    const isInSight = LEFT_MARGIN <= label.x && label.x <= this.width + 4;
+    if (kind === "frame" || isInSight) this.labels.push({ ...label, rank: LABEL_KINDS.indexOf(kind) });
   },
 
-  /**
-   * Draw a label unless it would cover another one.
-   * @param {string} color
-   * @param {string} text
-   * @param {number} x
-   * @param {number} y
-   */
-  drawFreeLabel(color, text, x, y) {
-    const right = x + this.context.measureText(text).width + 4;
-    if (x < LEFT_MARGIN || this.labelBoxes.some((box) => x < box.right && box.left < right && Math.abs(box.y - y) < 13)) return;
-    this.labelBoxes.push({ left: x, right, y });
-    this.fillRect(colors.background, 0.8, x - 1, y - 7, right - x - 2, 14);
-    this.drawLabel(color, "left", text, x, y);
+  /** Draw each label whole and within the canvas, or not at all if it would overlap a more important one. */
+  drawLabels() {
+    const { context } = this;
+    /** @type {{ left: number, right: number, y: number }[]} */
+    const boxes = [];
+    context.textAlign = "left";
+    for (const { text, x, y, color, align, isBold, backdrop } of this.labels.sort((a, b) => a.rank - b.rank)) {
+      context.font = isBold ? `bold ${LANES_FONT}` : LANES_FONT;
+      const { width } = context.measureText(text);
+      const shift = { left: 0, center: width / 2, right: width }[align ?? "left"];
+      const left = Math.max(0, Math.min(x - shift, this.width - width));
+      const right = left + width + 3;
+      if (boxes.some((box) => left < box.right && box.left < right && Math.abs(box.y - y) < LABEL_HEIGHT)) continue;
+      boxes.push({ left, right, y });
+      if (backdrop) this.fillRect(colors.background, 0.8, left - 1, y - 7, width + 2, 14);
+      context.fillStyle = color;
+      context.fillText(text, left, y);
+    }
   },
 
   /**
@@ -248,7 +266,7 @@ export const lanes = {
     context.font = LANES_FONT;
     context.textBaseline = "middle";
     this.drawn = { rounds: rounds.length, arrows: 0 };
-    this.labelBoxes = [];
+    this.labels = [];
     this.drawRuler();
     this.drawFaults();
     this.drawBands();
@@ -269,7 +287,9 @@ export const lanes = {
       if (moment.end >= this.from && moment.start <= this.to) this.drawMoment(moment, isDetailed);
     }
     this.fillRect(colors.background, 1, 0, this.top - 8, LEFT_MARGIN - 6, height - this.top);
-    for (const [lane, name] of run.lanes.entries()) this.drawLabel(colors.text, "left", name, 4, this.laneToY(lane));
+    for (const [lane, name] of run.lanes.entries())
+      this.addLabel("frame", { text: name, x: 4, y: this.laneToY(lane), color: colors.text });
+    this.drawLabels();
     const cursorX = this.timeToX(t);
     if (cursorX >= LEFT_MARGIN)
       this.fillRect(colors.text, 0.6, cursorX - 1, this.top - 8, 2, height - this.top - BOTTOM_MARGIN + 12);
@@ -281,7 +301,13 @@ export const lanes = {
     const magnitude = 10 ** Math.floor(Math.log10(minStep));
     const step = magnitude * ([1, 2, 5].find((factor) => factor * magnitude >= minStep) ?? 10);
     for (let t = Math.ceil((this.from - data.zero) / step) * step; t <= this.to - data.zero; t += step) {
-      this.drawLabel(colors.soft, "center", formatTick(t, step), this.timeToX(data.zero + t), 9);
+      this.addLabel("frame", {
+        text: formatTick(t, step),
+        x: this.timeToX(data.zero + t),
+        y: 9,
+        color: colors.soft,
+        align: "center",
+      });
     }
   },
 
@@ -295,38 +321,33 @@ export const lanes = {
     return { left, width: Math.max(2, Math.min(this.width, this.timeToX(Math.min(end, run.end))) - left) };
   },
 
-  /**
-   * Draw as much of a text as fits into a width, with an ellipsis for the rest.
-   * @param {string} text
-   * @param {{ left: number, width: number }} extent
-   * @param {number} y
-   */
-  drawFittedLabel(text, { left, width }, y) {
-    const fits = (/** @type {string} */ part) => this.context.measureText(part).width <= width - 8;
-    let shown = text;
-    for (let length = text.length - 1; length > 0 && !fits(shown); length--) shown = `${text.slice(0, length)}…`;
-    if (fits(shown)) this.drawLabel(colors.text, "left", shown, left + 4, y);
-  },
-
-  /** Draw each fault once, above the lanes. */
+  /** Draw each fault once, above the lanes, with its label in or beside its bar. */
   drawFaults() {
-    for (const fault of run.faults) {
+    const bars = run.faults.flatMap((fault) => {
       const extent = this.findExtent(fault);
-      if (!extent) continue;
-      const top = RULER_HEIGHT - 8 + FAULT_ROW_HEIGHT * fault.row;
-      this.fillRect(colors.fault, 0.25, extent.left, top, extent.width - 1, FAULT_ROW_HEIGHT - 2);
-      this.drawFittedLabel(fault.title, extent, top + FAULT_ROW_HEIGHT / 2);
+      if (!extent) return [];
+      const labelWidth = this.context.measureText(fault.title).width;
+      return [{ fault, left: extent.left, right: extent.left + extent.width, labelWidth }];
+    });
+    const maxRows = Math.max(1, Math.floor((this.height * MAX_FAULT_SHARE) / FAULT_ROW_HEIGHT) - 1);
+    this.faultBars = placeFaultBars(bars, LEFT_MARGIN, this.width, maxRows);
+    for (const { fault, left, right, row, labelX } of this.faultBars) {
+      this.faultRows = Math.max(this.faultRows, row + 1);
+      const top = RULER_HEIGHT - 8 + FAULT_ROW_HEIGHT * row;
+      this.fillRect(colors.fault, 0.25, left, top, Math.max(2, right - left - 1), FAULT_ROW_HEIGHT - 2);
+      if (labelX === null) continue;
+      this.addLabel("frame", { text: fault.title, x: labelX, y: top + FAULT_ROW_HEIGHT / 2, color: colors.text });
     }
   },
 
   /**
-   * Return the fault that is drawn at a height above the lanes, at a time.
+   * Return the fault whose bar or label is at a position.
+   * @param {number} x
    * @param {number} y
-   * @param {number} t
    */
-  findFault(y, t) {
+  findFault(x, y) {
     const row = Math.floor((y - RULER_HEIGHT + 8) / FAULT_ROW_HEIGHT);
-    return run.faults.find((fault) => fault.row === row && fault.start <= t && t <= fault.end);
+    return this.faultBars.find((bar) => bar.row === row && bar.from <= x && x <= bar.to)?.fault;
   },
 
   /** Shade each lane while its node has a fault, or is down or paused. */
@@ -338,7 +359,8 @@ export const lanes = {
       const top = this.laneToY(band.lane) - height / 2;
       const [color, opacity] = band.isProcessState ? [colors.off, 0.35] : [colors.fault, 0.07];
       this.fillRect(color, opacity, extent.left, top, extent.width, height);
-      if (band.isProcessState) this.drawFittedLabel(band.label, extent, top + 8);
+      if (band.isProcessState)
+        this.addLabel("process", { text: band.label, x: extent.left + 4, y: top + 8, color: colors.text, backdrop: true });
     }
   },
 
@@ -350,9 +372,8 @@ export const lanes = {
       const width = Math.max(4, this.timeToX(end) - left);
       this.fillRect(colors.bad, 0.18, left, 18, width, height);
       this.fillRect(colors.bad, 1, left, 18, 2, height);
-      this.context.font = `bold ${LANES_FONT}`;
-      this.drawLabel(colors.bad, "left", `✗ ${rule}`, Math.max(LEFT_MARGIN, left + 6), this.top + 4 + 14 * (index % 3));
-      this.context.font = LANES_FONT;
+      const x = Math.max(LEFT_MARGIN, left + 6);
+      this.addLabel("violation", { text: `✗ ${rule}`, x, y: this.top + 4 + 14 * (index % 3), color: colors.bad, isBold: true });
     });
   },
 
@@ -389,8 +410,8 @@ export const lanes = {
     }
     let subject = `Rounds ${rounds[0].number} to ${rounds.at(-1)?.number}: how much each node wrote.`;
     if (data.isCustom) subject = "How often each node was in the critical section.";
-    const caption = `${subject} Zoom in for the messages.`;
-    this.drawLabel(colors.soft, "right", caption, this.width - RIGHT_MARGIN, this.height - 10);
+    const text = `${subject} Zoom in for the messages.`;
+    this.addLabel("frame", { text, x: this.width - RIGHT_MARGIN, y: this.height - 10, color: colors.soft, align: "right" });
   },
 
   /**
@@ -411,7 +432,14 @@ export const lanes = {
       );
     if (!data.isCustom && (width > 26 || isCurrent)) {
       const middle = clamp(left + width / 2, LEFT_MARGIN + 14, this.width - 20);
-      this.drawLabel(isCurrent ? colors.focus : colors.soft, "center", `r${round.number}`, middle, this.height - 10);
+      const color = isCurrent ? colors.focus : colors.soft;
+      this.addLabel(isCurrent ? "current" : "detail", {
+        text: `r${round.number}`,
+        x: middle,
+        y: this.height - 10,
+        color,
+        align: "center",
+      });
     }
     if (!this.hiddenGroups.has("permission")) {
       for (const hold of round.holds) this.drawHold(hold, round.start);
@@ -428,11 +456,13 @@ export const lanes = {
       const isStopped = arrow.fate in STOPPED_SYMBOLS;
       const text = joinWords(STOPPED_SYMBOLS[arrow.fate], arrow.label, arrow.fate && `(${arrow.fate})`);
       const share = isStopped ? 1 : 1 - Math.min(0.5, (0.4 * this.laneHeight) / Math.abs(y2 - y1)); // near its head
-      this.drawFreeLabel(arrow.fate ? colors.fault : colors.ballot, text, x1 + (x2 - x1) * share + 4, y1 + (y2 - y1) * share);
+      const color = arrow.fate ? colors.fault : colors.ballot;
+      this.addLabel("detail", { text, x: x1 + (x2 - x1) * share + 4, y: y1 + (y2 - y1) * share, color, backdrop: true });
     }
     for (const { t, lane, kind, text } of this.hiddenGroups.has("printed lines") ? [] : events) {
-      if (kind === "printed")
-        this.drawFreeLabel(colors.soft, text.slice(0, 40), this.timeToX(start + t), this.laneToY(lane) + 14);
+      if (kind !== "printed") continue;
+      const x = this.timeToX(start + t);
+      this.addLabel("detail", { text: text.slice(0, 40), x, y: this.laneToY(lane) + 14, color: colors.soft, backdrop: true });
     }
   },
 
@@ -473,13 +503,16 @@ export const lanes = {
     if (moment.kind === "election") {
       const lane = moment.lanes[0];
       this.drawEvent("leader", moment.end, lane, 6);
-      const left = Math.min(this.width - 56, this.timeToX(moment.end) + 4);
-      this.drawLabel(colors.gold, "left", `term ${moment.term}`, left, this.laneToY(lane) - this.laneHeight * 0.3);
+      const x = Math.min(this.width, this.timeToX(moment.end) + 4);
+      const y = this.laneToY(lane) + Math.max(LABEL_HEIGHT, this.laneHeight * 0.3); // a band has its label above the line
+      this.addLabel("term", { text: `term ${moment.term}`, x, y, color: colors.gold, backdrop: true });
       return;
     }
     const color = moment.kind === "heal" || moment.kind === "up" ? colors.vote : colors.fault;
-    const symbol = MOMENT_SYMBOLS[moment.kind] ?? "•";
-    for (const lane of moment.lanes) this.drawLabel(color, "center", symbol, this.timeToX(moment.start), this.laneToY(lane));
+    const text = MOMENT_SYMBOLS[moment.kind] ?? "•";
+    const kind = moment.kind === "note" || moment.kind === "log" ? "detail" : "symbol";
+    const x = this.timeToX(moment.start);
+    for (const lane of moment.lanes) this.addLabel(kind, { text, x, y: this.laneToY(lane), color, align: "center" });
   },
 
   /**

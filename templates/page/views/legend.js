@@ -15,6 +15,7 @@ import { drawChoice, drawCut, drawIcon } from "./icons.js";
  * @property {(picture: Picture) => unknown} isShown
  */
 
+const LEGEND_SIZES = ["normal", "small", "tiny"]; // the style sheet has them
 const KEYS = [
   ["Space", "pause"],
   ["← →", "step"],
@@ -186,6 +187,7 @@ function createLegendRow({ text, draw }) {
 export const legend = {
   /** @type {Map<LegendItem, HTMLElement>} */
   rows: new Map(),
+  fittedKey: "",
 
   setUp() {
     this.addRows($("ring-legend"), RING_ITEMS);
@@ -210,5 +212,18 @@ export const legend = {
   /** @param {Picture} picture */
   draw(picture) {
     for (const [item, row] of this.rows) setVisible(row, item.isShown(picture));
+    this.fitRingLegend();
+  },
+
+  /** Make the items below the ring smaller if they need more lines than the legend has. */
+  fitRingLegend() {
+    const list = $("ring-legend");
+    const key = [list.clientWidth, ...[...this.rows.values()].map(({ hidden }) => hidden)].join();
+    if (key === this.fittedKey) return;
+    this.fittedKey = key;
+    for (const size of LEGEND_SIZES) {
+      list.dataset.size = size;
+      if (list.scrollHeight <= list.clientHeight) break;
+    }
   },
 };

@@ -7,12 +7,17 @@ import { $, createShape, findElement, setAttributes } from "./dom.js";
 /** @import { Snapshot } from "../model/animation.js" */
 /** @import { Attributes } from "./dom.js" */
 
+/** @typedef {{ round: number | null, left: number, width: number }} Column */
+
 const TERM_COLORS = 8;
 // Sizes in pixels, before the style sheet's `--scale` enlarges them on a large screen:
 const LOG_LEFT = 24; // for the number of the node
 const LOG_TOP = 18; // for the numbers of the rounds
 const CELL_WIDTH = 26;
-const DIGIT_WIDTH = 8;
+const MIN_CELL_WIDTH = 17; // the fields are left out if they would make the cells narrower than this
+const GAP_SHARE = 0.6; // the width of the sign for omitted rounds, in cells
+const FIELD_DIGIT_WIDTH = 9.6;
+const DIGIT_SHARE = 0.64; // the width of a digit in a wide font, in font sizes
 const MIN_FIELD_WIDTH = 40; // for the heading "match", and a gap
 const LEGEND_HEIGHT = 62; // pixels below the logs, whatever the legend has at the moment
 // The fields to the right of each log: whom the node voted for, and the newest leader's indexes for it.
@@ -33,22 +38,49 @@ function withGaps(rounds) {
 }
 
 /**
- * Return the rounds to draw: the end of every log, and as many rounds before each end as fit. null stands for omitted rounds.
- * @param {number[]} lastRounds
- * @param {number} maxColumns
+ * Return the width of columns, in cells.
+ * @param {(number | null)[]} rounds
  */
-function chooseColumns(lastRounds, maxColumns) {
-  if (Math.max(0, ...lastRounds) <= maxColumns) return Array.from({ length: maxColumns }, (_, index) => index + 1);
-  const ends = [...new Set(lastRounds)].filter((last) => last > 0).sort((a, b) => b - a);
-  /** @type {Set<number>} */
-  const chosen = new Set();
-  for (let depth = 0; depth < maxColumns; depth++) {
+function measureColumns(rounds) {
+  return rounds.reduce((/** @type {number} */ sum, round) => sum + (round === null ? GAP_SHARE : 1), 0);
+}
+
+/**
+ * Return the rounds to draw: the end of every log, and as many rounds before each end as fit. null stands for omitted rounds.
+ * @param {number[]} ends in descending order
+ * @param {number} maxCells
+ */
+function chooseRounds(ends, maxCells) {
+  if ((ends[0] ?? 0) <= maxCells) return Array.from({ length: Math.floor(maxCells) }, (_, index) => index + 1);
+  const chosen = new Set(ends);
+  for (let depth = 1; depth < maxCells; depth++) {
     for (const end of ends) {
       const round = end - depth;
-      if (round > 0 && withGaps(new Set([...chosen, round])).length <= maxColumns) chosen.add(round);
+      if (round > 0 && measureColumns(withGaps(new Set([...chosen, round]))) <= maxCells) chosen.add(round);
     }
   }
   return withGaps(chosen);
+}
+
+/**
+ * Return the columns of the logs. They are narrower than usual if the ends of the logs would not fit otherwise.
+ * @param {number[]} ends in descending order
+ * @param {number} space
+ * @returns {Column[]}
+ */
+function layOutColumns(ends, space) {
+  const rounds = chooseRounds(ends, Math.max(1, space / CELL_WIDTH));
+  const cellWidth = Math.min(CELL_WIDTH, Math.max(1, space) / measureColumns(rounds));
+  return rounds.map((round, index) => ({
+    round,
+    left: LOG_LEFT + cellWidth * measureColumns(rounds.slice(0, index)),
+    width: cellWidth * measureColumns([round]),
+  }));
+}
+
+/** @param {number} rowHeight */
+function chooseFontSize(rowHeight) {
+  return Math.min(15, rowHeight * 0.7);
 }
 
 /**
@@ -110,14 +142,17 @@ export const logs = {
     const height = Math.ceil(LOG_TOP + rowHeight * nodes.length);
     setAttributes(this.svg, { height: height * scale, viewBox: `0 0 ${width} ${height}` });
     const lastRounds = nodes.map(({ last }) => last ?? 0);
-    // Older versions do not log the fields, and a lesson about the rounds needs their space.
-    const hasFields = nodes.some(({ followers }) => followers) && style.getPropertyValue("--fields") !== "0";
-    const fieldWidth = hasFields ? Math.max(MIN_FIELD_WIDTH, String(Math.max(...lastRounds) + 1).length * DIGIT_WIDTH + 4) : 0;
-    this.width = width - FIELDS.length * fieldWidth;
-    if (hasFields) this.drawFields(this.svg, FIELDS, fieldWidth, { class: "number", y: 8 });
     const markedRound = Math.min(marks.cells?.round ?? 0, Math.max(...lastRounds));
-    const columns = chooseColumns([...lastRounds, markedRound], Math.max(1, Math.floor((this.width - LOG_LEFT) / CELL_WIDTH)));
-    if (nodes.some(({ last }) => last !== null)) this.drawNumbers(columns, Math.max(...lastRounds));
+    const ends = [...new Set([...lastRounds, markedRound])].filter((round) => round > 0).sort((a, b) => b - a);
+    // Older versions do not log the fields, and a lesson about the rounds needs their space.
+    const wantsFields = nodes.some(({ followers }) => followers) && style.getPropertyValue("--fields") !== "0";
+    const fieldWidth = Math.max(MIN_FIELD_WIDTH, String(Math.max(...lastRounds) + 1).length * FIELD_DIGIT_WIDTH + 4);
+    const widthBesideFields = width - FIELDS.length * fieldWidth;
+    const hasFields = wantsFields && LOG_LEFT + MIN_CELL_WIDTH * measureColumns(withGaps(new Set(ends))) <= widthBesideFields;
+    this.width = hasFields ? widthBesideFields : width;
+    if (hasFields) this.drawFields(this.svg, FIELDS, fieldWidth, { class: "number", y: 8 });
+    const columns = layOutColumns(ends, this.width - LOG_LEFT);
+    if (nodes.some(({ last }) => last !== null)) this.drawNumbers(columns, ends);
     snapshot.members.forEach((id, row) => {
       const y = LOG_TOP + row * rowHeight;
       const g = createShape(
@@ -125,7 +160,7 @@ export const logs = {
         { class: `row ${snapshot.nodes[id].process}`, "data-log": id, transform: `translate(0 ${y})` },
         this.svg,
       );
-      setAttributes(g, { "font-size": Math.min(15, rowHeight * 0.7) });
+      setAttributes(g, { "font-size": chooseFontSize(rowHeight) });
       if (marks.nodes.includes(id)) createShape("rect", { class: "mark", y: -1, width, height: rowHeight, rx: 4 }, g);
       this.drawRow(g, id, snapshot, columns, rowHeight);
       if (marks.cells) markCells(g, marks.cells.round, marks.cells.nodes.includes(id));
@@ -160,20 +195,21 @@ export const logs = {
   },
 
   /**
-   * Draw as many round numbers as fit, starting from the right.
-   * @param {(number | null)[]} columns
-   * @param {number} highest
+   * Draw as many round numbers as fit: first those at which logs end, and then the others from the right.
+   * @param {Column[]} columns
+   * @param {number[]} ends in descending order
    */
-  drawNumbers(columns, highest) {
-    let freeUntil = this.width + 5;
-    for (let column = columns.length - 1; column >= 0; column--) {
-      const round = columns[column];
-      if (round === null || round > highest) continue;
+  drawNumbers(columns, ends) {
+    const isEnd = (/** @type {Column} */ { round }) => Number(ends.includes(round ?? 0));
+    /** @type {{ x: number, halfWidth: number }[]} */
+    const drawn = [];
+    for (const { round, left, width } of [...columns].reverse().sort((a, b) => isEnd(b) - isEnd(a))) {
+      if (round === null || round > (ends[0] ?? 0)) continue;
       const halfWidth = String(round).length * 3.6;
-      const x = Math.min(LOG_LEFT + (column + 0.5) * CELL_WIDTH - 1, this.width - halfWidth);
-      if (x + halfWidth + 5 > freeUntil || x < halfWidth) continue;
+      const x = Math.min(left + width / 2 - 1, this.width - halfWidth);
+      if (x < halfWidth || drawn.some((other) => Math.abs(other.x - x) < other.halfWidth + halfWidth + 5)) continue;
       createShape("text", { class: "number", x, y: 8 }, this.svg, round);
-      freeUntil = x - halfWidth;
+      drawn.push({ x, halfWidth });
     }
   },
 
@@ -181,7 +217,7 @@ export const logs = {
    * @param {SVGElement} g
    * @param {number} id
    * @param {Snapshot} snapshot
-   * @param {(number | null)[]} columns
+   * @param {Column[]} columns
    * @param {number} height
    */
   drawRow(g, id, snapshot, columns, height) {
@@ -193,10 +229,12 @@ export const logs = {
       createShape("text", { class: "unknown", x: LOG_LEFT, y }, g, "unknown");
       return;
     }
-    columns.forEach((round, column) => {
-      const x = LOG_LEFT + column * CELL_WIDTH;
+    const fontSize = chooseFontSize(height);
+    columns.forEach(({ round, left, width }, index) => {
+      const x = left + width / 2 - 1;
       if (round === null) {
-        if (last > (columns[column - 1] ?? 0)) createShape("text", { class: "gap", x: x + CELL_WIDTH / 2 - 1, y }, g, "…");
+        const sign = { class: "gap", x, y, "font-size": Math.min(fontSize, width) };
+        if (last > (columns[index - 1].round ?? 0)) createShape("text", sign, g, "…");
         return;
       }
       if (round > last) return;
@@ -206,9 +244,9 @@ export const logs = {
       const cell = createShape("g", { class: `cell ${color} ${isDecided ? "decided" : ""}`, "data-round": round }, g);
       const status = isDecided ? "decided" : "not known to be decided";
       createShape("title", {}, cell, `Round ${round} of node ${id}: term ${term ?? "unknown"}, ${status}`);
-      createShape("rect", { x: x + 0.5, y: 0.5, width: CELL_WIDTH - 3, height: height - 3, rx: 3 }, cell);
-      const text = createShape("text", { x: x + CELL_WIDTH / 2 - 1, y }, cell, term ?? "?");
-      if (term !== null && term > 99) setAttributes(text, { "font-size": 9 });
+      createShape("rect", { x: left + 0.5, y: 0.5, width: Math.max(width - 3, width / 2), height: height - 3, rx: 3 }, cell);
+      const text = String(term ?? "?");
+      createShape("text", { x, y, "font-size": Math.min(fontSize, (width * 0.85) / (DIGIT_SHARE * text.length)) }, cell, text);
     });
   },
 };

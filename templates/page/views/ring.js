@@ -9,6 +9,7 @@ import { STOPPED_SYMBOLS } from "../model/exchanges.js";
 import { clamp } from "../model/numbers.js";
 import { states } from "../model/states.js";
 import { joinWords } from "../model/words.js";
+import { findRoleBox, measureOverlap } from "./boxes.js";
 import { createShape, findElement, movePoint, setAttributes, setEnds, setText, setVisible } from "./dom.js";
 import { CROWN, classOfMessage, drawChoice, drawCut, drawIcon } from "./icons.js";
 import { sides } from "./sides.js";
@@ -17,6 +18,7 @@ import { sides } from "./sides.js";
 /** @import { Picture } from "../control/player.js" */
 /** @import { Snapshot } from "../model/animation.js" */
 /** @import { Arrow, FaultyLink } from "../model/data.js" */
+/** @import { Box } from "./boxes.js" */
 /** @import { Point } from "./dom.js" */
 
 /** @typedef {ReturnType<typeof buildNode>} NodeShapes */
@@ -25,6 +27,7 @@ import { sides } from "./sides.js";
 /** @typedef {{ g: SVGElement, trail: SVGElement, drawnKey: string, arrow?: Arrow }} Dot */
 
 const MAX_ENVELOPE_DELAY_MS = 20000; // the messages that wait now are not drawn into an older picture
+const MIN_TEXT_RADIUS = 13; // pixels; a smaller node has only its number
 const reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
 
 /**
@@ -215,7 +218,7 @@ export const ring = {
     const { snapshot } = picture;
     if (snapshot.members.join() !== this.members.join()) this.build(snapshot.members);
     for (const [name, link] of this.links) this.drawLink(link, snapshot.links[name], snapshot, name === marks.link);
-    sides.draw(snapshot, this);
+    this.drawReasons(picture, sides.draw(snapshot, this));
     const waitingAt =
       player.playing && picture.behindMs < MAX_ENVELOPE_DELAY_MS ? messages.waiting.map(({ node }) => node) : [];
     for (const [id, node] of this.nodes) {
@@ -280,14 +283,13 @@ export const ring = {
     const { snapshot } = picture;
     const { process, term, fault, timeout } = snapshot.nodes[id];
     const choice = findChoice(id, picture);
-    const reason = (process === "running" && !(picture.isPresent && snapshot.canDecide) && snapshot.reasons.get(id)) || "";
     const label = labelNode(id, snapshot);
     const leads = snapshot.leaders.includes(id);
     const writes = snapshot.writer === id || (data.isCustom && snapshot.writers.includes(id));
     let badge = snapshot.refused.has(id) ? "refusal" : "";
     if (snapshot.votes.has(id)) badge = "vote";
     const isHeld = snapshot.held.includes(id);
-    const key = [process, term, label, leads, writes, badge, fault, isHeld, timeout, choice, reason].join();
+    const key = [process, term, label, leads, writes, badge, fault, isHeld, timeout, choice].join();
     if (key === node.drawnKey) return; // most frames change no node
     node.drawnKey = key;
     const classes = {
@@ -301,7 +303,7 @@ export const ring = {
     for (const [name, isSet] of Object.entries(classes)) node.g.classList.toggle(name, isSet);
     setVisible(node.crown, leads);
     setVisible(node.halo, writes);
-    const isTiny = this.radius < 13;
+    const isTiny = this.radius < MIN_TEXT_RADIUS;
     node.role.textContent = isTiny ? "" : label;
     const prefix = this.radius < 24 || (term ?? 0) > 999 ? "t" : "term ";
     const hidesTerm = isTiny || data.isCustom || (term === null && data.live?.isForeign);
@@ -316,27 +318,55 @@ export const ring = {
     node.badge.replaceChildren();
     if (badge) drawIcon(node.badge, badge);
     else if (choice !== null) drawChoice(node.badge, choice);
-    this.drawReason(node, id, isTiny ? "" : reason, leads);
   },
 
   /**
-   * Show above a node why it has refused a vote. A leader has its crown there, so it says it below.
-   * @param {NodeShapes} node
+   * Show why each node has refused a vote. A reason that has no free place is left to the caption.
+   * @param {Picture} picture
+   * @param {Box[]} labelBoxes
+   */
+  drawReasons({ snapshot, isPresent }, labelBoxes) {
+    const isShown = this.radius >= MIN_TEXT_RADIUS && !(isPresent && snapshot.canDecide);
+    const taken = [...labelBoxes];
+    for (const [id, { reason, reasonBox, reasonText, role }] of this.nodes) {
+      const text = (isShown && snapshot.nodes[id].process === "running" && snapshot.reasons.get(id)) || "";
+      const box = text ? this.placeReason(id, text, snapshot.leaders.includes(id), taken) : undefined;
+      setVisible(reason, box);
+      setText(reasonText, box ? text : "");
+      setVisible(role, !box || !measureOverlap(box, findRoleBox(id, this)));
+      if (!box) continue;
+      taken.push(box);
+      const [x, y] = [0, 1].map((axis) => box.center[axis] - this.positions[id][axis]);
+      const [width, height] = box.size;
+      setAttributes(reasonBox, { x: x - width / 2, y: y - height / 2, width, height });
+      setAttributes(reasonText, { x, y: y + (this.fontSize + 1) * 0.35, "font-size": this.fontSize + 1 });
+    }
+  },
+
+  /**
+   * Return the box of a node's reason: above the node unless it has a crown, or else in place of its role, or beside it.
    * @param {number} id
    * @param {string} text
    * @param {boolean} leads
+   * @param {Box[]} taken
    */
-  drawReason({ reason, reasonBox, reasonText }, id, text, leads) {
-    setVisible(reason, text);
-    setText(reasonText, text);
-    if (!text) return;
-    const size = this.fontSize + 1;
-    const width = size * (0.58 * text.length + 1);
-    const [center] = this.positions[id];
-    const x = clamp(center, width / 2 + 2, this.svg.clientWidth - width / 2 - 2) - center;
-    const y = (this.radius * 1.1 + size * 0.9) * (leads ? 1 : -1);
-    setAttributes(reasonBox, { x: x - width / 2, y: y - size * 0.75, width, height: size * 1.5 });
-    setAttributes(reasonText, { x, y: y + size * 0.35, "font-size": size });
+  placeReason(id, text, leads, taken) {
+    const { radius, positions } = this;
+    const fontSize = this.fontSize + 1;
+    const width = fontSize * (0.58 * text.length + 1);
+    const [x, y] = positions[id];
+    const dx = radius * 1.2 + width / 2;
+    const dy = radius * 1.1 + fontSize * 0.9;
+    const offsets = [...(leads ? [] : [[0, -dy]]), [0, dy], [dx, 0], [-dx, 0]];
+    /** @type {Box[]} */
+    const boxes = offsets.map(([right, down]) => ({
+      center: [clamp(x + right, width / 2 + 2, this.svg.clientWidth - width / 2 - 2), y + down],
+      size: [width, fontSize * 1.5],
+    }));
+    /** @type {Box[]} */
+    const bodies = this.members.map((member) => ({ center: positions[member], size: [1.6 * radius, 1.6 * radius] }));
+    const roles = this.members.filter((other) => other !== id).map((other) => findRoleBox(other, this));
+    return boxes.find((box) => [...taken, ...bodies, ...roles].every((other) => !measureOverlap(box, other)));
   },
 
   /**

@@ -142,13 +142,15 @@ export const seekBar = {
     /** @type {Record<string, string>} */
     const symbolColors = { election: colors.gold, up: colors.vote, heal: colors.vote, violation: colors.bad };
     const priority = (/** @type {Moment} */ moment) => SYMBOL_PRIORITY.indexOf(moment.kind);
-    /** @type {number[]} */
-    const usedPositions = [];
+    /** @type {{ x: number, width: number }[]} */
+    const drawn = [];
     for (const moment of [...run.moments, ...run.violations].sort((a, b) => priority(b) - priority(a))) {
       const x = this.timeToX(moment.start);
       const symbol = MOMENT_SYMBOLS[moment.kind];
-      if (!symbol || usedPositions.some((other) => Math.abs(x - other) < 11)) continue;
-      usedPositions.push(x);
+      if (!symbol) continue;
+      const width = Math.max(11, context.measureText(symbol).width);
+      if (drawn.some((other) => Math.abs(x - other.x) < (width + other.width) / 2)) continue;
+      drawn.push({ x, width });
       context.fillStyle = symbolColors[moment.kind] ?? colors.fault;
       context.fillText(symbol, x, 9);
     }

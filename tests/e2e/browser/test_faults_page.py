@@ -84,3 +84,23 @@ def test_a_caption_of_two_lines_and_the_labels_of_the_sides_touch_nothing(open_p
     page.evaluate("votesync.notice.show('A caption that is too long for a single line. '.repeat(3), 1e6)")
     expect(page.locator("#say")).to_contain_text("too long")
     assert page.evaluate(FIND_COLLISIONS) == [2, []]
+
+
+# The color of each side, and the share of the ring that the shades of two sides both cover.
+MEASURE_SHADES = """() => {
+  const shades = [...document.querySelectorAll('#ring .side .edge')];
+  const { width, height } = votesync.ring.svg.viewBox.baseVal;
+  let shared = 0;
+  for (let x = 0; x < width; x += 5) {
+    for (let y = 0; y < height; y += 5) shared += shades.filter((shade) => shade.isPointInStroke({ x, y })).length > 1;
+  }
+  return [shades.map((shade) => getComputedStyle(shade).stroke), (25 * shared) / (width * height)];
+}"""
+
+
+@pytest.mark.parametrize("sides", ["0,2/1,4/3", "0,2", "0/1,4/2,3"])
+def test_sides_that_cross_or_would_touch_differ_in_color_and_hardly_cover_each_other(open_page, tmp_path, sides):
+    page = open_with_faults(open_page, tmp_path, f"partition {sides}")
+    colors, shared = page.evaluate(MEASURE_SHADES)
+    assert len({*colors}) == len(colors) > 1
+    assert shared < 0.015

@@ -224,6 +224,25 @@ def test_no_label_collides_on_a_projector_or_a_phone(open_page, tmp_path, nodes)
         assert page.evaluate(COLLISIONS) == [], f"{width} by {height}"
 
 
+@pytest.mark.parametrize("nodes", [5, 9])
+def test_each_log_shows_its_last_round_although_all_end_at_different_rounds(open_page, tmp_path, nodes):
+    maker = FakeCluster(nodes)
+    maker.round(0)
+    ends = [1000 - 100 * node for node in range(nodes)]
+    for node, last in enumerate(ends):
+        role = {"role": "follower" if node else "leader", "leader": 0, "followers": {}}
+        log = {"last": last, "terms": [[1, 1]], "decided": 2, "voters": list(range(nodes)), "learners": []}
+        maker.log_event(node, "state", after=1000, **role, **log)
+    maker.fault(1, "cut", 1_000_000)
+    page = open_page(make_page(tmp_path, maker).as_uri())
+    page.evaluate("votesync.player.goTo(votesync.run.moments.at(-1))")
+    for node, last in enumerate(ends):
+        cell = page.locator(f'#logs [data-log="{node}"] .cell').last
+        expect(cell).to_have_attribute("data-round", str(last))
+        expect(cell).to_be_in_viewport(ratio=1)
+        assert cell.bounding_box()["width"] > 15
+
+
 def test_a_click_on_a_message_in_flight_shows_what_it_carries(open_page, made):
     page = open_page(made.as_uri())
     go_to(page, 2)

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import hashlib
 import json
-import math
 import re
 from base64 import b64encode
 from collections import defaultdict
@@ -17,7 +16,6 @@ from typing import Any, NamedTuple
 
 from votesync_cli.evidence.votelog.blocks import FileRound
 from votesync_cli.evidence.votelog.events import Ballot, Decided, Kept, Repaired
-from votesync_cli.evidence.votelog.fault_intervals import FaultPeriod
 from votesync_cli.evidence.votelog.timing import RoundSpan
 from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.verify.summary import summarize
@@ -26,7 +24,6 @@ from votesync_cli.views.timeline.modules import join_modules
 
 MAX_SHOWN_MESSAGES = 12  # messages of a round that are shown
 MAX_SHOWN_CHARS = 160  # characters of a message that are shown
-MAX_FAULT_ROWS = 8  # above the lanes; further faults only shade the lanes of their nodes
 ROW_MESSAGES = 10  # the index of the messages in the row of a round
 SAME_REPAIR_US = 200_000  # events of one node that are closer than this belong to one repair
 NOT_CHECKED_VERDICT = {"verdict": "", "text": "Not checked yet: votesync verify", "rules": []}
@@ -107,21 +104,9 @@ def describe_between_rounds(diagram: Timeline) -> dict[str, Any]:
             [lane, start, end - start, kind, text, links, int(is_open), down.verb if down else kind]
             for lane, start, end, kind, text, links, is_open, down in diagram.bands
         ],
-        "faults": _place_faults(diagram.faults),
+        "faults": [(period.start, None if period.is_open else period.end, period.title) for period in diagram.faults],
         "repairs": _list_repairs(diagram.lanes, points),
     }
-
-
-def _place_faults(periods: Iterable[FaultPeriod]) -> list[tuple[int, int | None, str, int]]:
-    """Return (start, end, title, row) for each fault, in the first row above the lanes that is free. An open one has no end."""
-    placed = []
-    row_ends: list[float] = []
-    for period in periods:
-        row = next((row for row, end in enumerate(row_ends) if end <= period.start), len(row_ends))
-        row_ends[row : row + 1] = [math.inf if period.is_open else period.end]
-        if row < MAX_FAULT_ROWS:
-            placed.append((period.start, None if period.is_open else period.end, period.title, row))
-    return placed
 
 
 def _list_repairs(lanes: Sequence[str], points: Iterable[DiagramPoint]) -> list[tuple[int, str]]:

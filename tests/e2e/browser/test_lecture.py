@@ -1,0 +1,168 @@
+"""Laws on the frames of a recorded lecture, as a projector of 1280 by 720 shows them to the class.
+
+`lecture.tar.gz` has `votes`, `faults.jsonl` and `output.txt` of a run of five nodes, a minute long. Its commands were:
+
+    pause leader; pause leader; unpause all
+    fault delay all 50ms; fault drop 4 30%; fault skew 2 +10s; kill 2; start 2
+    fault partition 0,2/1,4/3 --for 5s; fault partition 0,2; fault heal
+    fault cut 1:3 --for 1s; fault partition 1; fault partition 1/2; fault partition 1/2/3; fault heal
+    kill leader; start all; fault hold; fault timeout 3; fault heal; down
+"""
+
+import json
+import re
+import tarfile
+from pathlib import Path
+
+import pytest
+from playwright.sync_api import expect
+
+from votesync_cli.commands.app import app
+from votesync_cli.views.timeline.building import render_page_data
+
+# Only a live page has heartbeats, the presenter's buttons and the form for messages.
+LIVE = {
+    "lessons": [["first", "A lesson"]],
+    "cursor": 0,
+    "isForeign": False,
+    "hasClients": True,
+    "takesMessages": True,
+    "timing": {"heartbeatMs": 80},
+}
+NO_SERVER = """
+  globalThis.fetch = async () => Response.json({ can: true });
+  globalThis.EventSource = class extends EventTarget {};
+"""
+# `inspect()` draws a frame, and returns the visible texts of the document and of the canvases, each with its box.
+INSPECT = """() => {
+  let painted = [];
+  const { fillText } = CanvasRenderingContext2D.prototype;
+  CanvasRenderingContext2D.prototype.fillText = function (text, x, y) {
+    const ink = this.measureText(text);
+    const canvas = this.canvas.getBoundingClientRect();
+    const [left, right] = [-ink.actualBoundingBoxLeft, ink.actualBoundingBoxRight].map((dx) => canvas.left + x + dx);
+    const [top, bottom] = [-ink.actualBoundingBoxAscent, ink.actualBoundingBoxDescent].map((dy) => canvas.top + y + dy);
+    painted.push({ text, left, right, top, bottom, element: this.canvas });
+    fillText.call(this, text, x, y);
+  };
+  const listWritten = () => {
+    const scrolling = [...document.querySelectorAll('#entries, #faults, #raft')];
+    const clips = scrolling.map((each) => [each, each.getBoundingClientRect()]);
+    const walker = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
+    const range = document.createRange();
+    const written = [];
+    while (walker.nextNode()) {
+      const { data: text, parentElement: element } = walker.currentNode;
+      if (!text.trim()) continue;
+      range.selectNodeContents(walker.currentNode);
+      const clip = clips.find(([each]) => each.contains(element))?.[1] ?? { top: 0, bottom: innerHeight };
+      for (const { left, right, top, bottom, height } of range.getClientRects()) {
+        const margin = height / 6; // the box of a line is higher than its letters
+        const box = { left, right, top: Math.max(top + margin, clip.top), bottom: Math.min(bottom - margin, clip.bottom) };
+        if (box.top < box.bottom) written.push({ text, element, ...box });
+      }
+    }
+    return written;
+  };
+  globalThis.inspect = () => {
+    painted = [];
+    votesync.player.draw();
+    return [...painted, ...listWritten()];
+  };
+  globalThis.findOverlaps = (texts) => texts.flatMap((a, index) => texts.slice(0, index)
+    .filter((b) => a.left < b.right - 0.5 && b.left < a.right - 0.5 && a.top < b.bottom && b.top < a.bottom)
+    .map((b) => `"${a.text}" overlaps "${b.text}"`));
+  // Each moment at each of its stages and at its end, and every fifth round.
+  globalThis.visitFrames = function* () {
+    for (const scene of votesync.run.scenes.filter(({ number = 0 }) => number % 5 === 0)) {
+      const { stages, finishedAt, length } = votesync.animationOf(scene);
+      for (const ms of new Set([...stages, finishedAt + 1, length])) {
+        votesync.player.goTo(scene, ms);
+        yield [scene.start, ms];
+      }
+    }
+  };
+}"""
+CHECK_RING = """() => {
+  const problems = {};
+  let count = 0;
+  for (const frame of visitFrames()) {
+    const found = findOverlaps(inspect());
+    const legend = document.getElementById('ring-legend');
+    if (legend.scrollHeight > legend.clientHeight) found.push('the legend is cut off');
+    const { members, nodes } = votesync.player.picture.snapshot;
+    for (const id of members.filter((id) => nodes[id].last)) {
+      const cell = document.querySelector(`#logs [data-log="${id}"] [data-round="${nodes[id].last}"]`);
+      if (!cell) found.push(`the log of node ${id} lacks its last round`);
+    }
+    for (const problem of found) problems[problem] ??= frame;
+    count++;
+  }
+  return [count, problems];
+}"""
+# The whole run, and windows of 10 s and of 1 s. Return the overlaps, and the labels of the whole run.
+CHECK_LANES = """() => {
+  const { lanes, run } = votesync;
+  const problems = {};
+  for (const span of [1e6, 10e6]) {
+    for (let from = 0; from < run.end; from += span * 0.8) {
+      lanes.showRange(from, from + span);
+      for (const problem of findOverlaps(inspect())) problems[problem] ??= [from, span];
+    }
+  }
+  lanes.showRange(0, run.end);
+  const texts = inspect();
+  for (const problem of findOverlaps(texts)) problems[problem] = 'the whole run';
+  return [problems, texts.filter(({ element }) => element === lanes.canvas).map(({ text }) => text)];
+}"""
+
+
+@pytest.fixture(scope="module")
+def lecture(tmp_path_factory):
+    """The data of the page."""
+    run = tmp_path_factory.mktemp("lecture")
+    with tarfile.open(Path(__file__).with_name("lecture.tar.gz")) as archive:
+        archive.extractall(run, filter="data")
+    assert app(["timeline", "--run", str(run), "--html", str(run / "page.html")], standalone_mode=False) == 0
+    (data,) = re.findall(r'<script id="data" type="application/json">(.*?)</script>', (run / "page.html").read_text("utf-8"))
+    return json.loads(data)
+
+
+@pytest.fixture
+def page(open_page, lecture, tmp_path):
+    """The lecture on the page that its presenter had."""
+    path = tmp_path / "live.html"
+    path.write_text(render_page_data(lecture | {"live": LIVE | {"openedAt": lecture["began"]}}), "utf-8")
+    page = open_page("about:blank")
+    page.add_init_script(NO_SERVER)
+    page.goto(path.as_uri())
+    expect(page.locator("#orders")).to_be_visible()
+    page.evaluate("document.getElementById('watch').click()")
+    page.evaluate(INSPECT)
+    page.wait_for_function("() => document.body.dataset.mode === 'free'")
+    page.evaluate("votesync.ring.resize()")
+    return page
+
+
+def test_no_two_texts_overlap_and_each_log_shows_its_last_round(page):
+    count, problems = page.evaluate(CHECK_RING)
+    assert problems == {}
+    assert count > 200
+
+
+def test_no_two_texts_of_the_lanes_overlap_and_the_whole_run_has_each_label_in_full(page, lecture):
+    page.keyboard.press("l")
+    problems, labels = page.evaluate(CHECK_LANES)
+    assert problems == {}
+    titles = [title for _, _, title in lecture["between"]["faults"]]
+    assert len(titles) == 10
+    assert sorted(label for label in labels if label in titles) == sorted(titles)
+    assert (labels.count("paused"), labels.count("killed")) == (2, 2)
+
+
+def test_a_node_runs_again_in_a_moment_that_a_live_page_plays_at_once(lecture):
+    """Both resumed nodes log an election message first."""
+    moments = [(kind, text) for _, _, kind, _, _, text, *_ in lecture["states"]["moments"]]
+    resumed = [(kind, text.partition(".")[0]) for kind, text in moments if " is running" in text]
+    assert resumed[:2] == [("up", "Node 1 is running"), ("up", "Node 3 is running")]
+    assert {kind for kind, _ in resumed} == {"up"}
