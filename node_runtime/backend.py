@@ -288,11 +288,11 @@ class Backend:
 
     def _apply_node_faults(self, faults: NodeFaults) -> None:
         """Apply the faults that affect this node itself: its clock, its disks, its clients and its election timer."""
-        self._clock.set_skew(faults.skew)
+        self._clock.set_skew(int(1000 * faults.get("skew", 0)))
         if self._disks is not None:
-            self._disks.set_faults(faults.fsync, fails=faults.eio)
-        self.gateway.reject_clients(faults.move)
-        self._node.defer_input(HoldTimer(faults.hold))
+            self._disks.set_faults(int(1000 * faults.get("fsync", 0)), fails="eio" in faults)
+        self.gateway.reject_clients("move" in faults)
+        self._node.defer_input(HoldTimer("hold" in faults))
 
 
 def parse_membership_request(request: dict[str, Any]) -> MembershipRequest | None:

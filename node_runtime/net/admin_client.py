@@ -18,8 +18,8 @@ _MAX_PATH_BYTES = 100  # bytes of a socket path that work on every system (macOS
 _PRIME = 2**64 - 59  # the largest 64-bit prime
 _USAGE = """usage: python -m node_runtime ctl [--data-dir DIR] [--timeout SECONDS] COMMAND
   status | health | faults | heal [ID]
-  fault cut|delay|rate|drop|dup|reorder|skew|fsync|eio|move|hold|timeout
-        [--from IDS] [--to IDS] [--amount N] [--jitter MS] [--for-ms MS] [--seed N]
+  fault KIND [--from IDS] [--to IDS] [--amount N] [--jitter MS] [--for-ms MS] [--seed N]
+        (KIND is one of `votesync fault`, such as cut or delay, but not partition)
   '{"op": …}'   (one request as JSON)"""
 
 

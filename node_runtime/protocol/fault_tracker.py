@@ -9,7 +9,8 @@ from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from node_runtime.protocol.events import Event, Fault, Heal, Start
-from node_runtime.protocol.faults import LOCAL_KINDS, FaultRule, Injection, Route
+from node_runtime.protocol.fault_kinds import LOCAL_KINDS
+from node_runtime.protocol.faults import FaultRule, Injection, Route
 
 SAME_COMMAND_SECONDS = 1.0  # the time within which the rules of one command reach all nodes
 COMMAND_TIMEOUT_SECONDS = 3.0  # a node that has not followed a command after this time has missed it

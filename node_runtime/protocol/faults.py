@@ -11,17 +11,7 @@ from dataclasses import dataclass, field
 from itertools import product
 from typing import Any
 
-LOCAL_KINDS = frozenset({"skew", "fsync", "eio", "move", "hold", "timeout"})  # disturb the node itself, not its links
-_UNITS = {"delay": "ms", "rate": "Mbit/s", "skew": "ms", "fsync": "ms", "drop": "%", "dup": "%", "reorder": "%"}
-# What a fault of the nodes themselves affects. `{}` stands for the nodes.
-NODE_PLACES = {
-    "skew": "the clock of {}",
-    "fsync": "the journal of {}",
-    "eio": "when {} syncs the shared file",
-    "move": "the clients of {}",
-    "hold": "the election timer of {}",
-    "timeout": "of {}",
-}
+from node_runtime.protocol.fault_kinds import FAULT_KINDS, LOCAL_KINDS
 
 Nodes = tuple[int, ...]
 Route = tuple[Nodes, Nodes]  # the links from some nodes to others
@@ -175,7 +165,7 @@ class FaultRule:
     def _find_place(self) -> str:
         """Return the nodes or the links as `votesync fault` names those that it turns into these routes."""
         if self.kind in LOCAL_KINDS:
-            return NODE_PLACES[self.kind].format(join_ids(self.sources))
+            return FAULT_KINDS[self.kind].place.format(join_ids(self.sources))
         if self.groups:
             return " / ".join(map(join_ids, self.groups))
         routes = (self.injection and self.injection.routes) or ((self.sources, self.targets),)
@@ -200,9 +190,10 @@ class FaultRule:
 
 def format_amount(kind: str, amount: float, jitter: float = 0.0) -> str:
     """Return the amount of a fault with its unit, or nothing if its kind has no amount."""
-    unit = _UNITS.get(kind)
-    if unit is None:
+    declared = FAULT_KINDS.get(kind)  # a newer version may have logged a kind that this one does not know
+    if declared is None or declared.amount is None:
         return ""
+    unit = declared.amount.unit
     sign = "+" if kind in LOCAL_KINDS else ""
     text = f"{amount:{sign},.10g} {unit}"
     return f"{text} ± {jitter:,.10g} {unit}" if jitter else text

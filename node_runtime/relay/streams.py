@@ -32,7 +32,7 @@ from typing import cast
 from node_runtime.clock import steady_ticks
 from node_runtime.net.faults.delay_queue import DelayQueue
 from node_runtime.net.faults.rate_limit import ThrottledTransport
-from node_runtime.net.faults.rules import FaultRule
+from node_runtime.net.faults.rules import AppliedRule
 from node_runtime.relay import sockets
 from node_runtime.relay.framing import Chunk, MessageSplitter
 from node_runtime.relay.links import LinkTable
@@ -220,7 +220,7 @@ class Stream(asyncio.Protocol):
         if delay:
             self._delayed.put(now + delay, b"")
 
-    def _draw_hold(self, rules: list[FaultRule], now: int) -> int | None:
+    def _draw_hold(self, rules: list[AppliedRule], now: int) -> int | None:
         """Return for how many ticks `reorder` holds the stream back, or None if `drop` resets it."""
         rules = [rule for rule in rules if rule.fault.kind in ("drop", "reorder")]
         if not rules or now < self._next_draw:

@@ -12,10 +12,11 @@ from typing import Any, TypeVar
 
 from node_runtime.clock import steady_ticks
 from node_runtime.net.faults.store import FAULTS_FILE, load_faults, remove_faults, save_missed_heals
+from node_runtime.protocol.fault_kinds import FAULT_KINDS
 from node_runtime.protocol.fault_tracker import FaultTracker, list_faults
 from node_runtime.protocol.faults import FaultRule, join_ids
 from votesync_cli.advice import ProjectFlags, format_command
-from votesync_cli.chaos.fault_parser import FAULT_KINDS, TIMER_KINDS, Injection, Request, parse_fault
+from votesync_cli.chaos.fault_parser import ParsedFault, Request, parse_fault
 from votesync_cli.cluster.deploy.recreation import Cause, find_recreation
 from votesync_cli.cluster.engines.base import Engine, NodeStatus, ServiceState
 from votesync_cli.cluster.engines.node_status import (
@@ -84,16 +85,16 @@ def inject_fault(
     """
     nodes = [node.id for node in project.nodes]
     words = [_NAME.sub(lambda name: project.to_service_name(name[0]), word) for word in words]
-    injection = parse_fault(words, nodes, lambda role: resolve_role(engine, project, role))
+    parsed = parse_fault(words, nodes, lambda role: resolve_role(engine, project, role))
     if project.is_hand_written:
         raise no_links_error(project)
     if not allows_faults(project):
         raise CommandFailed(
             "Fault injection is off.", f"Turn it on with {format_command('up --faults')}; the cluster keeps its data."
         )
-    if injection.kind in TIMER_KINDS:
+    if FAULT_KINDS[parsed.kind].controls_timer:
         _check_timer_control(engine, project)
-    new = FaultRule.parse(identify_requests(injection)[0])
+    new = FaultRule.parse(identify_requests(parsed)[0])
     # Listing the faults takes a request to each node, which a fault with an amount does not need: it never replaces another.
     earlier = _EarlierFaults({}, {}, {}) if new.amount_text else _find_replaced_faults(engine, project, new)
     is_active = False
@@ -109,16 +110,16 @@ def inject_fault(
         options: Request = {} if seed is None else {"seed": seed}
         if seconds is not None:
             options["for_ms"] = seconds * 1000
-        requests = identify_requests(injection, is_repeated=bool(earlier.rules))
+        requests = identify_requests(parsed, is_repeated=bool(earlier.rules))
         applied, unreached = send_to_all_nodes(engine, project, [request | options for request in requests])
-    if injection.kind in TIMER_KINDS:  # only the named nodes matter
-        unreached = {name: why for name, why in unreached.items() if project.service(name).id in injection.groups[0]}
+    if FAULT_KINDS[parsed.kind].controls_timer:  # only the named nodes matter
+        unreached = {name: why for name, why in unreached.items() if project.service(name).id in parsed.groups[0]}
     replaced = [] if is_active or not applied else [fault for fault, _ in list_faults(earlier.rules)]
-    lines = _describe_injection(project, injection, seconds, applied, unreached, is_active=is_active)
+    lines = _describe_injection(project, parsed, seconds, applied, unreached, is_active=is_active)
     lines += [f"That replaces {fault.title}{_describe_time_left(fault)}." for fault in replaced]
     lines += _describe_unreached(project, unreached)
     titles = tuple(fault.title for fault in replaced)
-    return FaultDone(injection.describe(), applied, unreached, tuple(lines), seconds, replaced=titles)
+    return FaultDone(parsed.describe(), applied, unreached, tuple(lines), seconds, replaced=titles)
 
 
 @dataclass(frozen=True, slots=True)
@@ -160,7 +161,7 @@ def _find_replaced_faults(engine: Engine, project: ComposeProject, new: FaultRul
 
 def _describe_injection(
     project: ComposeProject,
-    injection: Injection,
+    parsed: ParsedFault,
     seconds: float | None,
     applied: Sequence[int],
     unreached: Mapping[str, str],
@@ -170,23 +171,23 @@ def _describe_injection(
     """Return the lines that say what was injected, or that this fault `is_active` already."""
     duration = "" if seconds is None else f" for {seconds:g} s"
     titles = {node.id: node.display_name for node in project.nodes}
-    text = injection.describe(titles.__getitem__, ", ")
+    text = parsed.describe(titles.__getitem__, ", ")
     if not applied:
         return ["No node accepted the fault."]
     if is_active:
         end = "has no end" if seconds is None else f"ends in {seconds:g} s"
-        subject = text if injection.kind == "cut" else f'fault "{text}"'
+        subject = text if parsed.kind == "cut" else f'fault "{text}"'
         return [f"The {subject} is already active, and {end}."]
-    if injection.kind == "partition":
+    if parsed.kind == "partition":
         down = {node.id for node in project.nodes if node.name in unreached}
-        return [f"Partitioned the cluster{duration}:", *_describe_partition(injection, titles, down)]
-    if injection.kind == "cut":
+        return [f"Partitioned the cluster{duration}:", *_describe_partition(parsed, titles, down)]
+    if parsed.kind == "cut":
         return [f"Cut {text.removeprefix('cut ')}{duration}."]
-    if injection.kind == "hold":
+    if parsed.kind == "hold":
         held = "every node" if len(applied) == len(titles) else format_nodes(applied)
         end = duration or f" until {format_command('fault heal hold')}"
         return [f"Holding the election timer of {held}{end}."]
-    if injection.kind == "timeout":
+    if parsed.kind == "timeout":
         return [f"Made {format_nodes(applied)} time out."]
     return [f"Injected {text}{duration}."]
 
@@ -223,7 +224,7 @@ def allows_faults(project: ComposeProject) -> bool:
     return all(service.environment.get("FAULTS") in ("1", "true") for service in disturbed)
 
 
-def _describe_partition(partition: Injection, titles: Mapping[int, str], down: set[int]) -> Iterator[str]:
+def _describe_partition(partition: ParsedFault, titles: Mapping[int, str], down: set[int]) -> Iterator[str]:
     """Yield a line for each side of a partition, and a warning if none has a majority of running nodes."""
     quorum = len(titles) // 2 + 1
     running_counts = [len({*group} - down) for group in partition.groups]
@@ -236,7 +237,7 @@ def _describe_partition(partition: Injection, titles: Mapping[int, str], down: s
         yield f"No side has {quorum} running nodes, so nothing can be decided until {remedy}."
 
 
-def identify_requests(fault: Injection, *, is_repeated: bool = False) -> list[Request]:
+def identify_requests(fault: ParsedFault, *, is_repeated: bool = False) -> list[Request]:
     """Return the requests of a fault that a person has named, with its identity and its title.
 
     A partition replaces earlier faults, and so does a fault that `is_repeated`.

@@ -9,25 +9,22 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from random import Random
 
-from node_runtime.net.faults.rules import LOCAL_KINDS
-from votesync_cli.chaos.fault_parser import FAULT_KINDS, TIMER_KINDS, Request
+from node_runtime.protocol.fault_kinds import FAULT_KINDS, LOCAL_KINDS, Amount
+from votesync_cli.chaos.fault_parser import Request
 from votesync_cli.result import Table
 
 NODE_KINDS = ("kill", "pause", "stop")
-CHAOS_KINDS = (*NODE_KINDS, "client", *(kind for kind in FAULT_KINDS if kind not in TIMER_KINDS))
+CHAOS_KINDS = (*NODE_KINDS, "client", *(kind.name for kind in FAULT_KINDS.values() if not kind.controls_timer))
+# The kinds without `--kinds`. Never change them or their order, not even for a new kind: every seed would get another schedule.
+DEFAULT_KINDS = (
+    *("kill", "pause", "stop", "client"),
+    *("partition", "cut", "delay", "rate", "drop", "dup", "reorder", "skew", "fsync", "eio", "move"),
+)
 TARGET_ROLES = ("leader", "holder")
 _TARGETS = ("one", "one", "leader", "leader", "holder", "holder", "minority", "minority", "majority", "all")
 _FIRST_FAULT_S = 0.5  # after the start of the run
 _GAP_S = (0.2, 2.0)  # between the starts of two faults; with these durations, about two are active at a time
 _DURATION_S = (0.5, 4.0)
-_PERCENTAGE_KINDS = ("drop", "dup", "reorder")
-_AMOUNTS: Mapping[str, Sequence[float]] = {
-    "delay": (5, 30, 100, 400),
-    "rate": (0.1, 0.5, 2, 10),
-    "fsync": (5, 50, 200, 500),
-    "skew": (-3_600_000, -2000, -200, 200, 2000, 3_600_000),
-    **dict.fromkeys(_PERCENTAGE_KINDS, (2, 10, 30, 60)),
-}
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,15 +57,15 @@ class PlannedFault:
         return self._describe("writer" if self.target == "holder" else self.target)
 
     def _describe(self, target: str) -> str:
-        detail = {
-            "delay": f" {self.amount:g} ± {self.jitter:g} ms",
-            "rate": f" {self.amount:g} Mbit/s",
-            "skew": f" {self.amount / 1000:+g} s",
-            "fsync": f" +{self.amount:g} ms",
-            "cut": f" ({self.way})",
-            **dict.fromkeys(_PERCENTAGE_KINDS, f" {self.amount:g} %"),
-        }
-        return f"{self.kind} {target}{detail.get(self.kind, '')}"
+        subject = f"{self.kind} {target}"
+        declared = _find_amount(self.kind)
+        if declared is None:
+            return f"{subject} ({self.way})" if self.kind == "cut" else subject
+        if self.kind == "skew":
+            return f"{subject} {self.amount / 1000:+g} s"
+        sign = "+" if self.kind in LOCAL_KINDS else ""
+        jitter = f" ± {self.jitter:g}" if declared.has_jitter else ""
+        return f"{subject} {sign}{self.amount:g}{jitter} {declared.unit}"
 
 
 def draw_chaos_plan(seed: int, seconds: float, nodes: int, clients: int, kinds: Sequence[str]) -> tuple[PlannedFault, ...]:
@@ -124,10 +121,10 @@ def fault_requests(fault: PlannedFault, targets: Sequence[int], nodes: Sequence[
         if not rest:  # isolate every node
             return [base | {"from": list(nodes), "to": list(nodes)}]
         return [base | {"from": affected, "to": rest}, base | {"from": rest, "to": affected}]
-    if fault.kind != "cut":
+    if declared := _find_amount(fault.kind):
         base["amount"] = fault.amount
-    if fault.kind == "delay":
-        base["jitter"] = fault.jitter
+        if declared.has_jitter:
+            base["jitter"] = fault.jitter
     outgoing = base | {"from": affected, "to": list(nodes)}
     incoming = base | {"from": rest, "to": affected}
     if not rest or fault.way == "out":
@@ -135,6 +132,11 @@ def fault_requests(fault: PlannedFault, targets: Sequence[int], nodes: Sequence[
     if fault.way == "in":
         return [incoming]
     return [outgoing, incoming]
+
+
+def _find_amount(kind: str) -> Amount | None:
+    """Return the declared amount of a kind, or None if it takes none, as `kill` does."""
+    return FAULT_KINDS[kind].amount if kind in FAULT_KINDS else None
 
 
 def _cycle_shuffled(rng: Random, items: Sequence[str]) -> Iterator[str]:
@@ -152,8 +154,9 @@ def _draw_fault(
     rng.shuffle(order)
     if kind == "client" and target in TARGET_ROLES:
         target = "one"
-    amount = float(rng.choice(_AMOUNTS[kind])) if kind in _AMOUNTS else 0.0
-    jitter = round(amount * rng.choice((0.1, 0.5, 1.0)), 1) if kind == "delay" else 0.0
+    declared = _find_amount(kind)
+    amount = float(rng.choice(declared.chaos_choices)) if declared else 0.0
+    jitter = round(amount * rng.choice((0.1, 0.5, 1.0)), 1) if declared and declared.has_jitter else 0.0
     way = rng.choice(("out", "in", "both")) if kind == "cut" else "both"
     return PlannedFault(number, start, duration, kind, target, tuple(order), rng.randrange(2**32), amount, jitter, way)
 

@@ -14,9 +14,9 @@ from typing import NamedTuple
 
 from node_runtime import platform
 from node_runtime.client.history import now_mono
+from node_runtime.protocol.fault_kinds import FAULT_KINDS
 from node_runtime.protocol.faults import FaultRule
 from votesync_cli.advice import format_command
-from votesync_cli.chaos.fault_parser import FAULT_KINDS
 from votesync_cli.chaos.inject import add_identity, nodes_with_role, send_to_all_nodes
 from votesync_cli.chaos.plan import TARGET_ROLES, PlannedFault, fault_requests, select_targets, starts_and_ends
 from votesync_cli.chaos.results import Outcome

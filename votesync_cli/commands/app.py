@@ -89,7 +89,7 @@ SYNONYMS = {
 
 def suggest_command(word: str) -> str:
     """Return the command that `word` probably stands for, or "" if none is similar."""
-    from votesync_cli.chaos.fault_parser import FAULT_KINDS  # here, so that other commands do not load it
+    from node_runtime.protocol.fault_kinds import FAULT_KINDS  # here, so that other commands do not load it
 
     synonyms = SYNONYMS | {name: f"fault {name}" for name in (*FAULT_KINDS, "heal")}
     word = word.lower()

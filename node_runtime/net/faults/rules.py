@@ -10,34 +10,20 @@ from collections.abc import Callable, Container, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from random import Random
-from typing import Any, NamedTuple
+from typing import Any
 
-from node_runtime.protocol.faults import LOCAL_KINDS as LOCAL_KINDS
-from node_runtime.protocol.faults import FaultRule as ReportedRule
-from node_runtime.protocol.faults import Injection
+from node_runtime.protocol.fault_kinds import FAULT_KINDS, LOCAL_KINDS, RULE_KINDS, FaultKind
+from node_runtime.protocol.faults import FaultRule, Injection
 from node_runtime.protocol.messages import NodeId
 
-KINDS = ("cut", "delay", "rate", "drop", "dup", "reorder", "skew", "fsync", "eio", "move", "hold", "timeout")
-_MESSAGE_KINDS = frozenset({"drop", "dup", "reorder"})
 MAX_RULES = 256
 _REORDER_DELAY = (2_000, 20_000)  # ticks for which a reordered message is held back
 _DUPLICATE_DELAY = (0, 5_000)  # ticks after which the second copy of a duplicated message follows
 _FIELDS = {"op", "kind", "from", "to", "amount", "jitter", "for_ms", "seed", "transport", "injection"}
-# kind -> unit, minimum and maximum of `amount`; None: the kind takes no amount
-_AMOUNT: dict[str, tuple[str, float, float] | None] = {
-    "cut": None,
-    "delay": ("milliseconds", 0, 60_000),
-    "rate": ("Mbit/s", 0.01, 10_000),
-    "drop": ("percent", 0, 100),
-    "dup": ("percent", 0, 100),
-    "reorder": ("percent", 0, 100),
-    "skew": ("milliseconds", -86_400_000, 86_400_000),
-    "fsync": ("milliseconds", 0, 1_000),
-    "eio": None,
-    "move": None,
-    "hold": None,
-    "timeout": None,
-}
+_UNIT_NAMES = {"ms": "milliseconds", "%": "percent"}
+
+# The faults that affect the node itself rather than its links: for each active kind, the sum of its amounts.
+NodeFaults = Mapping[str, float]
 
 
 class FaultError(ValueError):
@@ -71,19 +57,9 @@ class FaultRequest:
         """
         all_nodes = frozenset(nodes)
         kind = request.get("kind")
-        if kind not in KINDS:
-            raise FaultError(f"kind is {kind!r}. It must be one of {', '.join(KINDS)}.")
-        unknown = sorted(set(request) - _FIELDS)
-        if unknown:
-            raise FaultError(f"unknown field {unknown[0]!r}. A fault takes {', '.join(sorted(_FIELDS - {'op'}))}.")
-        if kind in LOCAL_KINDS and "to" in request:
-            raise FaultError(f"{_with_article(kind)} has no `to`. List the nodes to disturb in `from`.")
-        if "jitter" in request and kind != "delay":
-            raise FaultError(f"{_with_article(kind)} has no jitter. Only a delay takes one.")
-        if kind == "timeout" and request.get("for_ms") is not None:
-            raise FaultError("a timeout happens once, so it has no for_ms.")
-        if "transport" in request and (kind not in _MESSAGE_KINDS or not isinstance(request["transport"], bool)):
-            raise FaultError("transport must be true or false, and only drop, dup and reorder take it.")
+        if kind not in RULE_KINDS:
+            raise FaultError(f"kind is {kind!r}. It must be one of {', '.join(RULE_KINDS)}.")
+        _check_fields(request, FAULT_KINDS[kind])
         amount = _parse_amount(request, kind)
         sources = _parse_nodes(request, "from", all_nodes)
         targets = _parse_nodes(request, "to", all_nodes)
@@ -100,7 +76,7 @@ class FaultRequest:
 
 
 @dataclass(slots=True)
-class FaultRule:
+class AppliedRule:
     """An active fault on this node.
 
     It applies to messages to the peers in `sends_to`, drops messages from those in `ignores`, and expires at tick `until`.
@@ -130,7 +106,7 @@ class FaultRule:
         fault = self.fault
         route = (tuple(sorted(fault.sources)), tuple(sorted(fault.targets)))
         left_ms = None if self.until is None else max(0, self.until - now) // 1000
-        rule = ReportedRule(fault.kind, *route, fault.amount, fault.jitter, fault.is_transport, fault.injection, left_ms)
+        rule = FaultRule(fault.kind, *route, fault.amount, fault.jitter, fault.is_transport, fault.injection, left_ms)
         return rule.to_json() | {"id": self.number}
 
     def to_request(self, now: int) -> dict[str, Any]:
@@ -139,10 +115,10 @@ class FaultRule:
         request: dict[str, Any] = {"kind": fault.kind, "from": sorted(fault.sources)}
         if fault.kind not in LOCAL_KINDS:
             request["to"] = sorted(fault.targets)
-        if _AMOUNT[fault.kind] is not None:
+        if amount := FAULT_KINDS[fault.kind].amount:
             request["amount"] = fault.amount
-        if fault.kind == "delay":
-            request["jitter"] = fault.jitter
+            if amount.has_jitter:
+                request["jitter"] = fault.jitter
         if fault.is_transport:
             request["transport"] = True
         if fault.injection:
@@ -154,16 +130,6 @@ class FaultRule:
         return request
 
 
-class NodeFaults(NamedTuple):
-    """The faults that affect the node itself rather than its links."""
-
-    skew: int = 0  # ticks by which the clock is wrong
-    fsync: int = 0  # extra ticks for each fsync of the journal
-    eio: bool = False  # an fsync of the shared file fails
-    move: bool = False  # clients are rejected
-    hold: bool = False  # the election timer is held
-
-
 class LinkFaults:
     """The fault rules of one node. While `active` is false, no message needs to be checked."""
 
@@ -172,12 +138,12 @@ class LinkFaults:
         self._nodes = frozenset(nodes)
         self._seed = seed or 0
         self._count = 0
-        self._rules: list[FaultRule] = []
-        self._expired: list[FaultRule] = []
+        self._rules: list[AppliedRule] = []
+        self._expired: list[AppliedRule] = []
         self._last_due: dict[NodeId, int] = {}  # when the latest delayed message to each peer is due
         self.active = False
 
-    def add(self, fault: FaultRequest, now: int) -> FaultRule | None:
+    def add(self, fault: FaultRequest, now: int) -> AppliedRule | None:
         """Start a fault at tick `now`. Return its rule, or None if it does not affect this node.
 
         Raises: FaultError if too many faults are active.
@@ -198,7 +164,7 @@ class LinkFaults:
         seed = self._seed if fault.seed is None else fault.seed
         rng = Random(f"{seed}/{self._node}/{self._count}")
         until = None if fault.for_ms is None else now + int(fault.for_ms * 1000)
-        rule = FaultRule(self._count, fault, sends_to, ignores, until, rng)
+        rule = AppliedRule(self._count, fault, sends_to, ignores, until, rng)
         self._rules.append(rule)
         self.active = True
         return rule
@@ -207,18 +173,18 @@ class LinkFaults:
         """Return whether this node is among the sources of a fault."""
         return self._node in fault.sources
 
-    def heal(self, number: int | None = None) -> list[FaultRule]:
+    def heal(self, number: int | None = None) -> list[AppliedRule]:
         """Remove one rule, or all, and return them. Messages that are already held back still arrive."""
         removed = [rule for rule in self._rules if number is None or rule.number == number]
         self._rules = [rule for rule in self._rules if rule not in removed]
         return removed
 
-    def rules(self, now: int) -> list[FaultRule]:
+    def rules(self, now: int) -> list[AppliedRule]:
         """Return the active rules."""
         self._expire(now)
         return list(self._rules)
 
-    def take_expired(self, now: int) -> list[FaultRule]:
+    def take_expired(self, now: int) -> list[AppliedRule]:
         """Return the rules that have expired since the last call."""
         self._expire(now)
         ended = self._expired
@@ -230,11 +196,11 @@ class LinkFaults:
         self._expire(now)
         return any(rule.fault.kind == "cut" and peer in rule.sends_to for rule in self._rules)
 
-    def rules_to(self, peer: NodeId, now: int) -> list[FaultRule]:
+    def rules_to(self, peer: NodeId, now: int) -> list[AppliedRule]:
         """Return the active rules for what is sent to `peer`."""
         return [rule for rule in self.rules(now) if peer in rule.sends_to]
 
-    def plan_delays(self, peer: NodeId, now: int, rules: Iterable[FaultRule] | None = None) -> list[int]:
+    def plan_delays(self, peer: NodeId, now: int, rules: Iterable[AppliedRule] | None = None) -> list[int]:
         """Return the delay in ticks for each copy of a message to `peer`: [] drops it, and [0] sends it normally.
 
         Delayed messages keep their order, as on one TCP connection; only `reorder` and `dup` change it. If `rules` are
@@ -280,12 +246,11 @@ class LinkFaults:
 
     def node_faults(self, now: int) -> NodeFaults:
         """Return the combined effect of the active faults on the node itself."""
-        ticks = dict.fromkeys(LOCAL_KINDS, 0)
+        amounts: dict[str, float] = {}
         for rule in self.rules(now):
             if rule.fault.kind in LOCAL_KINDS:
-                ticks[rule.fault.kind] += int(rule.fault.amount * 1000)
-        kinds = {rule.fault.kind for rule in self._rules}
-        return NodeFaults(ticks["skew"], ticks["fsync"], "eio" in kinds, "move" in kinds, "hold" in kinds)
+                amounts[rule.fault.kind] = amounts.get(rule.fault.kind, 0) + rule.fault.amount
+        return amounts
 
     def _expire(self, now: int) -> None:
         expired = [rule for rule in self._rules if rule.has_expired(now)]
@@ -365,7 +330,7 @@ class FaultController:
         if not self._allowed:
             raise FaultError("fault injection is off. Start the cluster with `votesync up --faults`.")
         fault = FaultRequest.parse(request, self._nodes)
-        if fault.kind == "timeout":  # it happens once and leaves no rule; the caller passes it to the core
+        if FAULT_KINDS[fault.kind].is_instant:  # it leaves no rule, and the caller carries it out
             return {"ok": True, "applied": self._faults.is_source(fault), "fault": None}
         rule = self._faults.add(fault, now)
         self._on_change(self._faults.node_faults(now))
@@ -385,20 +350,39 @@ def _is_integer(value: object) -> bool:
 
 
 def _with_article(kind: str) -> str:
-    article = "an" if kind == "eio" else "a"
+    article = "an" if kind[0] in "aeiou" else "a"
     return f"{article} {kind}"
 
 
+def _check_fields(request: Mapping[str, Any], kind: FaultKind) -> None:
+    """Refuse the fields that this kind of fault does not take.
+
+    Raises: FaultError.
+    """
+    subject = _with_article(kind.name)
+    if unknown := sorted(set(request) - _FIELDS):
+        raise FaultError(f"unknown field {unknown[0]!r}. A fault takes {', '.join(sorted(_FIELDS - {'op'}))}.")
+    if kind.place and "to" in request:
+        raise FaultError(f"{subject} has no `to`. List the nodes to disturb in `from`.")
+    if "jitter" in request and not (kind.amount and kind.amount.has_jitter):
+        raise FaultError(f"{subject} has no jitter. Omit it.")
+    if kind.is_instant and request.get("for_ms") is not None:
+        raise FaultError(f"{subject} happens once, so it has no for_ms.")
+    if "transport" in request and not (kind.hits_messages and isinstance(request["transport"], bool)):
+        *others, last = (other.name for other in FAULT_KINDS.values() if other.hits_messages)
+        raise FaultError(f"transport must be true or false, and only {', '.join(others)} and {last} take it.")
+
+
 def _parse_amount(request: Mapping[str, Any], kind: str) -> float:
-    allowed = _AMOUNT[kind]
+    allowed = FAULT_KINDS[kind].amount
     if allowed is None:
         if "amount" in request:
             raise FaultError(f"{_with_article(kind)} has no amount. Omit it.")
         return 0.0
-    unit, minimum, maximum = allowed
+    unit = _UNIT_NAMES.get(allowed.unit, allowed.unit)
     if "amount" not in request:
-        raise FaultError(f"{_with_article(kind)} needs an amount of {minimum:g} to {maximum:g} {unit}.")
-    return _parse_number(request, "amount", minimum, maximum, unit, 0.0)
+        raise FaultError(f"{_with_article(kind)} needs an amount of {allowed.minimum:g} to {allowed.maximum:g} {unit}.")
+    return _parse_number(request, "amount", allowed.minimum, allowed.maximum, unit, 0.0)
 
 
 def _parse_number(

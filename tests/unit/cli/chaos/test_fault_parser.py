@@ -6,20 +6,21 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from node_runtime.net.faults.rules import KINDS, FaultRequest, LinkFaults
+from node_runtime.net.faults.rules import FaultRequest, LinkFaults
+from node_runtime.protocol.fault_kinds import FAULT_KINDS
 from node_runtime.protocol.faults import FaultRule
-from votesync_cli.chaos.fault_parser import EXAMPLES, FAULT_KINDS, Injection, parse_fault, parse_milliseconds
+from votesync_cli.chaos.fault_parser import ParsedFault, parse_fault, parse_milliseconds
 from votesync_cli.chaos.inject import add_identity, fault_table, identify_requests
 from votesync_cli.errors import UsageError
 
 FIVE = range(5)
 
 
-def parse(text: str, nodes: int = 5) -> Injection:
+def parse(text: str, nodes: int = 5) -> ParsedFault:
     return parse_fault(text.split(), range(nodes), {"leader": [2], "holder": [4], "minority": [0, 1]}.__getitem__)
 
 
-def dead_links(order: Injection, nodes: int = 5) -> set[tuple[int, int]]:
+def dead_links(order: ParsedFault, nodes: int = 5) -> set[tuple[int, int]]:
     """(from, to) of what the nodes themselves would drop of every message, or would not hear."""
     dead = set()
     every = [(a, b) for a in range(nodes) for b in range(nodes) if a != b]
@@ -141,6 +142,9 @@ def test_amounts(text, requests):
         ("skew 3", "a clock offset"),
         ("skew 3 0s", "a clock offset"),
         ("skew 3 soon", "a clock offset"),
+        ("skew 3 25h", "up to 24 hours"),
+        ("skew 3 1s±1s", "a clock offset"),
+        ("hold 0 1", "takes nodes"),
         ("skew x 1s", "no node"),
     ],
 )
@@ -153,8 +157,8 @@ def test_an_invalid_fault_is_rejected_with_a_reason_and_an_example(text, says):
 
 
 def test_every_example_works_on_three_nodes():
-    for kind, example in EXAMPLES.items():
-        assert parse_fault(example.split()[1:], range(3), lambda role: [0]).kind == kind
+    for name, kind in FAULT_KINDS.items():
+        assert parse_fault([name, *kind.examples[0].split()], range(3), lambda role: [0]).kind == name
 
 
 def test_roles_are_resolved_only_if_used():
@@ -168,23 +172,25 @@ NODES = st.sampled_from(["0", "4", "1,3", "leader", "cluster_sync_3", "all"])
 LINKS = NODES | st.builds("{}{}{}".format, st.sampled_from(["0", "0,1"]), st.sampled_from([":", "->", "<->"]), st.just("2"))
 PERCENTAGES = st.floats(0.001, 100).map("{:f}%".format)
 DELAYS = st.integers(0, 60_000).map("{}ms".format)
-ARGUMENTS = {
-    "partition": st.tuples(st.sampled_from(["0", "0,1/2", "leader/4", "1/2/3"])),
-    "cut": st.tuples(LINKS),
-    "delay": st.tuples(LINKS, DELAYS | st.builds("{}±{}".format, DELAYS, DELAYS)),
-    "rate": st.tuples(LINKS, st.integers(10, 10_000_000).map("{}kbit".format)),
-    "skew": st.tuples(NODES, st.builds("{}{}s".format, st.sampled_from("+-"), st.integers(1, 86_400))),
-    "fsync": st.tuples(NODES, st.integers(1, 1000).map("{}ms".format)),
-    **dict.fromkeys(("drop", "dup", "reorder"), st.tuples(LINKS, PERCENTAGES)),
-    **dict.fromkeys(("eio", "move", "hold", "timeout"), st.tuples(NODES)),
-}
+
+
+def draw_arguments(kind):
+    if kind.name == "partition":
+        return st.tuples(st.sampled_from(["0", "0,1/2", "leader/4", "1/2/3"]))
+    places = NODES if kind.place else LINKS
+    if kind.amount is None:
+        return st.tuples(places)
+    limits = kind.amount.minimum, kind.amount.maximum
+    numbers = st.floats(*limits).map(lambda number: round(number, 3)).filter(lambda number: number or kind.amount.may_be_zero)
+    amounts = numbers.map(lambda number: f"{abs(number) if number == 0 else number:f}{kind.amount.unit}")
+    return st.tuples(places, amounts | st.builds("{}±{}".format, amounts, amounts) if kind.amount.has_jitter else amounts)
 
 
 @pytest.mark.parametrize("kind", FAULT_KINDS)
 @settings(max_examples=30)
 @given(data=st.data())
 def test_a_fault_within_the_limits_is_accepted_by_the_command_and_by_a_node(kind, data):
-    order = parse_fault([kind, *data.draw(ARGUMENTS[kind])], FIVE, lambda role: [0])
+    order = parse_fault([kind, *data.draw(draw_arguments(FAULT_KINDS[kind]))], FIVE, lambda role: [0])
     kinds = {FaultRequest.parse(request, FIVE).kind for request in order.requests}
     assert kinds == {"cut" if kind == "partition" else kind}
 
@@ -226,10 +232,6 @@ def test_the_cuts_of_a_partition_are_listed_as_a_partition():
     assert one_way.rows[0][0] == "cut 0 -> 1,2"
 
 
-def test_the_command_line_knows_the_same_kinds_as_the_nodes():
-    assert set(FAULT_KINDS) == {"partition", *KINDS}
-
-
 @pytest.mark.parametrize("words", ["drop transport", "dup 1 transport 30%", "reorder 0<->1 30% transport"])
 def test_the_word_transport_reaches_every_request(words):
     plain = parse(words.replace("transport", ""))
@@ -246,7 +248,8 @@ def test_the_list_of_faults_tells_those_of_the_transport_apart():
 
 
 @pytest.mark.parametrize(
-    "words", [*(example.removeprefix("fault ") for example in EXAMPLES.values()), "cut 3<->0,1", "cut all", "drop 2 transport"]
+    "words",
+    [*(f"{name} {kind.examples[0]}" for name, kind in FAULT_KINDS.items()), "cut 3<->0,1", "cut all", "drop 2 transport"],
 )
 def test_the_rules_of_a_release_that_logs_no_title_get_the_words_of_the_command(words):
     fault = parse(words, 3 if "/" in words else 5)

@@ -1,5 +1,8 @@
 """The schedule of a chaos run: a pure function of its seed, within its time, with every kind and target in it."""
 
+import hashlib
+import json
+from dataclasses import astuple
 from pathlib import Path
 
 import pytest
@@ -7,8 +10,16 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from node_runtime.net.faults.rules import FaultRequest
-from votesync_cli.chaos.fault_parser import FAULT_KINDS
-from votesync_cli.chaos.plan import CHAOS_KINDS, PlannedFault, draw_chaos_plan, fault_requests, select_targets, starts_and_ends
+from node_runtime.protocol.fault_kinds import FAULT_KINDS
+from votesync_cli.chaos.plan import (
+    CHAOS_KINDS,
+    DEFAULT_KINDS,
+    PlannedFault,
+    draw_chaos_plan,
+    fault_requests,
+    select_targets,
+    starts_and_ends,
+)
 from votesync_cli.chaos.results import ChaosResult, Counts, Outcome, TimelineRow, find_inconclusive_reasons, timeline_table
 from votesync_cli.result import Table
 from votesync_cli.views.page import render_page_text as text_of
@@ -28,8 +39,11 @@ def test_each_seed_has_its_own_reproducible_schedule():
 
 
 def test_the_schedule_of_a_seed_never_changes():
-    """A seed in a bug report has to stay valid; if this changes on purpose, say so in the release notes."""
-    assert [(s.at, s.lasts, s.kind, s.target) for s in draw_chaos_plan(1, 60, 5, 5, CHAOS_KINDS)][:3] == [
+    """A seed in a bug report has to stay valid. The digest is that of 0.8.0."""
+    steps = [step for seed in range(20) for step in draw_chaos_plan(seed, 60, 5, 5, DEFAULT_KINDS)]
+    rows = [(astuple(step), step.text, fault_requests(step, [1], range(5))) for step in steps if step.kind in FAULT_KINDS]
+    assert hashlib.sha256(json.dumps([len(steps), rows], sort_keys=True).encode()).hexdigest()[:16] == "80c7d99fb831ad02"
+    assert [(step.at, step.lasts, step.kind, step.target) for step in draw_chaos_plan(1, 60, 5, 5, DEFAULT_KINDS)][:3] == [
         (0.5, 3.05, "partition", "minority"),
         (0.73, 1.02, "eio", "one"),
         (1.58, 3.21, "delay", "minority"),
@@ -53,8 +67,8 @@ def test_every_schedule_stays_within_its_time_and_valid_ranges(seed, seconds, no
 
 
 def test_a_minute_has_every_kind_and_every_target_and_faults_overlap():
-    steps = draw_chaos_plan(3, 60, 5, 5, CHAOS_KINDS)
-    assert {s.kind for s in steps} == set(CHAOS_KINDS)
+    steps = draw_chaos_plan(3, 60, 5, 5, DEFAULT_KINDS)
+    assert {s.kind for s in steps} == set(DEFAULT_KINDS)
     assert {s.target for s in steps} == {"one", "leader", "holder", "minority", "majority", "all"}
     assert sum(a.at < b.at < a.at + a.lasts for a in steps for b in steps) > len(steps) / 2
 

@@ -7,8 +7,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from node_runtime.net.faults.rules import (
-    KINDS,
-    LOCAL_KINDS,
     MAX_RULES,
     FaultController,
     FaultError,
@@ -16,6 +14,7 @@ from node_runtime.net.faults.rules import (
     LinkFaults,
     NodeFaults,
 )
+from node_runtime.protocol.fault_kinds import FAULT_KINDS, LOCAL_KINDS, RULE_KINDS
 
 NODES = range(3)
 MS = 1000  # ticks
@@ -52,8 +51,9 @@ def test_a_cut_is_directed_and_applies_at_both_ends():
 
 
 def test_only_a_cut_applies_at_the_receiver():
-    for kind in sorted({*KINDS} - {"cut", *LOCAL_KINDS}):
-        assert not faults_of(1, {"kind": kind, "amount": 100, "from": [0], "to": [1]}).active
+    for kind in sorted({*RULE_KINDS} - {"cut", *LOCAL_KINDS}):
+        amount = {"amount": FAULT_KINDS[kind].amount.maximum} if FAULT_KINDS[kind].amount else {}
+        assert not faults_of(1, {"kind": kind, **amount, "from": [0], "to": [1]}).active
 
 
 def test_a_fault_without_from_and_to_applies_to_every_link():
@@ -142,10 +142,10 @@ def test_no_fault_delivers_a_message_early_or_delays_it_forever(rules, times):
 
 def test_skews_add_up_and_do_not_affect_links():
     faults = faults_of(0, {"kind": "skew", "amount": -250, "from": [0]}, {"kind": "skew", "amount": 50, "for_ms": 10})
-    assert faults.node_faults(0).skew == -200 * MS
-    assert faults.node_faults(10 * MS).skew == -250 * MS
+    assert faults.node_faults(0) == {"skew": -200}
+    assert faults.node_faults(10 * MS) == {"skew": -250}
     assert faults.plan_delays(1, 0) == [0]
-    assert faults_of(1, {"kind": "skew", "amount": -250, "from": [0]}).node_faults(0).skew == 0
+    assert faults_of(1, {"kind": "skew", "amount": -250, "from": [0]}).node_faults(0) == {}
 
 
 def test_the_narrowest_rate_of_a_link_counts():
@@ -160,9 +160,9 @@ def test_the_narrowest_rate_of_a_link_counts():
 def test_faults_of_disks_and_clients_disturb_their_node_only():
     slow = {"kind": "fsync", "from": [0], "amount": 50}
     faults = faults_of(0, slow, slow, {"kind": "eio", "for_ms": 10}, {"kind": "move", "from": [1]})
-    assert faults.node_faults(0) == NodeFaults(fsync=100 * MS, eio=True)
-    assert faults.node_faults(10 * MS) == NodeFaults(fsync=100 * MS)
-    assert faults_of(1, {"kind": "move", "from": [1]}).node_faults(0) == NodeFaults(move=True)
+    assert faults.node_faults(0) == {"fsync": 100, "eio": 0}
+    assert faults.node_faults(10 * MS) == {"fsync": 100}
+    assert faults_of(1, {"kind": "move", "from": [1]}).node_faults(0) == {"move": 0}
     assert faults.plan_delays(1, 0) == [0]
 
 
@@ -259,7 +259,7 @@ def test_the_panel_restores_the_clock_after_a_skew_and_reports_expiry_once():
     assert panel.poll(9 * MS) == []
     assert [fault["kind"] for fault in panel.poll(10 * MS)] == ["skew"]
     assert panel.poll(11 * MS) == []
-    assert node_faults == [NodeFaults(skew=100 * MS), NodeFaults()]
+    assert node_faults == [{"skew": 100}, {}]
 
 
 def test_an_expired_fault_is_reported_even_if_a_message_noticed_it_first():
@@ -277,4 +277,4 @@ def test_a_hold_lasts_until_it_expires_and_a_timeout_leaves_no_fault():
     assert not faults.active
     panel.handle({"op": "fault", "kind": "hold", "for_ms": 5}, 0)
     panel.poll(5 * MS)
-    assert changes == [NodeFaults(hold=True), NodeFaults()]
+    assert changes == [{"hold": 0}, {}]
