@@ -93,8 +93,9 @@ class Lecture:
                 self.maker.log_event(node, "heal", fault=kind, detail=rule)
 
     def read_causes(self, directory):
-        """Return what the report says of the cause of each outage, without its lists of what was active."""
-        return [LIST_OF_ACTIVE.sub("", outage.cause).strip() for outage in self.maker.report(directory).outages]
+        """Return what the report says of the cause and the end of each outage, without its lists of what was active."""
+        outages = self.maker.report(directory).outages
+        return [LIST_OF_ACTIVE.sub("", f"{outage.cause} {outage.ending}") for outage in outages]
 
 
 @pytest.mark.parametrize("seed", range(2 * len(MILD_FAULTS)))

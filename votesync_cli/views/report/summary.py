@@ -153,10 +153,8 @@ def _describe_recovery(outage: Outage, origin: int) -> str:
         return "it lasted until the end of the run"
     if outage.losses:
         candidates = list(outage.losses[-1].remedies)
-    elif outage.causes:
+    else:  # of the other faults, only a held timer is known to prevent an election
         candidates = [*outage.causes, *(incident for incident in outage.active if incident.span.kind == "hold")]
-    else:
-        candidates = list(outage.active)
     steps = [(each.span.end, _describe_end(each, origin)) for each in candidates if _has_ended_by(each, outage.end)]
     if forced := outage.forced:
         steps.append((forced.t, f"node {forced.node} timed out on request at {format_seconds(forced.t - origin)}"))
