@@ -49,6 +49,9 @@ def test_a_second_up_only_starts_what_is_missing(cluster):
     assert len(cluster.processes()) == len(before)
     assert set(rest) <= set(cluster.processes()), "only the dead node was started"
     until(lambda: cluster.has_caught_up(1), "it catches up")
+    actions = max(cluster.directory.glob(".votesync/runs/2*/faults.jsonl"))
+    recorded = [json.loads(line) for line in actions.read_text("utf-8").splitlines()[-2:]]
+    assert [(row["verb"], row["what"]) for row in recorded] == [("kill", "cluster_sync_2"), ("start", "cluster_sync_2")]
 
 
 def test_the_commands_for_single_nodes(cluster):

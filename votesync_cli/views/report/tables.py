@@ -18,6 +18,7 @@ from votesync_cli.result import Table, plural
 from votesync_cli.verify.promises import promise_of
 from votesync_cli.verify.verdict import Status, Verdict
 from votesync_cli.views.report.clients import ClientStats, Overtaken
+from votesync_cli.views.report.event_rows import omit_refused_input
 from votesync_cli.views.report.model import RunReport
 from votesync_cli.views.stats import Distribution
 
@@ -304,8 +305,10 @@ def faults_table(model: RunReport) -> ShortenedTable:
 
 def events_table(model: RunReport) -> ShortenedTable:
     """Return a table of what happened between the rounds."""
-    rows = ({"at": format_time(event.t), "what": event.kind.replace("_", " "), "details": event.text} for event in model.events)
-    return _shorten(_build_table(rows, "what", "details"), MAX_EVENT_ROWS)
+    events, refusal_note = omit_refused_input(model.events)
+    rows = ({"at": format_time(event.t), "what": event.kind.replace("_", " "), "details": event.text} for event in events)
+    table, note = _shorten(_build_table(rows, "what", "details"), MAX_EVENT_ROWS)
+    return ShortenedTable(table, f"{refusal_note} {note}".strip())
 
 
 def highlights_table(model: RunReport, *, pictures: bool = True) -> ShortenedTable:
