@@ -62,7 +62,8 @@ class Counts:
 class ChaosResult:
     """The verdict. `violations` make it fail, `inconclusive_reasons` inconclusive. `report` is the output of `verify`.
 
-    `summary` is what `verify` says in one sentence, including what it could not check.
+    `summary` is what `verify` says in one sentence, including what it could not check. Without `has_vote_logs`, the counts of
+    leader changes, turns and restarts are not known.
     """
 
     seed: int
@@ -75,6 +76,7 @@ class ChaosResult:
     timeline: Table | None
     record: Path
     summary: str = ""
+    has_vote_logs: bool = True
 
     @property
     def verdict(self) -> str:
@@ -99,6 +101,9 @@ class ChaosResult:
     def page(self) -> tuple[PagePart, ...]:
         """The text output: that of `verify`, the timeline of a failure, the counts and the verdict."""
         counts = self.counts
+        logged = (
+            f", {counts.leader_changes} leader changes, {counts.turns_taken_over} turns taken over, {counts.restarts} restarts"
+        )
         timeline: tuple[PagePart, ...] = ()
         if self.timeline is not None:
             timeline = ("", "Timeline:", self.timeline)
@@ -107,8 +112,7 @@ class ChaosResult:
             *timeline,
             "",
             f"Injected {self.injected} of {len(self.outcomes)} faults in {self.seconds:g} s, {counts.under_load} under load.",
-            f"{counts.acked:,} messages acknowledged, {counts.leader_changes} leader changes, "
-            f"{counts.turns_taken_over} turns taken over, {counts.restarts} restarts.",
+            f"{counts.acked:,} messages acknowledged{logged if self.has_vote_logs else ''}.",
             *(f"FAIL: {what}" for what in self.violations),
             *(f"INCONCLUSIVE: {what}" for what in self.inconclusive_reasons),
             f"{self.verdict}: seed {self.seed}, recorded in {self.record}.",

@@ -151,3 +151,8 @@ def test_a_leader_that_joined_after_the_plan_was_drawn_is_no_target():
     step = next(step for step in draw_chaos_plan(5, 120, 3, 3, CHAOS_KINDS) if step.target == "leader")
     assert select_targets(step, {"leader": 2}, 3) == (2,)
     assert select_targets(step, {"leader": 5}, 3) == ()
+
+
+def test_the_result_has_no_figures_from_vote_logs_that_the_nodes_do_not_write():
+    result = ChaosResult(5, 60.0, (OUTCOME,), COUNTS, (), (), (), None, Path("r"), has_vote_logs=False)
+    assert result.page[-2] == f"{COUNTS.acked:,} messages acknowledged."
