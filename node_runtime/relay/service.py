@@ -12,6 +12,8 @@ import asyncio
 import contextlib
 import json
 import os
+import socket
+import stat
 import sys
 from asyncio import StreamReader, StreamReaderProtocol
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -29,6 +31,7 @@ from node_runtime.net.faults.store import FAULTS_FILE, load_faults, save_faults
 from node_runtime.net.listener import Listener
 from node_runtime.protocol.client_lines import hello_request
 from node_runtime.protocol.config import KEPT_LOG_FILE, Address, LinksConfig
+from node_runtime.protocol.layout import LINKS_HOST_FILE
 from node_runtime.protocol.messages import NodeId
 from node_runtime.protocol.text_lines import COMMITTED, SLEEP
 from node_runtime.protocol.votelog import encode
@@ -66,9 +69,9 @@ def main(env: Mapping[str, str]) -> int:
 
 async def _serve(config: LinksConfig, node_logs: Sequence[Path], *, probes: bool) -> None:
     ended = watch_for_shutdown()
-    is_first_start = os.fstat(STDOUT).st_size == 0
+    is_first_start = _record_start(config.data_dir)
     output = LogWriter(STDOUT)
-    text_log = _begin_text_log(config, output) if config.text_logs else None
+    text_log = _open_text_log(config, output, is_first_start=is_first_start) if config.text_logs else None
     write_records = output.write if text_log is None else text_log.write_silently
     traffic_log = TrafficLog(write_records)
     # Docker passes the name of a stopped container on to a name server that may never answer. Other lookups must not wait.
@@ -95,15 +98,32 @@ async def _serve(config: LinksConfig, node_logs: Sequence[Path], *, probes: bool
         output.close()
 
 
-def _begin_text_log(config: LinksConfig, output: LogWriter) -> TextLog:
-    """Return an empty log in the data directory, and say what this service is for.
+def _record_start(data_dir: str) -> bool:
+    """Record that this service was started, and return whether it is new, and not one that was restarted.
 
-    The records of an earlier start are removed: they would show messages and faults of nodes that no longer exist.
+    A new local process gets an empty file for its output. A new container gets a new host name.
+    """
+    path = Path(data_dir, LINKS_HOST_FILE)
+    host = os.fsencode(socket.gethostname())
+    is_same_host = False
+    with contextlib.suppress(OSError):  # without the file, each start counts as the first
+        is_same_host = path.exists() and path.read_bytes() == host
+        path.write_bytes(host)
+    output = os.fstat(STDOUT)
+    return output.st_size == 0 if stat.S_ISREG(output.st_mode) else not is_same_host
+
+
+def _open_text_log(config: LinksConfig, output: LogWriter, *, is_first_start: bool) -> TextLog:
+    """Return the log in the data directory, and say what this service is for.
+
+    Like the output of a service, the records outlast a restart. Those of a service that was removed are deleted: they would
+    show messages and faults of nodes that no longer exist.
 
     Raises: VoteLogUnavailableError, OSError.
     """
     path = Path(config.data_dir, KEPT_LOG_FILE)
-    path.unlink(missing_ok=True)
+    if is_first_start:
+        path.unlink(missing_ok=True)
     text_log = TextLog(str(path), output.write)
     output.write(b"The nodes reach each other through this service, which records their messages and can inject faults.\n")
     return text_log
