@@ -9,7 +9,7 @@ import typer
 from votesync_cli.advice import format_command, format_command_line
 from votesync_cli.cluster.engines.context import compose_sources, read_project_or_empty, warn_of_project_above
 from votesync_cli.cluster.project import journals
-from votesync_cli.cluster.project.services import describe_other_services
+from votesync_cli.cluster.project.services import ComposeProject, describe_other_services
 from votesync_cli.errors import UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.remove import remove_project
@@ -47,20 +47,32 @@ def down(
         journals.clear_member_count(project)
         journals.remove_markers(project)
     outcome = "nothing to remove"
+    has_removed_data = any(str(node.data_dir) in result.others for node in project.nodes)
     if removed:
         outcome = f"removed {plural(len(removed), 'service')}"
-    elif any(str(node.data_dir) in result.others for node in project.nodes):
-        outcome = "removed the journals"
-    has_journals = not all(map(journals.is_fresh, project.nodes))
+    elif has_removed_data:
+        outcome = "removed the nodes' data" if project.has_custom_nodes else "removed the journals"
     text = f"{project.name}: {outcome}."
     if project.services and project.output.exists():
         text += f" {project.output.relative_to(project.shared_dir.parent)} was kept."
-        if volumes and has_journals:
-            text += " Journals that lie outside of .votesync were kept too."
-        elif volumes:
-            text += f" The journals are gone: continue it with {format_command('recover')},"
-            text += f" or start again with {format_command('up --fresh')}."
+        if volumes:
+            text += f" {_describe_remaining_data(project)}"
     if run is not None:
         text += f"\nThe run was recorded: {format_command_line(f'runs show {run.name}')}"
     facts = {"project": project.name, "removed": removed, "also": list(result.others)}
     return Said("down", text, facts | {"run": run.name if run is not None else None})
+
+
+def _describe_remaining_data(project: ComposeProject) -> str:
+    """Return a sentence about what is left of the nodes' data after `down -v`, and about how to go on with the file."""
+    has_data = not all(map(journals.is_fresh, project.nodes))
+    start_over = format_command("up --fresh")
+    if not project.has_custom_nodes:
+        if has_data:
+            return "Journals that lie outside of .votesync were kept too."
+        return f"The journals are gone: continue it with {format_command('recover')}, or start again with {start_over}."
+    if has_data:
+        return "The nodes' data that lies outside of .votesync was kept too."
+    if journals.find_lost_journals(project):
+        return f"The nodes' data is gone: start again with {start_over}."
+    return f"{format_command('up')} continues it, and {start_over} starts again."

@@ -80,8 +80,6 @@ def test_the_commands_work_as_far_as_the_nodes_tell(running):
         assert [part for part in ("without a leader", "NOT CHECKED", "terms led", "No round was") if part in report] == []
     run("down")
     assert "fault injected: delay 1 ms on every link of 0" in run("tail", "--run", "latest").stdout
-    assert "was not written by this cluster" in run("up", code=1).stderr  # these nodes have kept nothing to go on with
-    run("up", "--fresh")
 
 
 @pytest.mark.long

@@ -15,7 +15,7 @@ from pathlib import Path
 from node_runtime import platform
 from node_runtime.file_system import find_relative_path, identify_path, is_deleted_file, is_inside, remove_tree
 from node_runtime.output_lock import has_other_writer, is_locked
-from node_runtime.protocol.layout import MARKER_DIR
+from node_runtime.protocol.layout import LINKS_HOST_FILE, MARKER_DIR
 from votesync_cli.cluster.project.project_files import (
     HISTORY_DIR,
     MEMBERS_FILE,
@@ -44,9 +44,27 @@ def find_outputs(project: ComposeProject) -> list[Path]:
 
 
 def find_lost_journals(project: ComposeProject) -> tuple[int, ...]:
-    """Return the nodes that have no journal, although their marker files say that they had one."""
+    """Return the nodes that have no journal, although their marker files say that they had one.
+
+    Custom nodes write no marker files. All of them count as lost if there is a file, and nothing is left of the cluster that
+    wrote it.
+    """
+    if project.has_custom_nodes and file_size(project.output) and not _has_custom_cluster(project):
+        return tuple(node.id for node in project.nodes)
     marked = _marked_nodes(project)
     return tuple(node.id for node in project.nodes if is_fresh(node) and f"node_{node.id}" in marked)
+
+
+def _has_custom_cluster(project: ComposeProject) -> bool:
+    """Return whether custom nodes still have all that they have kept, which may be nothing: many need only the file."""
+    directories = [node.data_dir for node in project.nodes if node.data_dir is not None]
+    if not directories or not all(map(is_fresh, project.nodes)):
+        return True
+    if not any(map(os.path.isdir, directories)):
+        return False
+    # `generate` creates empty directories too, so a start has to be on record.
+    links_dir = None if project.links is None else project.links.data_dir
+    return links_dir is None or os.path.exists(links_dir / LINKS_HOST_FILE) or bool(_read_member_counts(project.state_dir))
 
 
 def has_votesync_data(project: ComposeProject) -> bool:
@@ -164,6 +182,8 @@ def remove_journals(project: ComposeProject) -> list[str]:
 
     Raises: EnvironmentFault.
     """
+    if project.has_custom_nodes and all(map(is_fresh, project.nodes)):
+        return []  # their empty directories show that they can continue the file
     directories = [*_data_dirs(project).values(), RecoveryDir(project).path]
     removed = [path for path in directories if path.exists() and is_inside(path.resolve().parent, project.state_dir)]
     if removed:
@@ -192,12 +212,12 @@ def _planned_moves(project: ComposeProject, stamp: str) -> Iterator[tuple[Path, 
 
 
 def _data_dirs(project: ComposeProject) -> dict[str, Path]:
-    """Return the nodes' data directories by service, including unused ones of nodes that are no longer in the file."""
+    """Return the data directories of the nodes and the links by service, also those of nodes that are no longer in the file."""
     if not project.nodes:
         return {}
     directories = (project.state_dir / "data").glob("cluster_sync_*")
     unused = {path.name: path for path in sorted(directories) if not _is_locked(path)}
-    return unused | {node.name: node.data_dir for node in project.nodes if node.data_dir is not None}
+    return unused | {service.name: service.data_dir for service in project.services if service.data_dir is not None}
 
 
 def _markers_dir(project: ComposeProject) -> Path:

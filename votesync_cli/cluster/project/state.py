@@ -6,7 +6,7 @@ prevents, so a lesser problem never hides a greater one.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import Enum, IntEnum
 from typing import NamedTuple
@@ -109,6 +109,11 @@ class Survey:
     is_compacted: bool = False
     compacted_bytes: int = 0  # the beginning of the file that no journal has any more
 
+    @property
+    def data_name(self) -> str:
+        """What messages call the content of the nodes' data directories."""
+        return "nodes' data" if self.has_custom_nodes else "journals"
+
 
 class ProjectDiagnosis(NamedTuple):
     """The state of a project, why it is in it, and what to do next. `is_serving` is True while a node is healthy."""
@@ -167,7 +172,17 @@ class _Advice:
 def decide_state(survey: Survey) -> ProjectDiagnosis:
     """Return the state of a surveyed project, with one explanation and one next step."""
     advice = _Advice(survey)
-    rules = (_find_conflicts, _find_lost_data, _find_wrong_settings, _find_obstacles, _describe_ordinary_state)
+    rules: Sequence[Callable[[Survey, _Advice], Iterator[ProjectDiagnosis]]]
+    rules = (
+        _find_conflicts,
+        _find_lost_data,
+        _find_wrong_settings,
+        _find_obstacles,
+        _find_service_problems,
+        _describe_ordinary_state,
+    )
+    if survey.has_custom_nodes:
+        rules = (_find_conflicts, _find_custom_data_problems, _find_service_problems, _describe_custom_state)
     first = next(diagnosis for rule in rules for diagnosis in rule(survey, advice))
     return first._replace(is_serving=bool(survey.healthy))
 
@@ -184,7 +199,7 @@ def _find_conflicts(survey: Survey, advice: _Advice) -> Iterator[ProjectDiagnosi
     if survey.other_user is not None:
         name = f" ({survey.other_user})" if survey.other_user else ""
         stop = f"Run {format_command(f'down -p {quote_word(survey.other_user)}')}" if survey.other_user else "Stop it"
-        explanation = f"Another cluster{name} is using the journals in this directory."
+        explanation = f"Another cluster{name} is using the {survey.data_name} in this directory."
         yield ProjectDiagnosis(ProjectState.IN_USE, explanation, f"{stop} first, or use another directory.")
     if survey.file_in_use:
         explanation = f"Nodes of another cluster are writing {survey.file_in_use}."
@@ -198,18 +213,25 @@ def _find_conflicts(survey: Survey, advice: _Advice) -> Iterator[ProjectDiagnosi
         yield ProjectDiagnosis(ProjectState.OTHER_IMPLEMENTATION, explanation, f"Use another directory. {advice.start_over}")
 
 
+def _find_custom_data_problems(survey: Survey, advice: _Advice) -> Iterator[ProjectDiagnosis]:
+    """Yield the states in which custom nodes would start on data that does not fit. Those that exist decide for themselves."""
+    if survey.has_services:
+        return
+    if survey.lost:
+        explanation = f"{survey.file} was not written by this cluster, or what its nodes kept in DATA_DIR was taken away."
+        step = f"Restore that from a backup. {advice.start_over}"
+        yield ProjectDiagnosis(ProjectState.CUSTOM_DATA_LOST, explanation, step)
+    if survey.has_journals and not survey.is_resized and survey.members not in (0, survey.nodes):
+        explanation = f"The nodes' data belongs to a cluster of {survey.members} nodes, not {survey.nodes}."
+        step = f"Run {advice.up(nodes=survey.members)}. {advice.start_over}"
+        yield ProjectDiagnosis(ProjectState.OTHER_SIZE, explanation, step)
+
+
 def _find_lost_data(survey: Survey, advice: _Advice) -> Iterator[ProjectDiagnosis]:
     """Yield the states in which the file and the journals do not belong together."""
     is_file_alone = survey.file_size > 0 and not survey.has_journals
     orphaned = f"{survey.file} was not written by this cluster, or its journals were taken away."
     missing = f"The journal of {_name_nodes(survey.lost)} is missing or unusable" if survey.lost else "Journals are missing"
-    if survey.has_custom_nodes:
-        if not survey.has_services and (is_file_alone or survey.lost):  # custom nodes that run decide for themselves
-            explanation = orphaned if is_file_alone else f"{missing}."
-            yield ProjectDiagnosis(
-                ProjectState.CUSTOM_DATA_LOST, explanation, f"Restore .votesync from a backup. {advice.start_over}"
-            )
-        return
     if survey.file_size < survey.compacted_bytes:
         yield ProjectDiagnosis(
             ProjectState.BACKUP_NEEDED,
@@ -250,7 +272,7 @@ def _find_wrong_settings(survey: Survey, advice: _Advice) -> Iterator[ProjectDia
         explanation = "The cluster was recovered, but the compose file still describes the old one."
         yield ProjectDiagnosis(ProjectState.OLD_GENERATION, explanation, survey.generation_hint)
     members = survey.members
-    if not survey.has_journals or not members or (survey.has_custom_nodes and survey.has_services):
+    if not survey.has_journals or not members:
         return
     if not survey.is_resized and members != survey.nodes:
         explanation = f"The journals belong to a cluster of {members} nodes, not {survey.nodes}."
@@ -265,7 +287,7 @@ def _find_wrong_settings(survey: Survey, advice: _Advice) -> Iterator[ProjectDia
 
 def _find_obstacles(survey: Survey, advice: _Advice) -> Iterator[ProjectDiagnosis]:
     """Yield the states in which the cluster can start, but perhaps not all of its nodes can work."""
-    if survey.lost and not survey.has_custom_nodes:
+    if survey.lost:
         commands = [format_command(f"replace {node}") for node in survey.lost]
         if not survey.healthy:
             commands.insert(0, advice.up(" --no-wait"))
@@ -283,6 +305,10 @@ def _find_obstacles(survey: Survey, advice: _Advice) -> Iterator[ProjectDiagnosi
         yield ProjectDiagnosis(
             ProjectState.ELECTIONS_HELD, "No leader can be elected: `fault hold` holds every election timer.", heal
         )
+
+
+def _find_service_problems(survey: Survey, advice: _Advice) -> Iterator[ProjectDiagnosis]:
+    """Yield the states that prevent nothing, but in which services do not work as the user may expect."""
     if survey.misplaced:
         explanation = (
             f"{survey.misplaced[0]} uses other directories than the project's, which were moved, restored or deleted after it"
@@ -303,7 +329,8 @@ def _find_obstacles(survey: Survey, advice: _Advice) -> Iterator[ProjectDiagnosi
         explanation = f"Stopped nodes start again with their faults: {', '.join(survey.stored_faults)}."
         yield ProjectDiagnosis(ProjectState.FAULTS_STORED, explanation, f"To end them, run {format_command('fault heal')}.")
     if survey.is_hard_linked and survey.healthy:
-        explanation = "The journals have hard links, as after `cp -al`. That copy changes with them, so it is no backup."
+        subject = "The nodes' files" if survey.has_custom_nodes else "The journals"
+        explanation = f"{subject} have hard links, as after `cp -al`. That copy changes with them, so it is no backup."
         step = f"To separate the two, run {format_command('stop all')}, then {advice.up()}."
         yield ProjectDiagnosis(ProjectState.HARD_LINKED, explanation, step)
 
@@ -320,6 +347,15 @@ def _describe_ordinary_state(survey: Survey, advice: _Advice) -> Iterator[Projec
         explanation = f"The cluster still has a majority: {members} of its {members} nodes have intact journals."
         yield ProjectDiagnosis(ProjectState.STOPPED, explanation, start)
     yield ProjectDiagnosis(ProjectState.NEW, "There is nothing to recover: no node has written anything.", start)
+
+
+def _describe_custom_state(survey: Survey, advice: _Advice) -> Iterator[ProjectDiagnosis]:
+    if survey.healthy:
+        yield ProjectDiagnosis(ProjectState.RUNNING, f"Node {survey.healthy[0]} is healthy.", f"See {format_command('ps')}.")
+    start = f"Start the nodes with {advice.up()}."
+    if survey.has_journals or survey.file_size:
+        yield ProjectDiagnosis(ProjectState.STOPPED, "The nodes can continue with their data.", start)
+    yield ProjectDiagnosis(ProjectState.NEW, "No node has written anything.", start)
 
 
 def _name_nodes(nodes: tuple[int, ...]) -> str:

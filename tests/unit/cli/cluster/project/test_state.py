@@ -117,3 +117,9 @@ def test_every_refusal_offers_a_way_on_that_keeps_the_data(diagnoses):
         assert re.search("`votesync |backup|another directory|GENERATION", advice), diagnosis
         assert "--fresh" not in advice, diagnosis
         assert diagnosis.explanation.endswith("."), diagnosis
+
+
+def test_custom_nodes_are_told_nothing_of_journals_leaders_or_recovery(decisions):
+    for survey, diagnosis in decisions:
+        if survey.has_custom_nodes:
+            assert not re.search("journal|leader|majority|recover", str(diagnosis)), survey
