@@ -19,15 +19,20 @@ from node_runtime import platform
 
 # A suggested command in a text: in backticks, or from a colon or an indentation to the end of the line or a wide gap.
 COMMAND_PATTERN = re.compile(r"`votesync [^`]+`|(?:(?<=: )|(?<=  ))votesync(?: \S+)+")
+_QUOTED = re.compile(r"""(['"]).*?\1""")
 
 
 @dataclass(frozen=True, slots=True)
 class ProjectFlags:
-    """The options that select a project and its engine; None where the default is right."""
+    """The options that select a project and its engine; None where the default is right.
+
+    `node_options` are those that name a custom node, as they are typed, while the compose file may not have them yet.
+    """
 
     project: str | None = None
     file: Path | None = None
     engine: str | None = None
+    node_options: tuple[str, ...] = ()
 
 
 _of_this_thread: ContextVar[ProjectFlags] = ContextVar("project_flags")
@@ -55,7 +60,10 @@ def format_command_line(words: str, flags: ProjectFlags | None = None) -> str:
     """Return `votesync` with these words and the options that select the project. An option among the words is not repeated."""
     flags = flags or get_project_flags()
     options = {"-p": flags.project, "--file": flags.file, "--engine": flags.engine}
-    added = [f"{name} {quote_word(value)}" for name, value in options.items() if value and name not in words.split()]
+    given = _QUOTED.sub("", words).split()  # the command of a custom node may have a -p of its own
+    added = [f"{name} {quote_word(value)}" for name, value in options.items() if value and name not in given]
+    if given[:1] == ["up"]:
+        added = [option for option in flags.node_options if option.split()[0] not in given] + added
     return " ".join(["votesync", words, *added])
 
 

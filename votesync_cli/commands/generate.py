@@ -12,7 +12,7 @@ from votesync_cli.cluster.engines.context import in_current_directory
 from votesync_cli.cluster.engines.selection import recorded_engine
 from votesync_cli.cluster.project.compose.sources import FILE_NAMES
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.cluster.project.spec import flag_of
+from votesync_cli.cluster.project.spec import format_option
 from votesync_cli.commands.options import ClusterOptions, ForceOption
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.draft import draft_compose_file, save_draft, write_compose_file
@@ -51,7 +51,7 @@ def generate(
         write_compose_file(draft)
         write_standalone_files(project, project.source_dir)
     if draft.reset:
-        flags = " ".join(_format_option(name, value) for name, value in draft.reset.items())
+        flags = " ".join(format_option(name, value) for name, value in draft.reset.items())
         print_progress(f"note: `generate` starts from the defaults, so these stored settings were reset: {flags}")
     count = len(project.nodes)
     lines = [f"{project.file.name} describes {plural(count, 'node')} and {plural(len(project.clients), 'client')}."]
@@ -61,14 +61,6 @@ def generate(
             lines.append("Compose shows the votes as JSON. For sentences, generate with --logs text.")
         lines.append("For a project that needs only Docker, also in a clone, add --standalone.")
     return Said("generate", "\n".join(lines), {"file": str(project.file), "nodes": count, "written": draft.needs_write})
-
-
-def _format_option(name: str, value: object) -> str:
-    """Return a stored setting as it is typed."""
-    if isinstance(value, bool):
-        return flag_of(name) if value else f"--no-{name}"
-    text = f"{value:g}" if isinstance(value, float) else str(value)
-    return f"{flag_of(name)} {quote_word(text)}"
 
 
 def _suggest_next_steps(global_options: GlobalOptions, project: ComposeProject) -> list[str]:

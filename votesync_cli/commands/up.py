@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Annotated
 
 import typer
 
 from votesync_cli.advice import advise_for
 from votesync_cli.cluster.engines.context import in_current_directory, open_engine, warn_of_project_above
+from votesync_cli.cluster.project.spec import format_option
 from votesync_cli.cluster.project.state import Intent, ProjectState
 from votesync_cli.commands.options import ClusterOptions, ForceOption, parse_timeout, starting_option
 from votesync_cli.global_options import GlobalOptions
@@ -18,6 +20,8 @@ from votesync_cli.progress import print_progress
 from votesync_cli.result import CommandResult, Said
 from votesync_cli.views.start_summary import describe_plan, summarize_start
 from votesync_cli.views.steps import show_steps
+
+_NODE_OPTIONS = ("node", "node_image", "node_protocol")
 
 
 def up(
@@ -58,19 +62,29 @@ def up(
     """
     if cluster or force or fresh:
         global_options = in_current_directory(global_options)
-    if dry_run:
-        draft = draft_compose_file(global_options, cluster, force=force, fresh=fresh)
-        project = draft.project
-        with open_engine(global_options, project) as engine:
-            diagnosis = diagnose_project(engine, project)
-            if diagnosis.state is ProjectState.OTHER_ENGINE:  # the plan would be for the wrong engine
-                diagnosis.require(Intent.DISCARD)
-            if diagnosis.prevents(choose_intent(engine, fresh=fresh, wait=wait)):
-                print_progress(f"note: `up` would refuse. {diagnosis}")
-            return describe_plan(project.name, engine.name, plan_start(engine, global_options, draft))
-    warn_of_project_above(global_options)
-    with show_steps(global_options), advise_for(global_options.project_flags):
-        started = start_cluster(
-            global_options, cluster, force=force, timeout=timeout, wait=wait, rollback=rollback, fresh=fresh
-        )
+    # If `up` fails, the compose file does not name the user's node, so a suggested `up` has to.
+    node_options = tuple(format_option(name, cluster[name]) for name in _NODE_OPTIONS if cluster.get(name) is not None)
+    with advise_for(replace(global_options.project_flags, node_options=node_options)):
+        if dry_run:
+            return _show_plan(global_options, cluster, force=force, fresh=fresh, wait=wait)
+        warn_of_project_above(global_options)
+        with show_steps(global_options):
+            started = start_cluster(
+                global_options, cluster, force=force, timeout=timeout, wait=wait, rollback=rollback, fresh=fresh
+            )
     return summarize_start(started)
+
+
+def _show_plan(
+    global_options: GlobalOptions, cluster: ClusterOptions, *, force: bool, fresh: bool, wait: bool
+) -> CommandResult:
+    """Return what `up` would change, and print a note if it would refuse."""
+    draft = draft_compose_file(global_options, cluster, force=force, fresh=fresh)
+    project = draft.project
+    with open_engine(global_options, project) as engine:
+        diagnosis = diagnose_project(engine, project)
+        if diagnosis.state is ProjectState.OTHER_ENGINE:  # the plan would be for the wrong engine
+            diagnosis.require(Intent.DISCARD)
+        if diagnosis.prevents(choose_intent(engine, fresh=fresh, wait=wait)):
+            print_progress(f"note: `up` would refuse. {diagnosis}")
+        return describe_plan(project.name, engine.name, plan_start(engine, global_options, draft))

@@ -16,7 +16,7 @@ from node_runtime.errors import ConfigError
 from node_runtime.protocol.config import Address, NodeConfig, TlsFiles, Tunables, format_links, format_peers, format_variable
 from node_runtime.protocol.layout import MARKER_DIR
 from node_runtime.protocol.messages import MAX_NODES
-from votesync_cli.advice import format_command
+from votesync_cli.advice import format_command, quote_word
 from votesync_cli.errors import UsageError, check_range
 
 CLIENT_PORT = 5000
@@ -354,6 +354,13 @@ def flag_of(name: str) -> str:
     return "--" + name.lower().replace("_", "-").removesuffix("-ms")
 
 
+def format_option(name: str, value: object) -> str:
+    """Return a setting as it is typed on the command line."""
+    if isinstance(value, bool):
+        return flag_of(name) if value else OPTIONS[name].metadata.get("usage", f"/--no-{flag_of(name)[2:]}").partition("/")[2]
+    return f"{flag_of(name)} {quote_word(format_variable(value))}"
+
+
 def build_spec(
     settings: Mapping[str, Any], options: Mapping[str, Any], *, cluster: str, image: str, uid: int, gid: int
 ) -> ClusterSpec:
@@ -374,10 +381,10 @@ def build_spec(
         return ClusterSpec(cluster=cluster, image=image, uid=uid, gid=gid, **values)
     except (TypeError, AttributeError, ValueError):
         _check_option_types(options)
-        raise UsageError(
-            "The settings under x-votesync in the compose file are damaged.",
-            f"Recreate the file with {format_command('generate --force')}.",
-        ) from None
+        hint = f"Recreate the file with {format_command('generate --force')}."
+        if settings.get("node") or settings.get("node_image"):  # that command would replace the user's node
+            hint = "Correct them, or write the file again with the options that you used, and --force."
+        raise UsageError("The settings under x-votesync in the compose file are damaged.", hint) from None
 
 
 def _check_option_types(options: Mapping[str, Any]) -> None:
