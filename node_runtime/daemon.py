@@ -80,6 +80,7 @@ def run(config: NodeConfig) -> int:
             f"votesync node: PEERS does not list node {config.node}, so it waits until the cluster adds it. If it is one of the"
             " first nodes, stop it and list it in PEERS.\n"
         )
+    _warn_of_other_port(config)
     node = Node(config, core, journal, file, clock, (text_log or output).write, disks)
     gc.freeze()
     gc.set_threshold(*GC_THRESHOLDS)
@@ -90,6 +91,17 @@ def run(config: NodeConfig) -> int:
         if text_log is not None:
             text_log.close()
         output.close()
+
+
+def _warn_of_other_port(config: NodeConfig) -> None:
+    """Say so if the other nodes look for this one on a port on which it does not listen. A proxy may make that right."""
+    listed = (config.addresses or config.peers).get(config.node)
+    port = config.peer_address.port
+    if listed is not None and listed.port != port:
+        _write_stderr(
+            f"votesync node: CLUSTER_PORT is {port}, but PEERS says that this node is at {listed}. Unless that port is"
+            f" forwarded, the other nodes cannot reach it: set CLUSTER_PORT to {listed.port}.\n"
+        )
 
 
 def _refuse_file(config: NodeConfig) -> int:
