@@ -19,7 +19,7 @@ from node_runtime.client.async_driver import AsyncDriver, ask_last_seq
 from node_runtime.client.credentials import NO_CREDENTIALS, Access, Credentials
 from node_runtime.client.failover import HelloReply, Link
 from node_runtime.client.history import History
-from node_runtime.client.session import Message, Session
+from node_runtime.client.session import Message, NodeDisconnected, Session
 from node_runtime.client.writer import LOGGER, describe_event
 from node_runtime.errors import ClientProtocolError, NodeError
 from node_runtime.protocol.blocks import find_text_problem, is_session
@@ -64,6 +64,7 @@ class Client(AsyncDriver):
         silence_s: How many seconds a node may take to answer before the client tries the next one.
         patience_s: How many seconds the client waits for the first node to start.
         on_ack: A function that is called with every acknowledgement.
+        on_silence: A function that is called with the id of a node that the client leaves because of `silence_s`.
         cluster: The cluster's name. A node of another cluster, which may have taken over an address, is not used.
         credentials: The TLS context and the token for a secured cluster.
 
@@ -84,6 +85,7 @@ class Client(AsyncDriver):
         silence_s: float = 3.0,
         patience_s: float = 3.0,
         on_ack: Callable[[Ack], None] | None = None,
+        on_silence: Callable[[NodeId], None] | None = None,
         cluster: str | None = None,
         credentials: Credentials = NO_CREDENTIALS,
     ) -> None:
@@ -106,6 +108,7 @@ class Client(AsyncDriver):
         self.session = session
         self._history = history
         self._on_ack = on_ack
+        self._on_silence = on_silence
         self._cluster = cluster
         self._last_time = 0
         self._flush_at = 0.0
@@ -307,7 +310,10 @@ class Client(AsyncDriver):
     def _advance(self, now: float) -> None:
         self._session.advance(now)
         while self._session.events:
-            LOGGER.log(logging.INFO, describe_event(self.session, self._session.events.pop(0)))
+            event = self._session.events.pop(0)
+            LOGGER.log(logging.INFO, describe_event(self.session, event))
+            if isinstance(event, NodeDisconnected) and event.is_silent and self._on_silence is not None:
+                self._on_silence(event.node)
         if now >= self._flush_at:
             self._flush_at = now + _FLUSH_S
             if self._history is not None:

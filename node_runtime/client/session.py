@@ -68,9 +68,10 @@ class NodeConnected(NamedTuple):
 
 
 class NodeDisconnected(NamedTuple):
-    """The session no longer writes through `node`."""
+    """The session no longer writes through `node`. `is_silent` means that the node did not answer in time."""
 
     node: NodeId
+    is_silent: bool = False
 
 
 class Renamed(NamedTuple):
@@ -244,7 +245,7 @@ class Session:
             return
         self.failover.drop(link, now)
         if link.is_ready:
-            self.events.append(NodeDisconnected(link.node))
+            self.events.append(NodeDisconnected(link.node, is_silent=now >= link.deadline))
 
     def drop_untrusted(self, link: Link, now: float) -> None:
         """Drop a link whose node has a certificate from another authority."""

@@ -18,6 +18,7 @@ import sys
 import time
 from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any, TypeVar
 
 from node_runtime.client.async_driver import ask_last_seq
@@ -114,7 +115,7 @@ async def run_batch(
     Setting `stop` abandons the messages in flight. Setting `end_early` ends the batch after the last message that was sent.
     Latencies are added to `latencies` as acks arrive.
 
-    Raises: OSError if the history cannot be written, NodeError if it is from another cluster or a node refuses.
+    Raises: OSError if the history cannot be written, NodeError if the nodes lack messages of it or a node refuses.
     """
     history = History(config.history, config.session)
     try:
@@ -186,7 +187,9 @@ async def _send_batch(
         history=history,
         last_seq=progress.acked,
         invoked=progress.invoked,
+        silence_s=config.answer_timeout,
         on_ack=latencies.stop,
+        on_silence=partial(_report_silent_node, config),
         cluster=config.cluster,
         credentials=credentials,
     )
@@ -209,6 +212,14 @@ async def _send_batch(
         outcome = {"acked": client.acked, "unknown": unknown, "of": progress.last - progress.acked, "complete": complete}
         report({"event": "done", "session": config.session, **outcome, **_speed_fields(client.acked, started, latencies)})
     return complete
+
+
+def _report_silent_node(config: LoadConfig, node: int) -> None:
+    """Say why the messages of this client may now be written by another node than its own."""
+    sys.stderr.write(
+        f"client {config.session}: no answer from node {node} within {config.answer_timeout:g} s, so the message is sent again,"
+        " perhaps to another node. The variable ANSWER_TIMEOUT sets that time.\n"
+    )
 
 
 async def _await_other_clients(client: Client, config: LoadConfig, progress: SessionProgress) -> None:
@@ -288,8 +299,9 @@ async def _fetch_last_seq(config: LoadConfig, acked: int, credentials: Credentia
     decided = await ask_last_seq([address for _, address in config.nodes], config.session, config.cluster, credentials)
     if decided < acked:
         raise OutcomeUnknownError(
-            f"{config.history} has acknowledgements up to {acked}, but the nodes know {decided} messages: it belongs to another"
-            " cluster, or the nodes' journals are an older copy; move it away"
+            f"{config.history} has acknowledgements up to {acked}, but the nodes know {plural(decided, 'message')} of this"
+            " client. output.txt or the nodes' data was deleted or replaced. Restore it, or start over: `votesync down`, then"
+            " `votesync up --fresh`. With Compose alone, move the directory `history` away, which is beside output.txt."
         )
     return decided
 

@@ -447,6 +447,7 @@ class LoadConfig:
             enough to watch, and is lifted when someone waits for the client to finish.
         clients: How many clients begin together, including this one.
         text_logs: Whether the client prints sentences instead of JSON.
+        answer_timeout: How many seconds a node may take to answer before the client tries the next one.
     """
 
     id: int
@@ -462,6 +463,7 @@ class LoadConfig:
     is_rate_default: bool = False
     clients: int = 1
     text_logs: bool = False
+    answer_timeout: float = 3.0
 
     @property
     def full_speed_request(self) -> Path:
@@ -504,6 +506,7 @@ class LoadConfig:
             is_rate_default=is_rate_default,
             clients=int(_read_number(env, "CLIENTS", 1, 1, MAX_NODES, whole=True)),
             text_logs=_has_text_logs(env),
+            answer_timeout=_read_number(env, "ANSWER_TIMEOUT", 3.0, 0.01, 1e6),
         )
 
 
