@@ -12,18 +12,18 @@ import typer
 from votesync_cli.advice import format_command_line
 from votesync_cli.cluster.engines.context import open_engine
 from votesync_cli.cluster.project.services import ComposeProject, parse_container_name
-from votesync_cli.cluster.project.spec import parse_node_id
+from votesync_cli.cluster.project.spec import parse_node_id, parse_node_service_name
 from votesync_cli.commands import completions
 from votesync_cli.commands.options import RunOption, parse_point_in_time
 from votesync_cli.errors import Inconclusive, UsageError
 from votesync_cli.evidence.runs.evidence import RunEvidence
 from votesync_cli.evidence.runs.locate import find_evidence_source
-from votesync_cli.evidence.runs.logs import LogFiles
+from votesync_cli.evidence.runs.logs import LINKS_LOG, LogFiles
 from votesync_cli.evidence.votelog.events import CLUSTER_EVENT_KINDS
 from votesync_cli.evidence.votelog.rounds import ROUND
 from votesync_cli.evidence.votelog.stream import Selection
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.views.tail.show import DisplayOptions, find_kept_logs, show_cluster, show_recorded_run
+from votesync_cli.views.tail.show import DisplayOptions, find_kept_logs, show_cluster, show_recorded_lines, show_recorded_run
 
 DEFAULT_LAST_ROUNDS = 20  # earlier rounds that are shown before following
 
@@ -68,7 +68,8 @@ def tail(
     """Show votes as they happen: each round with its votes, messages and writers, and elections and faults in between.
 
     With many nodes or many rounds, each round gets one dense line instead. Above 200 rounds per second, only a sample is
-    shown; --json always prints all of them. Ctrl-C stops the view, not the cluster.
+    shown; --json always prints all of them. Ctrl-C stops the view, not the cluster. Of nodes of your own that log no votes, it
+    shows the lines that they print.
 
     Examples:
       votesync tail                     the last 20 rounds, then new ones
@@ -79,11 +80,16 @@ def tail(
     """
     subject = find_evidence_source(global_options, run)
     events = _parse_events(event or ())
+    given = _parse_last(last, follow=False)
 
     def show_files(run_evidence: RunEvidence) -> int:
-        selection = _select_in_run(run_evidence, node or (), events, since)
-        display = DisplayOptions(global_options, selection, keep=_parse_last(last, follow=False), follow=False, dense=dense)
-        return show_recorded_run(run_evidence, display)
+        assert isinstance(run_evidence.logs, LogFiles)
+        node_ids = run_evidence.logs.node_ids()
+        # The faults of custom nodes are events, which --json and --event select.
+        printing = {} if node_ids and (events or global_options.json) else _find_printing_nodes(run_evidence.logs)
+        selection = _select_in_run(run_evidence, sorted(printing.values()) or node_ids, node or (), events, since)
+        display = DisplayOptions(global_options, selection, keep=given, follow=False, dense=dense, last_lines=given)
+        return show_recorded_lines(run_evidence, printing, display) if printing else show_recorded_run(run_evidence, display)
 
     if isinstance(subject, Path):
         return show_files(RunEvidence.from_recorded_run(subject))
@@ -95,16 +101,23 @@ def tail(
         node_ids = frozenset(subject.find_node(name).id for name in node or ())
         start = parse_point_in_time(since, time.time()) if since else None
         selection = Selection(node_ids, events, start)
-        return show_cluster(engine, subject, DisplayOptions(global_options, selection, keep, follow, dense))
+        return show_cluster(engine, subject, DisplayOptions(global_options, selection, keep, follow, dense, given))
 
 
-def _select_in_run(run_evidence: RunEvidence, names: Sequence[str], events: frozenset[str], since: str | None) -> Selection:
+def _find_printing_nodes(logs: LogFiles) -> dict[str, int]:
+    """Return the ids of a run's nodes by service, if they are custom nodes that log no votes. Otherwise return none."""
+    if not logs.has_links or LogFiles([path for path in logs.paths if path.name != LINKS_LOG]).node_ids():
+        return {}
+    return {path.stem: node for path in logs.paths if (node := parse_node_service_name(path.stem)) is not None}
+
+
+def _select_in_run(
+    run_evidence: RunEvidence, nodes: Sequence[int], names: Sequence[str], events: frozenset[str], since: str | None
+) -> Selection:
     """Return the selection for a recorded run; `since` counts back from its end.
 
     Raises: Inconclusive if the run has no vote logs; UsageError.
     """
-    assert isinstance(run_evidence.logs, LogFiles)
-    nodes = run_evidence.logs.node_ids()
     if not nodes:
         raise Inconclusive(f"Run {run_evidence.title} has no vote logs.", run_evidence.advise_on_missing_file())
     end = run_evidence.run.kept.timestamp() if run_evidence.run and run_evidence.run.kept else time.time()

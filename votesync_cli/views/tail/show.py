@@ -3,21 +3,17 @@
 from __future__ import annotations
 
 import contextlib
-import json
 import sys
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from node_runtime import platform
-from node_runtime.protocol.fault_tracker import FaultNews
-from node_runtime.protocol.link_records import RECORD_START
 from node_runtime.protocol.votelog import decode
 from votesync_cli.advice import format_command_line
-from votesync_cli.cluster.engines.base import Engine, LogLine, NodeStatus
+from votesync_cli.cluster.engines.base import Engine, NodeStatus
 from votesync_cli.cluster.engines.context import last_lines, open_engine
 from votesync_cli.cluster.engines.idle_clients import idle_clients_hint, idle_clients_reason
 from votesync_cli.cluster.engines.kept_logs import list_kept_logs
@@ -31,14 +27,13 @@ from votesync_cli.evidence.runs.following import ClusterFollower, start_of_last_
 from votesync_cli.evidence.runs.locate import find_evidence_source
 from votesync_cli.evidence.runs.logs import LogFiles
 from votesync_cli.evidence.runs.round_messages import ByteReader, read_from_files, read_from_project, read_messages
-from votesync_cli.evidence.votelog.events import ClusterEvent, LogReader
+from votesync_cli.evidence.votelog.events import ClusterEvent
 from votesync_cli.evidence.votelog.rounds import ROUND, RoundView
 from votesync_cli.evidence.votelog.sampling import Sampler
 from votesync_cli.evidence.votelog.stream import Selection, VoteStream
 from votesync_cli.evidence.votelog.voters import VoterHistory
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
-from votesync_cli.streams import stop_if_output_is_closed
 from votesync_cli.views.tail.follow import (
     Backlog,
     JsonOutput,
@@ -46,8 +41,8 @@ from votesync_cli.views.tail.follow import (
     TailPipeline,
     follow_logs,
     print_logs_to_end,
-    take_batches,
 )
+from votesync_cli.views.tail.printed import Batches, print_lines, read_cluster_lines, read_recorded_lines
 
 if TYPE_CHECKING:
     from votesync_cli.views.tail.status_line import StatusLine
@@ -60,7 +55,7 @@ class DisplayOptions:
     """Which votes to print, and how.
 
     `keep` is the number of earlier rounds to show (None: all). If `dense` is None, the layout is chosen
-    automatically.
+    automatically. Of nodes that log no votes, the `last_lines` earlier lines are shown (None: all).
     """
 
     global_options: GlobalOptions
@@ -68,6 +63,7 @@ class DisplayOptions:
     keep: int | None
     follow: bool
     dense: bool | None
+    last_lines: int | None = None
 
 
 def show_last_rounds(global_options: GlobalOptions, count: int | None) -> int:
@@ -102,7 +98,7 @@ def show_cluster(engine: Engine, project: ComposeProject, display: DisplayOption
     nodes = query_node_statuses(engine, project, 1.0)
     global_options = display.global_options
     if project.has_custom_nodes and not _have_vote_logs(engine, project, nodes):
-        return _print_raw_logs(engine, project, display)
+        return _show_printed_lines(engine, project, display)
     _warn_of_edited_line_form(project)
     start = _find_start(engine, project, display)
     sampler = Sampler()
@@ -203,36 +199,37 @@ def _add_current_voters(voters: VoterHistory, engine: Engine, project: ComposePr
         voters.add(answer["round"], (member["node"] for member in answer["members"] if member["voter"]))
 
 
-def _print_raw_logs(engine: Engine, project: ComposeProject, display: DisplayOptions) -> int:
-    """Print the output of custom nodes unchanged, and events about their links as sentences. Return the exit code."""
-    global_options = display.global_options
-    since = display.selection.since
-    lines: Iterable[LogLine]
-    if display.follow:
-        lines = chain.from_iterable(take_batches(ClusterFollower(global_options, engine, project, since)))
-    else:
-        lines = engine.logs(project, project.vote_loggers, follow=False, since=since)
-    reader = LogReader()
-    fault_news = FaultNews()
-    print_progress("These nodes print no vote-log events (docs/reference/vote-log.md). This is what they print:")
-    with contextlib.suppress(KeyboardInterrupt):
-        for line in lines:
-            if RECORD_START.match(line.line):  # `timeline` shows these
-                continue
-            if global_options.json:
-                text = json.dumps({"service": line.service, "line": line.line}, ensure_ascii=False)
-            else:
-                event = reader.read(line.line)
-                if event and fault_news.is_repeated(event):
-                    continue
-                message = event.fill(event.sentence) if isinstance(event, ClusterEvent) else line.line
-                text = f"{line.service} | {message}"
-            sys.stdout.write(f"{text}\n")
-            sys.stdout.flush()
-            stop_if_output_is_closed()
-        if display.follow and not global_options.json:
-            _explain_end()
+def _show_printed_lines(engine: Engine, project: ComposeProject, display: DisplayOptions) -> int:
+    """Print the output of custom nodes that log no votes. Return the exit code."""
+    batches = read_cluster_lines(display.global_options, engine, project, follow=display.follow)
+    has_ended = _print_selected_lines(batches, {node.name: node.id for node in project.nodes}, display)
+    if has_ended and display.follow and not display.global_options.json:
+        _explain_end()
     return 0
+
+
+def show_recorded_lines(run_evidence: RunEvidence, nodes: Mapping[str, int], display: DisplayOptions) -> int:
+    """Print the output of the custom nodes of a recorded run. `nodes` has their ids by service. Return the exit code."""
+    _print_selected_lines(read_recorded_lines(run_evidence, nodes), nodes, display)
+    return 0
+
+
+def _print_selected_lines(batches: Batches, nodes: Mapping[str, int], display: DisplayOptions) -> bool:
+    """Print the lines that the options select. Return False if Ctrl-C has ended that."""
+    selection = display.selection
+    hidden = {name for name, node in nodes.items() if selection.nodes and node not in selection.nodes}
+    try:
+        print_lines(
+            batches,
+            follow=display.follow,
+            as_json=display.global_options.json,
+            since=selection.since,
+            last=display.last_lines,
+            hidden=hidden,
+        )
+    except KeyboardInterrupt:
+        return False
+    return True
 
 
 def _last_written_round(nodes: Iterable[NodeStatus]) -> int:
