@@ -3,20 +3,24 @@
 from __future__ import annotations
 
 import sys
+import time
 from collections.abc import Iterator
 from typing import Annotated
 
 import typer
 
-from votesync_cli.cluster.engines.context import open_project
+from votesync_cli.cluster.engines.context import last_lines, open_project
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.commands.options import TimeoutOption
 from votesync_cli.evidence.votelog.sampling import Sampler
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.result import CommandResult
 from votesync_cli.streams import stop_if_output_is_closed
+from votesync_cli.views.top.custom_writer import build_custom_who_result
 from votesync_cli.views.top.snapshot import ClusterSnapshot, RoundMeter, build_who_result
 from votesync_cli.views.top.watch import HISTORY_SECONDS, ClusterControls, take_cluster_snapshot
+
+_SEARCHED_LINES = 2000  # at the end of a custom node's output, for its last critical section
 
 OnceOption = Annotated[bool, typer.Option("--once", help="Show one screen and exit.")]
 IntervalOption = Annotated[
@@ -58,10 +62,16 @@ def top(global_options: GlobalOptions, once: OnceOption = False, interval: Inter
 def who(global_options: GlobalOptions, timeout: TimeoutOption = 2.0) -> CommandResult:
     """Show which node may write now and which ones are waiting for their turn. The exit code is 1 if there is no leader.
 
-    A turn takes about a millisecond, so this often shows the node that wrote last.
+    A turn takes about a millisecond, so this often shows the node that wrote last. Of nodes of your own, it shows which one has
+    printed ENTER and not yet LEAVE.
 
     Examples:
       votesync who
     """
     with open_project(global_options) as (engine, project):
+        if project.has_custom_nodes:
+            nodes = query_node_statuses(engine, project, timeout)
+            if not any("holder" in (node.status or ()) for node in nodes):  # only nodes that are built on votesync's have turns
+                outputs = {node.node: last_lines(engine, project, node.service, _SEARCHED_LINES) for node in nodes}
+                return build_custom_who_result(project.name, nodes, outputs, time.time())
         return build_who_result(take_cluster_snapshot(engine, project, history_seconds=3.0, timeout=timeout))
