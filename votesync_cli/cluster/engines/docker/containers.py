@@ -34,7 +34,7 @@ class ContainerFinder:
         else:
             summaries = self.list_labelled(project)
         matching = [summary for summary in summaries if names is None or labels.labelled_service(summary) in names]
-        return [summary for summary in matching if labels.is_ours(project, summary) and not labels.is_oneoff(summary)]
+        return [summary for summary in matching if self._is_ours(project, summary) and not labels.is_oneoff(summary)]
 
     def list_by_service(self, project: ComposeProject) -> dict[str, list[Summary]]:
         """Return our containers by the name of their service. After `docker compose up --scale`, a service has several."""
@@ -57,6 +57,17 @@ class ContainerFinder:
         if not replicas:
             raise no_such_service_error(project, name)
         return labels.choose_replica(replicas)
+
+    def _is_ours(self, project: ComposeProject, summary: Summary) -> bool:
+        """Return whether a container is one of the cluster's, which includes a custom node that the file no longer names."""
+        if labels.is_ours(project, summary):
+            return True
+        if not labels.is_orphan(project, summary):
+            return False
+        with translate_sdk_errors(f"inspect {labels.labelled_service(summary)}", ignore=[404]):  # removed meanwhile
+            variables = self._api.inspect_container(summary["Id"])["Config"].get("Env") or ()
+            return {"ID", "PEERS"} <= {variable.partition("=")[0] for variable in variables}
+        return False
 
     def _read_image_labels(self, summary: Summary) -> Mapping[str, str]:
         image_id = summary.get("ImageID")

@@ -1,8 +1,8 @@
 """Which containers and networks belong to a project, according to the labels of docker compose and votesync, never by name.
 
 Two directories can have the same name, and another compose file can use the same project name. A container is *ours* only
-if it was started from this directory and is a node or client of this file or was started by votesync. Everything else is
-left alone.
+if it was started from this directory and is or was a node or client of this file, or was started by votesync. Everything else
+is left alone.
 """
 
 from __future__ import annotations
@@ -99,6 +99,16 @@ def is_ours(project: ComposeProject, summary: Mapping[str, Any]) -> bool:
         return ROLE in labels  # votesync started it while the service was still a node or a client
     is_in_file = labels.get(SERVICE) in {service.name for service in project.services}
     return ROLE in labels or is_in_file or "node_runtime" in str(summary.get("Command", "")).split()
+
+
+def is_orphan(project: ComposeProject, summary: Mapping[str, Any]) -> bool:
+    """Return whether Compose created a container from the project's compose file, for a service that is no longer in it."""
+    labels = summary.get("Labels") or {}
+    if labels.get(SERVICE) in {*project.other_services, *(service.name for service in project.services)}:
+        return False
+    # docker-compose 1.29 records the paths as they were given.
+    files = [project.directory / decode_path(path) for path in labels.get(CONFIG_FILES, "").split(",") if path]
+    return other_directory(project, labels) is None and any(is_same_path(file, project.file) for file in files)
 
 
 def has_own_labels(summary: Mapping[str, Any], image_labels: Mapping[str, str]) -> bool:
