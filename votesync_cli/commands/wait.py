@@ -2,28 +2,32 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
+import math
 import time
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Annotated
 
 import typer
 
-from node_runtime.protocol.config import has_default_rate
-from votesync_cli.advice import format_command
+from node_runtime.client.history import read_events
+from node_runtime.protocol.config import LoadConfig, has_default_rate
+from votesync_cli.advice import add_project_flags, format_command
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, ServiceState, no_such_service_error
 from votesync_cli.cluster.engines.context import last_lines, open_project
 from votesync_cli.cluster.engines.node_status import not_working_reason
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL, poll_for, query_in_parallel
-from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.project.services import ComposeProject, Service, describe_other_services
 from votesync_cli.commands.options import parse_timeout
 from votesync_cli.errors import Inconclusive, TimedOut
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations.stopped_nodes import SIGNAL_EXIT_CODES, StoppedNodes
 from votesync_cli.progress import print_progress
-from votesync_cli.result import CommandResult
+from votesync_cli.result import CommandResult, plural
 
 REQUEST_TIMEOUT = 30.0  # seconds for starting a Python process next to a client
-SIGNAL_EXIT_CODES = {137: "was killed", 143: "was stopped"}  # exit codes that say nothing about the client itself
 
 TimeoutOption = Annotated[
     float | None,
@@ -35,12 +39,19 @@ def wait(global_options: GlobalOptions, timeout: TimeoutOption = None) -> Comman
     """Wait until all clients have finished. The exit code is 1 if any of them failed.
 
     Clients send one message a second by default, so that you can watch them. `wait` lets them send the rest at full speed,
-    unless you chose a rate with `up --rate`.
+    unless you chose a rate with `up --rate`. Without --timeout, it gives up if a node of your own has crashed and nothing has
+    been written for 30 seconds.
 
     Examples:
       votesync wait --timeout 60 && votesync verify
     """
     with open_project(global_options) as (engine, project):
+        if not project.clients and project.other_services:
+            raise Inconclusive(
+                f"{project.file.name} has none of votesync's clients to wait for."
+                f" {describe_other_services(project.other_services)}",
+                f"Look at those with `docker compose ps`, or send messages with {format_command('send')}.",
+            )
         if not project.clients:
             raise Inconclusive(
                 f"{project.file.name} has no clients to wait for.", f"Send messages with {format_command('send')}."
@@ -48,18 +59,40 @@ def wait(global_options: GlobalOptions, timeout: TimeoutOption = None) -> Comman
         deadline = float("inf") if timeout is None else time.monotonic() + timeout
         ended = await_clients(engine, project, deadline)
         failed = [client.service for client in ended if client.exit_code != 0]
-        last_output = {name: "".join(last_lines(engine, project, name, 1)) for name in failed}
+        last_output = {name: add_project_flags("".join(last_lines(engine, project, name, 1))) for name in failed}
+        if project.has_custom_nodes and (resent := sum(map(_count_resent_messages, project.clients))):
+            print_progress(
+                f"note: The clients got no answer to {plural(resent, 'message')}, which they sent again, perhaps to another"
+                " node. If your nodes are only slow, raise ANSWER_TIMEOUT in the clients' environment (default: 3 seconds)."
+            )
         return client_summary(ended, last_output)
+
+
+def _count_resent_messages(client: Service) -> int:
+    """Return how many messages a client has sent more than once since its last start."""
+    if client.shared_dir is None:
+        return 0
+    history = replace(LoadConfig.from_env(client.environment), shared_dir=str(client.shared_dir)).history
+    resent: set[int] = set()
+    with contextlib.suppress(FileNotFoundError), history.open("rb") as lines:
+        for event in read_events(line for line in lines if b'"begin"' in line or b'"resend"' in line):
+            match event:
+                case {"event": "begin"}:
+                    resent.clear()
+                case {"event": "resend", "from": int(first), "to": int(last)}:
+                    resent.update(range(first, last + 1))
+    return len(resent)
 
 
 def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> list[ServiceState]:
     """Wait until all clients have ended, and return them.
 
-    Raises: CommandFailed if one does not exist; TimedOut.
+    Raises: CommandFailed if one does not exist, or if a crashed node keeps them waiting and there is no deadline; TimedOut.
     """
     waiting = -1  # the number of running clients that was last reported
     reported: set[str] = set()
     has_looked_again = False
+    stopped_nodes = StoppedNodes(engine, project)
     slow = {client.name for client in project.clients if has_default_rate(client.environment)}
     # Each poll inspects every service. Longer pauses in a large cluster leave the processors to its nodes.
     interval = POLL_INTERVAL * max(1, len(project.services) / 10)
@@ -81,14 +114,18 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> l
         slow.difference_update(ready)
         request_full_speed(engine, project, ready)
         idle_reasons = set(filter(None, map(not_working_reason, running)))
+        idle_reasons.update(stopped_nodes.describe(list(seen.values())) if running else ())
         for reason in sorted(idle_reasons - reported):
             print_progress(reason)
         reported = idle_reasons
+        if deadline == math.inf:
+            stopped_nodes.check_progress(list(seen.values()))
     names = ", ".join(f"{client.service} ({client.state})" for client in running[:4])
     if len(running) > 4:
         names += " …"
     message = " ".join([f"Timed out waiting for {names}.", *sorted(idle_reasons)])
-    raise TimedOut(message, f"See {format_command('status')}, or wait longer with --timeout.")
+    command = format_command("tail --no-follow" if project.has_custom_nodes else "status")
+    raise TimedOut(message, f"See {command}, or wait longer with --timeout.")
 
 
 def request_full_speed(engine: Engine, project: ComposeProject, names: Sequence[str]) -> None:
