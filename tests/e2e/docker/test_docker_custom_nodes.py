@@ -25,7 +25,7 @@ def test_programs_and_images_run_as_nodes(make_image, make_cluster, base_image, 
         cluster.compose("config", "-q")
         cluster.cli("wait")
         cluster.cli("fault", "partition", "0/1")
-        assert "passes 8 of 11 rules" in cluster.cli("verify").stdout
+        assert "passes 9 of 11 rules" in cluster.cli("verify").stdout
         cluster.cli("down")
 
 

@@ -29,7 +29,7 @@ def test_a_custom_node_writes_what_its_clients_send(tmp_path):
         until(
             lambda: sum(node["sent"] for node in cluster.status()) == 3 * 41, "each entry costs three messages, except node 0's"
         )
-        assert {verdict.rule for verdict in report.unchecked} == {"one-writer", "majority", "agreement"}
+        assert {verdict.rule for verdict in report.unchecked} == {"majority", "agreement"}
 
 
 def test_links_are_cut_between_custom_nodes():
