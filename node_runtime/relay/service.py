@@ -26,11 +26,12 @@ from node_runtime.clock import Clock, steady_ticks
 from node_runtime.errors import NodeError
 from node_runtime.log_writer import LogWriter
 from node_runtime.net.admin import MAX_LINE, bind_sockets, remove_socket
-from node_runtime.net.faults.rules import LOCAL_KINDS, FaultController
+from node_runtime.net.faults.rules import FaultController
 from node_runtime.net.faults.store import FAULTS_FILE, load_faults, save_faults
 from node_runtime.net.listener import Listener
 from node_runtime.protocol.client_lines import hello_request
 from node_runtime.protocol.config import KEPT_LOG_FILE, Address, LinksConfig
+from node_runtime.protocol.fault_kinds import LOCAL_KINDS
 from node_runtime.protocol.layout import LINKS_HOST_FILE
 from node_runtime.protocol.messages import NodeId
 from node_runtime.protocol.text_lines import COMMITTED, SLEEP
