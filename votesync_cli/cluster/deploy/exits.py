@@ -61,7 +61,7 @@ def explain_exit(engine: Engine, project: ComposeProject, service: ServiceState,
     lines = last_lines(engine, project, service.service)
     lines = [line for line in lines if votelog.decode(line) is None] or lines  # events would bury the reason
     excerpt = "".join(f"\n  {service.service} | {line}" for line in lines) or " (none)"
-    if not project.has_custom_nodes:
+    if service.role != "node" or not project.has_custom_nodes:  # what the user's program prints stays as it is
         excerpt = add_project_flags(excerpt)
     code = "" if service.exit_code is None else f" with exit code {service.exit_code}"
     is_environment = service.exit_code == _ENVIRONMENT_EXIT_CODE

@@ -183,6 +183,8 @@ def parse_container_state(
     role = container_labels.get(labels.ROLE) or role_of_command(config.get("Cmd") or ())
     if not role and service is not None:
         role = service.role
+    if not role and "PEERS" in environment:  # a custom node that Compose has created, and that the file no longer names
+        role = "node"
     service_id = container_labels.get(labels.ID) or environment.get("ID", "0" if role == "links" else "")
     if not role or not service_id.isdigit():
         return None

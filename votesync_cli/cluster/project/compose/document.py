@@ -11,7 +11,6 @@ from typing import Any, NamedTuple, NoReturn
 
 import yaml
 
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.compose.limits import MAX_CHARACTERS, SIMPLIFY_HINT, TOO_MUCH_TEXT
 from votesync_cli.cluster.project.compose.merging import (
     KeyPath,
@@ -35,6 +34,7 @@ from votesync_cli.cluster.project.compose.yaml_nodes import (
 from votesync_cli.cluster.project.old_versions import remove_version_guard
 from votesync_cli.errors import ComposeFileError
 
+FIX_LINE_HINT = "Fix that line."  # for an error that has no better hint
 FLATTEN_HINT = "Write everything into one file: `docker compose config > all.yml`, then add `--file all.yml`."
 
 _NO_COMPOSE_FILE = "this is not a compose file: it has no `services:`."
@@ -42,11 +42,6 @@ _IS_RESET_BY_TAG = {"!reset": True, "!override": False}
 _STANDARD_TAGS = frozenset({"tag:yaml.org,2002:" + kind for kind in ("int", "float", "bool", "null")})
 _OUTLINE: Selection = {"name": True, "x-votesync": True, "services": {}, "networks": {"default": True}}
 _BINARY_TAG = "tag:yaml.org,2002:binary"
-
-
-def fix_line_hint() -> str:
-    """Return the hint for an error that has no better one."""
-    return f"Fix that line, or recreate the file with {format_command('generate --force')}."
 
 
 class ComposeDocument:
@@ -65,7 +60,7 @@ class ComposeDocument:
         for name, text in files:
             self._parts += _read_documents(name, text, environment)
             if not self._parts:  # only override files may be empty
-                raise ComposeFileError(name, 1, _NO_COMPOSE_FILE, fix_line_hint())
+                raise ComposeFileError(name, 1, _NO_COMPOSE_FILE, FIX_LINE_HINT)
         self.data: dict[str, Any] = self.merge(_OUTLINE)
 
     def merge(self, selection: Selection) -> Any:
@@ -125,7 +120,7 @@ class ComposeDocument:
 
     def fail(self, path: KeyPath, problem: str, hint: str = "") -> NoReturn:
         """Raise ComposeFileError for the value at `path`."""
-        raise ComposeFileError(*self.locate(path), problem, hint or fix_line_hint())
+        raise ComposeFileError(*self.locate(path), problem, hint or FIX_LINE_HINT)
 
 
 def _service_at(path: KeyPath) -> str | None:
@@ -138,7 +133,7 @@ def _read_documents(name: str, text: str, environment: Mapping[str, str] | None)
     try:
         roots = parse_documents(text)
     except YamlError as error:
-        raise ComposeFileError(name, error.line, error.problem, error.hint or fix_line_hint()) from None
+        raise ComposeFileError(name, error.line, error.problem, error.hint or FIX_LINE_HINT) from None
     parts = []
     characters = 0
     for root in roots:
@@ -146,7 +141,7 @@ def _read_documents(name: str, text: str, environment: Mapping[str, str] | None)
             parts.append(_YamlDocument(root, name, environment, characters))
             characters = parts[-1].characters
         elif root.value != "":
-            raise ComposeFileError(name, root.start_mark.line + 1, _NO_COMPOSE_FILE, fix_line_hint())
+            raise ComposeFileError(name, root.start_mark.line + 1, _NO_COMPOSE_FILE, FIX_LINE_HINT)
     return parts
 
 
@@ -194,7 +189,7 @@ class _YamlDocument:
         return len(path), entry
 
     def _fail(self, line: int, problem: str, hint: str = "") -> NoReturn:
-        raise ComposeFileError(self.name, line, problem, hint or fix_line_hint())
+        raise ComposeFileError(self.name, line, problem, hint or FIX_LINE_HINT)
 
     def _convert(self, node: yaml.Node, path: KeyPath) -> Any:
         """Convert a YAML node to Python data, and substitute its variables."""

@@ -16,11 +16,12 @@ from typing import Literal, get_args
 
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.advice import format_command
-from votesync_cli.cluster.project.compose.document import FLATTEN_HINT, ComposeDocument, fix_line_hint
+from votesync_cli.cluster.project.compose.document import FIX_LINE_HINT, FLATTEN_HINT, ComposeDocument
 from votesync_cli.cluster.project.compose.hand_written import find_start_obstacle, has_unlinked_custom_nodes
 from votesync_cli.cluster.project.compose.ignored_keys import notes_on_service
 from votesync_cli.cluster.project.compose.images import mark_images
 from votesync_cli.cluster.project.compose.parser import is_active, read_service
+from votesync_cli.cluster.project.compose.regeneration import advise_on_invalid_line
 from votesync_cli.cluster.project.compose.sources import UTF16_BOMS, ComposeSources, normalize_newlines, read_bytes
 from votesync_cli.cluster.project.compose.validation import check_nodes, check_services, unknown_variables
 from votesync_cli.cluster.project.compose.variables import UnsetVariable, substitute_variables
@@ -175,8 +176,8 @@ def load(sources: ComposeSources, project: str | None = None, text: str | None =
         built = mark_images(source, _build_project(source, sources, name, environment))
         return _add_source_hash(_disable_faults_if_exposed(built))
     except ComposeFileError as error:
-        if error.hint == fix_line_hint() and error.file != sources.main.name:
-            error.hint = "Fix that line."  # `generate` rewrites only the first file
+        if error.hint == FIX_LINE_HINT and error.file == sources.main.name:  # `generate` rewrites only the first file
+            error.hint = advise_on_invalid_line(sources.main, texts[0])
         raise
 
 
@@ -228,8 +229,7 @@ def read_text(path: Path) -> str:
         ) from None
     except UnicodeDecodeError as error:
         line = error.object.count(b"\n", 0, error.start) + 1
-        hint = f"Save it as UTF-8, or recreate it with {format_command('generate --force')}."
-        raise ComposeFileError(path.name, line, "the file is not UTF-8 text.", hint) from None
+        raise ComposeFileError(path.name, line, "the file is not UTF-8 text.", "Save it as UTF-8.") from None
     except OSError as error:
         raise EnvironmentFault(
             f"{path} cannot be read: {error.strerror}.", "Fix its permissions, or choose another file with -f."

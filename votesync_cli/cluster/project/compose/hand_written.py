@@ -6,7 +6,7 @@ import os
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from votesync_cli.cluster.project.compose.document import ComposeDocument, fix_line_hint
+from votesync_cli.cluster.project.compose.document import FIX_LINE_HINT, ComposeDocument
 from votesync_cli.cluster.project.compose.parser import CLUSTER_SERVICE, collect_error
 from votesync_cli.cluster.project.compose.validation import COMPOSE_HINT, check_hand_written_services
 from votesync_cli.cluster.project.services import IMAGE_REPOSITORY, Service
@@ -36,7 +36,7 @@ def find_start_obstacle(
             _check_supported_keys(source, service)
     if only_for_compose:
         first = only_for_compose[0]
-        first.hint = f"{'Change that line.' if first.hint == fix_line_hint() else first.hint} {COMPOSE_HINT}"
+        first.hint = f"{'Change that line.' if first.hint == FIX_LINE_HINT else first.hint} {COMPOSE_HINT}"
         return first
     try:
         check_hand_written_services(source, services, others)
