@@ -12,13 +12,12 @@ from typing import Annotated, Any
 
 import typer
 
-from node_runtime.net.faults.rules import LOCAL_KINDS
+from node_runtime.protocol.fault_kinds import FAULT_KINDS, LOCAL_KINDS
 from node_runtime.protocol.messages import MAX_NODES
 from votesync_cli.advice import format_command
 from votesync_cli.chaos import evaluation
-from votesync_cli.chaos.fault_parser import FAULT_KINDS
 from votesync_cli.chaos.inject import RESPONSE_TIMEOUT_S, allows_faults
-from votesync_cli.chaos.plan import CHAOS_KINDS, PlannedFault, draw_chaos_plan, schedule_table, without_roles
+from votesync_cli.chaos.plan import CHAOS_KINDS, DEFAULT_KINDS, PlannedFault, draw_chaos_plan, schedule_table, without_roles
 from votesync_cli.chaos.results import ChaosResult, find_inconclusive_reasons, timeline_table
 from votesync_cli.chaos.run import ChaosRun
 from votesync_cli.cluster.engines.base import Engine, ServiceState
@@ -122,7 +121,7 @@ def chaos(
 
 def _parse_kinds(text: str | None) -> tuple[str, ...]:
     if text is None:
-        return CHAOS_KINDS
+        return DEFAULT_KINDS
     kinds = tuple(dict.fromkeys(part.strip() for part in text.split(",")))
     if not set(kinds) <= set(CHAOS_KINDS):
         raise UsageError(f"--kinds cannot be {text!r}.", f"It must be a list of {', '.join(CHAOS_KINDS)}.")
@@ -195,8 +194,19 @@ def _run_chaos(
     stuck = [f"{name} could not be restarted: {reason}" for name, reason in run.start_errors.items()]
     unchecked = [] if project.has_custom_nodes else evaluation.rules_without_evidence(report)  # they need not log votes
     doubts = (*stuck, *find_inconclusive_reasons(outcomes, counts, len(project.clients), unchecked))
+    has_vote_logs = not project.has_custom_nodes or counts.leader_changes + counts.turns_taken_over + counts.restarts > 0
     result = ChaosResult(
-        seed, seconds, outcomes, counts, tuple(violations), doubts, report.page, timeline, record, report.summary.text
+        seed,
+        seconds,
+        outcomes,
+        counts,
+        tuple(violations),
+        doubts,
+        report.page,
+        timeline,
+        record,
+        report.summary.text,
+        has_vote_logs,
     )
     _save_verdict(run_evidence, result)
     return result
