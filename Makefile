@@ -9,7 +9,8 @@ PYTHON ?= $(shell for python in python3 python3.15 python3.14 python3.13 python3
   $$python -c '$(NEW_ENOUGH)' 2>/dev/null && { echo $$python; exit; }; done; echo python3)
 VENV := .venv
 BIN := ./$(VENV)/bin
-PIP := $(BIN)/python -m pip install -qq --disable-pip-version-check --no-compile
+# An older wheel is better than a newer source archive, which may need a compiler.
+PIP := $(BIN)/python -m pip install --prefer-binary -qq --disable-pip-version-check --no-compile
 # Python compiles what it imports and keeps the result, even where an image says otherwise.
 unexport PYTHONDONTWRITEBYTECODE
 # These files mark what has been installed into the virtual environment.
@@ -63,7 +64,8 @@ $(RUNS): pyproject.toml
 	@echo "Creating $(VENV) (once)" >&2
 	@$(PYTHON) -m venv $(VENV)
 	@$(PIP) --editable . || { \
-	  echo "make: the packages that votesync needs could not be installed (see above). Can this machine reach a package index?" >&2; \
+	  echo "make: the packages that votesync needs could not be installed. pip gives the reason above. For all of its output, run:" \
+	    "$(BIN)/python -m pip install --prefer-binary --editable ." >&2; \
 	  exit 1; }
 	@touch $@
 
