@@ -7,6 +7,7 @@ same number of new messages as one batch. A client that loses its node continues
 from __future__ import annotations
 
 import argparse
+import errno
 import json
 import os
 import re
@@ -23,6 +24,7 @@ from node_runtime.errors import ConfigError, NodeError
 from node_runtime.load import bench_history
 from node_runtime.load.bench_clients import BenchClient, BenchPlan, BenchProtocolError, BenchRunner, BenchStats, summarize
 from node_runtime.load.bench_history import SessionRecord
+from node_runtime.platform import open_file_limit
 from node_runtime.protocol.client_lines import hello_request
 from node_runtime.protocol.config import HISTORY_DIR, Address, parse_peers
 from node_runtime.protocol.messages import NodeId
@@ -180,6 +182,16 @@ def _save_history(history: Path | None, name: str, records: Sequence[SessionReco
     return {"noted": sum(map(len, records))}
 
 
+def _explain_failure(error: NodeError | OSError, plan: BenchPlan) -> str:
+    """Return why the clients could not connect, and what to do about it."""
+    if isinstance(error, OSError) and error.errno == errno.EMFILE:
+        return (
+            f"each of the {plan.clients:,} clients needs a socket, but only {open_file_limit():,} open files are allowed."
+            " Use fewer clients, or raise the hard limit on open files (`ulimit -Hn`) where the nodes run."
+        )
+    return f"cannot connect to a node: {error}. Is the cluster running?"
+
+
 def main(argv: Sequence[str]) -> int:
     """Run `bench`, and print the result as one JSON line. Return 0 if any message was acknowledged."""
     parser = argparse.ArgumentParser(
@@ -209,7 +221,7 @@ def main(argv: Sequence[str]) -> int:
         sys.stderr.write(f"bench: {error}\n")
         return error.exit_code
     except (NodeError, OSError) as error:
-        sys.stderr.write(f"bench: cannot connect to a node: {error}. Is the cluster running?\n")
+        sys.stderr.write(f"bench: {_explain_failure(error, plan)}\n")
         return 1
     sys.stdout.write(json.dumps({"name": options.name, **result}) + "\n")
     return 0 if result["messages"] else 1

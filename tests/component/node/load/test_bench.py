@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 import json
+import socket
 import time
 from types import SimpleNamespace
 from typing import Any
@@ -13,6 +14,7 @@ from node_runtime.load import bench, bench_clients, bench_history
 from node_runtime.load.bench_clients import BenchPlan
 from node_runtime.load.bench_history import SessionRecord
 from tests.component.examples.test_example_client import verified
+from tests.support.cli import python
 from tests.support.gateway_node import FakeNode
 from tests.support.waiting import eventually
 from votesync_cli.verify.verdict import Status
@@ -103,6 +105,17 @@ async def test_the_program_prints_one_json_line(capsys):
 def test_without_any_node_bench_fails_with_a_reason(capsys):
     assert bench.main(["--node", "127.0.0.1:1", "--for", "0.1"]) == 1
     assert "cannot connect to a node" in capsys.readouterr().err
+
+
+def test_bench_raises_its_limit_on_open_files_and_names_it_if_that_is_not_enough():
+    under_limits = (
+        "import resource, runpy; resource.setrlimit(resource.RLIMIT_NOFILE, (30, 60));"
+        " runpy.run_module('node_runtime', run_name='__main__')"
+    )
+    with socket.create_server(("127.0.0.1", 0), backlog=100) as server:
+        node = f"127.0.0.1:{server.getsockname()[1]}"
+        done = python("-c", under_limits, "bench", "--node", node, "--clients", "100", "--no-history", code=1)
+    assert "each of the 100 clients needs a socket, but only 60 open files are allowed" in done.stderr
 
 
 def test_a_node_without_a_port_is_reported(capsys):
