@@ -33,8 +33,14 @@ _ZERO_FILL_BYTES = 1024 * 1024
 
 # Windows locks byte ranges, which other processes then cannot read. So lock a byte far beyond the file's content.
 _LOCK_OFFSET = 1 << 30
-_F_OFD_GETLK = 36  # a Python that was built with old headers lacks these two constants of Linux
+
+# A Python that was built with old headers, as some of conda's are, lacks these constants although the system has them.
+_F_OFD_GETLK = 36
 _F_OFD_SETLK = 37
+_SEEK_DATA = getattr(os, "SEEK_DATA", {"linux": 3, "darwin": 4}.get(sys.platform))
+_SEEK_HOLE = getattr(os, "SEEK_HOLE", {"linux": 4, "darwin": 3}.get(sys.platform))
+_LINUX_TCP_OPTIONS = {"TCP_USER_TIMEOUT": 18, "TCP_NOTSENT_LOWAT": 25}
+
 _FLOCK = struct.Struct("hhqqi0q")  # `struct flock` of Linux: type, whence, start, length and pid
 _ENABLE_VIRTUAL_TERMINAL_PROCESSING = 4
 
@@ -61,7 +67,8 @@ def open_lock_file(path: str | os.PathLike[str]) -> int:
 def try_lock(handle: int, *, shared: bool = False) -> bool:
     """Lock an open file without waiting. Return False if another process holds the lock. Closing the file releases it.
 
-    Windows has no shared locks, so two processes that probe at the same moment may each conclude that a third one holds it.
+    Windows has no shared locks. There, a process that only checks whether the file is locked takes the exclusive lock for a
+    moment, and another one that checks at that moment gets False.
     """
     if sys.platform == "win32":
         import msvcrt
@@ -101,7 +108,7 @@ def lock_byte(handle: int, offset: int) -> None:
 def list_locked_bytes(handle: int, start: int, end: int) -> list[int]:
     """Return the offsets in [start, end) that `lock_byte` has locked through other descriptors of a file.
 
-    A lock on a longer range is another program's, and may hide them.
+    If another program has locked a longer range that overlaps this one, some or all of these offsets are not found.
 
     Raises: OSError.
     """
@@ -141,12 +148,37 @@ def remove_lock_file(path: str | os.PathLike[str], *, is_held: bool) -> None:
             os.unlink(path)
 
 
-def seek_data(file: BinaryIO, offset: int) -> None:
-    """Seek to `offset`, or to the end of the hole that contains it. Windows cannot tell where that is."""
+def seek_data(file: BinaryIO, offset: int) -> int:
+    """Seek to `offset`, or to the end of the hole that contains it, and return the new position.
+
+    A hole at the end of the file is not skipped, nor is any hole on a system that cannot find them. Raises: OSError.
+    """
+    found = _find_offset(file, offset, _SEEK_DATA)
+    return file.seek(offset if found is None else found)
+
+
+def find_hole(file: BinaryIO, offset: int) -> int | None:
+    """Return where the first hole from `offset` on begins. The end of the file counts as one. None if the system cannot tell.
+
+    Raises: OSError.
+    """
+    return _find_offset(file, offset, _SEEK_HOLE)
+
+
+def _find_offset(file: BinaryIO, offset: int, whence: int | None) -> int | None:
+    """Return where `lseek` would go, without moving the file. `file.seek` rejects a `whence` that Python was built without."""
+    if whence is None:
+        return None
+    handle = file.fileno()
+    position = os.lseek(handle, 0, os.SEEK_CUR)
     try:
-        file.seek(offset, os.SEEK_DATA if IS_POSIX else os.SEEK_SET)
-    except OSError:  # there is no more data, or this file system has no holes
-        file.seek(offset)
+        return os.lseek(handle, offset, whence)
+    except OSError as error:
+        if error.errno not in {errno.ENXIO, errno.EINVAL, *REFUSAL_ERRORS}:  # nothing follows, or holes are not supported
+            raise
+        return None
+    finally:
+        os.lseek(handle, position, os.SEEK_SET)  # the file's buffer relies on this position
 
 
 def disk_usage(status: os.stat_result) -> int:
@@ -277,6 +309,27 @@ def open_file_limit() -> int:
     return resource.getrlimit(resource.RLIMIT_NOFILE)[0]
 
 
+def limit_file_size(pid: int, size: int) -> None:
+    """Keep another process from writing past `size` bytes of any file. This works only on Linux.
+
+    It calls the C library, because some builds of Python lack `resource.prlimit`.
+
+    Raises: OSError, such as ProcessLookupError.
+    """
+    import ctypes
+    import resource
+
+    libc = ctypes.CDLL(None, use_errno=True)
+    prlimit = getattr(libc, "prlimit64", None) or libc.prlimit
+    limits = (ctypes.c_uint64 * 2)()  # the soft and the hard limit
+    if prlimit(pid, resource.RLIMIT_FSIZE, None, limits) == 0:
+        limits[0] = size
+        if prlimit(pid, resource.RLIMIT_FSIZE, limits, None) == 0:
+            return
+    code = ctypes.get_errno()
+    raise OSError(code, os.strerror(code))
+
+
 def lower_priority(increment: int) -> None:
     """Lower the scheduling priority of this process, if the system allows it."""
     if hasattr(os, "nice"):
@@ -284,7 +337,14 @@ def lower_priority(increment: int) -> None:
             os.nice(increment)
 
 
-# --- pipes, terminals and shells ---
+# --- sockets, pipes, terminals and shells ---
+
+
+def find_tcp_option(name: str) -> int | None:
+    """Return the number of a socket option such as TCP_USER_TIMEOUT, or None if this system lacks it."""
+    import socket
+
+    return getattr(socket, name, _LINUX_TCP_OPTIONS.get(name) if sys.platform == "linux" else None)
 
 
 def is_readable(handle: int, timeout: float) -> bool:

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from node_runtime.errors import ConfigError
-from node_runtime.platform import RESOURCE_ERRORS
+from node_runtime.platform import RESOURCE_ERRORS, find_hole, seek_data
 from node_runtime.protocol import votelog
 
 LOG_BYTES = 256 * 1024 * 1024
@@ -142,24 +142,14 @@ class _Gap:
         os.pwrite(stream.fileno(), trailer, self.end - len(trailer))
 
 
-def seek_to_data(stream: BinaryIO, start: int) -> int:
-    """Seek to `start`, or to the end of the hole there, and return the offset. A hole at the end of the file is not skipped."""
-    try:
-        return stream.seek(start, os.SEEK_DATA)
-    except OSError as error:
-        if error.errno not in (errno.ENXIO, errno.EINVAL):
-            raise
-        return stream.seek(start)
-
-
 def _find_last_hole_end(path: Path) -> int:
     """Return the end of the last hole that is followed by data, or 0 if there is none."""
     end = 0
     if path.exists():
         with path.open("rb") as stream:
             size = os.fstat(stream.fileno()).st_size
-            while size and (hole := stream.seek(end, os.SEEK_HOLE)) < size:
-                end = seek_to_data(stream, hole)
+            while size and (hole := find_hole(stream, end)) is not None and hole < size:
+                end = seek_data(stream, hole)
                 if end == hole:
                     break
     return end

@@ -28,10 +28,10 @@ from node_runtime.disk.shared_file import REPLACED_MARKER
 from node_runtime.disk.storage import OsStorage, create_durably, make_dir, open_file, write_all
 from node_runtime.errors import ConfigError, NodeError
 from node_runtime.net import admin_client
-from node_runtime.platform import RESOURCE_ERRORS
+from node_runtime.platform import RESOURCE_ERRORS, seek_data
 from node_runtime.protocol.config import Address, NodeConfig, tls_files
 from node_runtime.protocol.layout import MARKER_DIR
-from node_runtime.supervisor.bounded_log import CHECK_SECONDS, BoundedLog, read_log_limit, seek_to_data
+from node_runtime.supervisor.bounded_log import CHECK_SECONDS, BoundedLog, read_log_limit
 from node_runtime.supervisor.port import OperatorPort, Reply
 
 CHUNK_SIZE = 4 * 1024 * 1024  # bytes of a file in one reply
@@ -227,7 +227,7 @@ class Supervisor:
         while path.stat().st_size <= start and time.monotonic() < deadline and self._child.state in {"running", "paused"}:
             time.sleep(_POLL_S)
         with path.open("rb") as stream:
-            start = seek_to_data(stream, start)
+            start = seek_data(stream, start)
             chunk = stream.read(CHUNK_SIZE)
         return {"ok": True, "start": start, "length": len(chunk)}, chunk.rstrip(b"\0")
 

@@ -18,6 +18,7 @@ from typing import Any, Protocol, cast
 from node_runtime.errors import PeerProtocolError, PeerVersionError
 from node_runtime.net.listener import Listener
 from node_runtime.net.tls_transport import TlsTransport
+from node_runtime.platform import find_tcp_option
 from node_runtime.protocol.codec import FRAME, encode_hello_answer, is_hello, is_legacy_hello, read_header, read_message
 from node_runtime.protocol.config import NodeConfig
 from node_runtime.protocol.messages import ANY_JOURNAL, MAX_NODES, NodeId, PeerMessage
@@ -348,8 +349,8 @@ def configure_socket(transport: asyncio.Transport, peer_count: int) -> None:
         ("TCP_KEEPCNT", 3),
         ("TCP_USER_TIMEOUT", USER_TIMEOUT_MS),
     ):
-        if hasattr(socket, name):  # not every system has all of them
-            options.append((socket.IPPROTO_TCP, getattr(socket, name), value))
+        if (number := find_tcp_option(name)) is not None:  # not every system has all of them
+            options.append((socket.IPPROTO_TCP, number, value))
     with contextlib.suppress(OSError):  # some systems refuse this after the other side has reset the connection
         for level, option, value in options:
             sock.setsockopt(level, option, value)

@@ -22,6 +22,7 @@ from node_runtime.errors import PeerProtocolError
 from node_runtime.net.peers.inbound import CertificateChecker, EventReporter, configure_socket
 from node_runtime.net.resolver import resolve
 from node_runtime.net.tls_transport import TlsTransport
+from node_runtime.platform import find_tcp_option
 from node_runtime.protocol.budget import LINK
 from node_runtime.protocol.codec import encode_hello, encode_legacy_hello, read_hello_answer, to_legacy_frame
 from node_runtime.protocol.config import Address
@@ -431,9 +432,9 @@ class OutboundConnection(asyncio.Protocol):
         if self._bulk:
             transport.set_write_buffer_limits(high=0)  # anything the kernel does not take at once counts as backpressure
             sock: Any = transport.get_extra_info("socket")
-            if hasattr(socket, "TCP_NOTSENT_LOWAT"):
+            if (option := find_tcp_option("TCP_NOTSENT_LOWAT")) is not None:
                 with contextlib.suppress(OSError):  # some systems refuse this after the other side has reset the connection
-                    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, MAX_UNSENT_IN_KERNEL)
+                    sock.setsockopt(socket.IPPROTO_TCP, option, MAX_UNSENT_IN_KERNEL)
         self._transport.write(self._link.hello)
         if self._link.uses_early_protocol:
             self.answer.set_result("")  # the early version does not reply to a hello

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from node_runtime.client.history import now_mono
+from node_runtime.platform import limit_file_size
 from node_runtime.protocol.block_parser import find_blocks
 from node_runtime.protocol.config import Address
 from votesync_cli.advice import format_command
@@ -280,13 +281,10 @@ class TrialCluster:
         self._refresh_nodes()
         if sys.platform != "linux" or not self._pids:
             return ""
-        import resource
-
         size = self.output.stat().st_size if self.output.exists() else 0
         for pid in chain(*self._program_pids.values()):
             with contextlib.suppress(ProcessLookupError):
-                _, hard_limit = resource.prlimit(pid, resource.RLIMIT_FSIZE)
-                resource.prlimit(pid, resource.RLIMIT_FSIZE, (size + free_bytes, hard_limit))
+                limit_file_size(pid, size + free_bytes)
         return f"the disk is full {free_bytes} bytes past the end of the file"
 
 
