@@ -665,7 +665,7 @@ def _append_call(texts: Iterable[str], timeout: float) -> Append:
 
 
 def _post_call(text: str, timeout: float) -> Append:
-    """Make the call for a post, which gets even a TypeError as its result."""
+    """Make the call for `post`. If `text` is not a str, do not raise: the call then fails, and its result is the TypeError."""
     try:
         return _append_call([text], timeout)
     except TypeError as error:

@@ -151,11 +151,16 @@ def _staged_dir(project: ComposeProject, node: Service) -> Path:
 
 
 def _path_on_same_disk(project: ComposeProject, node: Service, usual: Path, suffix: str) -> Path:
-    """Return a path to or from which a data directory can be renamed: below `usual`, unless it may be on another disk."""
+    """Return a path on the same disk as a node's data directory, so that one can be renamed to the other.
+
+    That is `usual/<service>` if the data directory is inside `.votesync`. Otherwise, a link or a mount may have put it on
+    another disk, and the path is next to it, with `suffix` in its name.
+    """
     data_dir = data_dir_of(node).resolve()
     if is_inside(data_dir, project.state_dir):
         return usual / node.name
-    if is_same_path(data_dir.parent, project.state_dir / "data"):  # beside the journals, it would be taken for one
+    if is_same_path(data_dir.parent, project.state_dir / "data"):
+        # A directory right inside `data` would be mistaken for the data directory of a node, so go one level deeper.
         return data_dir.parent / suffix / node.name
     return data_dir.with_name(f"{data_dir.name}-{suffix}")
 

@@ -12,11 +12,11 @@ from node_runtime.protocol.messages import MessagePosition, NodeId, RoundMessage
 
 
 class WaitReason(Enum):
-    """What the input that a protocol handler has left unprocessed is waiting for."""
+    """Why a protocol handler has not processed all of its input yet."""
 
-    MORE_INPUT = auto()  # the client, which has to send the rest of a request
-    CAPACITY = auto()  # the pacer, or room in the node's queue; the requests are complete
-    PREVIOUS_REPLY = auto()  # the reply to the previous request
+    MORE_INPUT = auto()  # the client has sent only a part of the next request
+    CAPACITY = auto()  # the next request is complete, but the pacer holds it back or the node's queue is full
+    PREVIOUS_REPLY = auto()  # the previous request has to be answered first
 
 
 class Replies(Protocol):

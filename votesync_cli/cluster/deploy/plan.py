@@ -83,7 +83,8 @@ def _plan_service(service: Service, existing: ServiceState | None, placement: st
         return step("create", f"not created yet; {placement}" if placement else "not created yet")
     has_finished = service.role == "client" and existing.exit_code == 0
     recreation = find_recreation(service, existing, image_id)
-    # A new client would send another batch, which is wanted only if the client would be another one.
+    # A finished client sends another batch when it is recreated. So leave it alone if only its container was changed, or if
+    # its settings cannot be compared.
     if recreation is not None and not (has_finished and recreation.cause in {Cause.CHANGED, Cause.UNKNOWN}):
         return plan_recreation(service, recreation)
     match existing.state:

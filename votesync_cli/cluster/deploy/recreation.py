@@ -1,7 +1,10 @@
-"""Decides whether a service has to be recreated, and why. Engines only report facts, and no other module decides this.
+"""Finds the reason, if there is one, why an existing service differs from the one that would be created now. Does no I/O.
 
-A service is up to date if its settings and its image are those that it would get now, whoever created it, and if nobody has
-changed its container since. The cause never decides how a node is replaced: the state of the cluster does.
+It compares the hash of the settings, and the ID of the image if the caller has one. Of the changes that somebody may have made
+to a container since, it finds those in `_describe_changes`, and no others.
+
+The callers decide what follows from a reason. `plan` recreates the service, but leaves a finished client alone if the cause
+is CHANGED or UNKNOWN. `votesync start` leaves some causes to `up`. `rolling_update` decides how many nodes stop at a time.
 """
 
 from __future__ import annotations

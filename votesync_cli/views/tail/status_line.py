@@ -22,7 +22,9 @@ from votesync_cli.evidence.votelog.text import format_nodes
 from votesync_cli.views.tail.follow import TailOutput
 from votesync_cli.views.terminal import colorize, is_in_background
 
-ERASE_LINE = "\x1b[G\x1b[K"  # without a carriage return, which would flush it before the text that replaces the line
+# Moves the cursor to the first column, and erases the line. A carriage return would move it too, but Python flushes the output
+# to a terminal after one. The line would then be empty for a moment before its new text arrives.
+ERASE_LINE = "\x1b[G\x1b[K"
 ECHO_WIDTH = 3  # columns that stay free, so that an echoed "^C" does not wrap the line
 
 
