@@ -197,6 +197,18 @@ def test_a_long_table_keeps_its_first_and_last_rows(tmp_path):
     assert "started" in cut.table.rows[0][2]
 
 
+def test_refused_input_does_not_push_other_events_out_of_the_table(tmp_path):
+    maker = FakeCluster()
+    for count in range(1, 401):
+        maker.log_event(0, "refused", after=1_000_000, port="peer", reason="node 3: another cluster", count=count)
+        if count == 200:
+            maker.fault(1, "cut", 600_000)
+    table, note = tables.events_table(maker.report(tmp_path))
+    kinds = [row[1] for row in table.rows if row[1] in {"refused", "fault", "heal"}]
+    assert kinds == [*["refused"] * 5, "fault", "heal", *["refused"] * 5]
+    assert note == "Of 400 rows about rejected input, only the first 5 and the last 5 are shown."
+
+
 def test_the_report_as_json_is_one_valid_object(model):
     (row,) = model.to_json()
     again = json.loads(json.dumps(row))
