@@ -149,12 +149,11 @@ class BenchClient:
         self.flush()
 
     def start(self) -> None:
-        """Connect for the first time, and send the first messages.
+        """Connect for the first time.
 
         Raises: OSError.
         """
         self.connect(self._protocol.greeting())
-        self.fill()
 
     def reconnect(self) -> bool:
         """Reconnect after losing a node. Return whether that worked; new messages then wait for the first reply."""
@@ -250,21 +249,26 @@ class BenchRunner:
     def __init__(
         self, plan: BenchPlan, client_factories: Sequence[Callable[[BenchStats], BenchClient]], *, failover: bool
     ) -> None:
-        begin = time.monotonic_ns() + int(plan.warm_up * 1e9)
-        self.stats = BenchStats(begin, begin + int(plan.seconds * 1e9))
+        self._plan = plan
+        self.stats = BenchStats(0, 0)  # `run` sets the times
         self._clients = [factory(self.stats) for factory in client_factories]
         self._failover = failover
         self.cpu_at_start = time.process_time()
         self._selector = selectors.DefaultSelector()
 
     def run(self) -> None:
-        """Run the benchmark.
+        """Run the benchmark. Its time begins when all clients are connected, which takes seconds if there are thousands.
 
         Raises: OSError if a client cannot connect at the start; BenchProtocolError if one loses its node and `failover` is off.
         """
         try:
             for client in self._clients:
                 client.start()
+            self.stats.begin = time.monotonic_ns() + int(self._plan.warm_up * 1e9)
+            self.stats.end = self.stats.begin + int(self._plan.seconds * 1e9)
+            self.cpu_at_start = time.process_time()
+            for client in self._clients:
+                client.fill()
                 self._register(client)
             self._poll_until(self.stats.end, keep_sending=True)
             self._poll_until(time.monotonic_ns() + int(_DRAIN_S * 1e9), keep_sending=False)

@@ -102,6 +102,21 @@ async def test_the_program_prints_one_json_line(capsys):
         assert report["acked"] == len(node.file)
 
 
+async def test_the_time_for_connecting_is_not_part_of_the_measured_time(monkeypatch):
+    connect = bench_clients.BenchClient.connect
+
+    def connect_slowly(client, greeting):
+        for _ in range(200):
+            bench_clients.time.monotonic_ns()  # each reading takes a millisecond
+        connect(client, greeting)
+
+    monkeypatch.setattr(bench_clients.BenchClient, "connect", connect_slowly)
+    async with FakeNode(0) as node:
+        report = await load(BenchPlan(3, 1, 16, 0.3, 0.0), [node], "b")
+    assert report["messages"] > 0
+    assert report["errors"] == {}
+
+
 def test_without_any_node_bench_fails_with_a_reason(capsys):
     assert bench.main(["--node", "127.0.0.1:1", "--for", "0.1"]) == 1
     assert "cannot connect to a node" in capsys.readouterr().err
