@@ -1,5 +1,6 @@
 // Requests to `votesync live`. The page of a recorded run makes none.
 
+import { data } from "../model/data.js";
 import { run } from "../model/run.js";
 import { notice } from "./notice.js";
 import { player } from "./player.js";
@@ -21,6 +22,10 @@ export const server = {
 
   get isPresenter() {
     return this.role === "presenter";
+  },
+
+  get mayDisturbLinks() {
+    return this.isPresenter && Boolean(data.live?.offersFaults);
   },
 
   /** Take the key from the address, and ask the server what this tab may do. Return its reply, or null. */

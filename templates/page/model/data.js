@@ -6,6 +6,7 @@
  * @typedef {object} Live
  * @property {{ name: string, summary: string }[]} lessons
  * @property {boolean} isForeign whether the nodes are not votesync's own
+ * @property {boolean} offersFaults false for a hand-written compose file, whose links votesync cannot disturb
  * @property {boolean} hasClients
  * @property {boolean} takesMessages
  * @property {number} cursor the number of the last update that the page contains

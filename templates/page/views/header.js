@@ -72,7 +72,7 @@ function createActionButton(text, title, command, ...args) {
 function listMoreActions(live) {
   /** @type {Choice[]} */
   const choices = [];
-  if (offersLessons()) {
+  if (offersLessons() && live.offersFaults) {
     const title = "The leader dies while the links are slow, so there are several candidates";
     choices.push({ label: "Split the vote", title, action: () => server.runAction("split-vote") });
   }
@@ -92,10 +92,9 @@ function listMoreActions(live) {
 export function showActions(live) {
   const hasLeader = offersLessons();
   const minority = hasLeader ? "The leader and some others are" : "A minority is";
-  const actions = [
-    createActionButton("Split the cluster", `${minority} cut off from the majority`, "partition", "minority"),
-    createActionButton("Heal", "Start all nodes, and heal all faults", "recover"),
-  ];
+  const split = createActionButton("Split the cluster", `${minority} cut off from the majority`, "partition", "minority");
+  const actions = [createActionButton("Heal", "Start all nodes, and heal all faults", "recover")];
+  if (live.offersFaults) actions.unshift(split);
   if (hasLeader) actions.unshift(createActionButton("Kill the leader", "The others elect a new one", "kill", "leader"));
   if (listMoreActions(live).length) {
     const open = (/** @type {HTMLElement} */ button) => menu.openBelow(button, "More actions", listMoreActions(live));

@@ -33,6 +33,12 @@ const NODE_ACTIONS = {
 /** @type {CutLine | null} */
 let cutLine = null;
 
+/** @param {string} command */
+function isOffered(command) {
+  if (command === "skew") return !data.live?.isForeign;
+  return command !== "partition" || data.live?.offersFaults;
+}
+
 /**
  * Turn { command: label } into the choices of a menu.
  * @param {Record<string, string>} actions
@@ -40,7 +46,7 @@ let cutLine = null;
  * @returns {Choice[]}
  */
 function toChoices(actions, args) {
-  const offered = Object.entries(actions).filter(([command]) => command !== "skew" || !data.live?.isForeign);
+  const offered = Object.entries(actions).filter(([command]) => isOffered(command));
   return offered.map(([command, label]) => ({ label, action: () => server.runAction(command, args) }));
 }
 
@@ -63,7 +69,7 @@ function openNodeMenu(element, x, y) {
     if (!data.live?.isForeign) choices.push(...toChoices({ timeout: "Make it time out now" }, [id]));
     // A leader that is cut off steps down within a second, which is too soon for two clicks.
     const cutOff = { label: "Cut it off, and send it a message", action: () => sendTypedText(id, true) };
-    if (present.leaders[0] === id) choices.push(cutOff);
+    if (present.leaders[0] === id && isOffered("partition")) choices.push(cutOff);
   }
   menu.open(`Node ${id}`, choices, x, y, element);
 }
@@ -127,7 +133,7 @@ function onPointerDown(event) {
     tooltip.show(describeMessage(arrow, player.scene), event.clientX, event.clientY);
     return;
   }
-  if (!server.isPresenter || closestTo(event, ".node")) return;
+  if (!server.mayDisturbLinks || closestTo(event, ".node")) return;
   const position = positionInRing(event);
   const element = createShape("line", { class: "cut-line" }, ring.svg);
   cutLine = { from: position, to: position, element, clicked: closestTo(event, ".link")?.dataset.link };
@@ -155,7 +161,7 @@ function onPointerUp(event) {
  * @param {KeyboardEvent} event
  */
 function onKeyDown(event) {
-  const shapes = [...ring.nodes.values(), ...(server.isPresenter ? ring.links.values() : [])];
+  const shapes = [...ring.nodes.values(), ...(server.mayDisturbLinks ? ring.links.values() : [])];
   moveFocusByKey(
     event,
     shapes.map(({ g }) => g),

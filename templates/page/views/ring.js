@@ -244,8 +244,8 @@ export const ring = {
     else if ([a, b].some((id) => snapshot.nodes[id].process !== "running")) condition = "apart";
     else if (faulty) condition = "slow";
     const label = [`Link between nodes ${a} and ${b}`, ...(faulty?.faults ?? [])].join(", ");
-    if (server.isPresenter) setAttributes(g, { tabindex: -1, role: "button", "aria-label": label });
-    setAttributes(g, { class: joinWords("link", condition, server.isPresenter && "can", isMarked && "marked") });
+    if (server.mayDisturbLinks) setAttributes(g, { tabindex: -1, role: "button", "aria-label": label });
+    setAttributes(g, { class: joinWords("link", condition, server.mayDisturbLinks && "can", isMarked && "marked") });
     const key = `cut from ${cutFrom}`;
     if (key === link.drawnKey) return;
     link.drawnKey = key;

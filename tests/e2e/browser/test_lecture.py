@@ -25,6 +25,7 @@ LIVE = {
     "lessons": [["first", "A lesson"]],
     "cursor": 0,
     "isForeign": False,
+    "offersFaults": True,
     "hasClients": True,
     "takesMessages": True,
     "timing": {"heartbeatMs": 80},
@@ -129,10 +130,11 @@ def lecture(tmp_path_factory):
 
 
 @pytest.fixture
-def page(open_page, lecture, tmp_path):
-    """The lecture on the page that its presenter had."""
+def page(open_page, lecture, tmp_path, request):
+    """The lecture on the page that its presenter had. A parameter changes `LIVE`."""
     path = tmp_path / "live.html"
-    path.write_text(render_page_data(lecture | {"live": LIVE | {"openedAt": lecture["began"]}}), "utf-8")
+    live = LIVE | {"openedAt": lecture["began"]} | getattr(request, "param", {})
+    path.write_text(render_page_data(lecture | {"live": live}), "utf-8")
     page = open_page("about:blank")
     page.add_init_script(NO_SERVER)
     page.goto(path.as_uri())
@@ -158,6 +160,13 @@ def test_no_two_texts_of_the_lanes_overlap_and_the_whole_run_has_each_label_in_f
     assert len(titles) == 10
     assert sorted(label for label in labels if label in titles) == sorted(titles)
     assert (labels.count("paused"), labels.count("killed")) == (2, 2)
+
+
+@pytest.mark.parametrize("page", [{"offersFaults": False, "isForeign": True}], indirect=True)
+def test_the_page_of_a_hand_written_project_offers_no_fault_of_a_link(page):
+    page.evaluate("votesync.player.draw()")
+    expect(page.locator("#orders .joined button")).to_have_text(["Kill the leader", "Heal", "More"])
+    expect(page.locator("#ring .link:not(.can)")).to_have_count(10)
 
 
 def test_a_node_runs_again_in_a_moment_that_a_live_page_plays_at_once(lecture):

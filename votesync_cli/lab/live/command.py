@@ -172,7 +172,7 @@ def _render_page(engine: Engine, watcher: ClusterWatcher, hub: EventHub) -> str:
     lessons = [(name, lesson.summary) for name, lesson in LESSONS.items()]
     data = feed.builder.describe(feed.diagram, project.name) | watcher.describe_axis()
     live = {"lessons": lessons, "engine": engine.name, "isForeign": project.has_custom_nodes, "cursor": cursor}
-    live |= {"openedAt": time.time(), "timing": _read_timing(project)}
+    live |= {"openedAt": time.time(), "timing": _read_timing(project), "offersFaults": not project.is_hand_written}
     data |= {
         "path": str(relative_to_cwd(project.output)),
         "rounds": list(feed.rows.values()),

@@ -9,6 +9,7 @@ import threading
 import time
 from collections import defaultdict
 from collections.abc import Iterator
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -127,7 +128,7 @@ class ClusterWatcher(threading.Thread):
         with contextlib.suppress(VotesyncError):  # `_observe` reports an engine that does not answer
             for line in follower.take_lines():
                 if self.feed.exchanges is not None:
-                    self.feed.exchanges.add_line(line)
+                    self.feed.exchanges.add_line(replace(line, service=self.project.to_evidence_name(line.service)))
                 by_service[line.service].append(f"{line.line}\n")
         self.project = follower.project
         for lines in by_service.values():
