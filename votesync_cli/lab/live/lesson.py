@@ -14,8 +14,8 @@ from collections.abc import Sequence
 from dataclasses import asdict
 from typing import Any
 
+from node_runtime.protocol.fault_kinds import FAULT_KINDS
 from votesync_cli.advice import format_command
-from votesync_cli.chaos.fault_parser import FAULT_KINDS
 from votesync_cli.cluster.engines.context import open_project
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.engines.polling import poll_for, wait_until

@@ -6,7 +6,7 @@ import contextlib
 import time
 from collections.abc import Sequence
 
-from node_runtime.net.faults.rules import KINDS, LOCAL_KINDS
+from node_runtime.protocol.fault_kinds import LOCAL_KINDS, RULE_KINDS
 from votesync_cli.cluster.deploy.readiness import agreed_leader
 from votesync_cli.cluster.engines.context import open_project
 from votesync_cli.cluster.engines.node_status import query_node_statuses
@@ -51,7 +51,7 @@ def run_action(global_options: GlobalOptions, command: str, arguments: Sequence[
         case "heal-fault", [identity, title]:
             return " ".join(heal_one_fault(global_options, identity, title).page)
         case "heal-links", _:
-            heal_faults(global_options, [kind for kind in KINDS if kind not in LOCAL_KINDS])
+            heal_faults(global_options, [kind for kind in RULE_KINDS if kind not in LOCAL_KINDS])
             return "All links are healed."
         case "hold", []:
             return " ".join(start_fault(global_options, ["hold"]).page)

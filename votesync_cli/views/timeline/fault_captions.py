@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from operator import attrgetter
 from typing import Any
 
-from node_runtime.protocol.faults import LOCAL_KINDS
+from node_runtime.protocol.fault_kinds import LOCAL_KINDS
 from votesync_cli.evidence.votelog.active_faults import ActiveFault
 from votesync_cli.evidence.votelog.cluster_state import ClusterState
 from votesync_cli.evidence.votelog.text import format_nodes, spell_number
