@@ -173,3 +173,25 @@ def test_compose_and_votesync_take_turns_on_a_standalone_project(project):
     assert containers("lab") == networks("lab") == []
     project.assert_files_are_the_users()
     assert [path for path in project.directory.rglob("*") if path.is_dir() and path.stat().st_mode & stat.S_IWOTH] == []
+
+
+def test_the_cache_of_a_users_dockerfile_survives_the_removal_of_a_replaced_image(project):
+    project.cli("generate", "--standalone", "--nodes", "1", "--clients", "0")
+    project.edit("Dockerfile", "COPY Dockerfile .\n", "RUN date +%s%N > /built\nCOPY . /project\n")
+    (project.directory / ".dockerignore").unlink()  # so the context has the cluster's data
+
+    def run_up():
+        project.cli(*UP)
+        node = project.inspect("cluster_sync_1")
+        return node["Image"], docker("exec", node["Id"], "cat", "/built")
+
+    builds = [run_up()]
+    for text in "one", "two":
+        project.print_at_start(text)
+        builds.append(run_up())
+    images, times = zip(*builds, strict=True)
+    assert (len(set(images)), len(set(times))) == (3, 1)
+    listed = docker("images", "--all", "--quiet", "--no-trunc")
+    assert [image.removeprefix("sha256:") in listed for image in images] == [False, False, True]
+    project.cli("send", "this changes the shared file", "--timeout", "180")
+    assert "Everything is up to date" in project.cli(*UP).stdout
