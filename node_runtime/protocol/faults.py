@@ -11,8 +11,7 @@ from dataclasses import dataclass, field
 from itertools import product
 from typing import Any
 
-from node_runtime.protocol.fault_kinds import FAULT_KINDS
-from node_runtime.protocol.fault_kinds import LOCAL_KINDS as LOCAL_KINDS
+from node_runtime.protocol.fault_kinds import FAULT_KINDS, LOCAL_KINDS
 
 Nodes = tuple[int, ...]
 Route = tuple[Nodes, Nodes]  # the links from some nodes to others

@@ -10,8 +10,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from node_runtime.protocol.fault_kinds import FAULT_KINDS as FAULT_KINDS
-from node_runtime.protocol.fault_kinds import LOCAL_KINDS, Amount, FaultKind
+from node_runtime.protocol.fault_kinds import FAULT_KINDS, LOCAL_KINDS, Amount, FaultKind
 from node_runtime.protocol.faults import format_amount, format_title
 from votesync_cli.advice import format_command_line
 from votesync_cli.cluster.project.spec import parse_node_id

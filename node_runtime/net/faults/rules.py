@@ -12,10 +12,8 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Any
 
-from node_runtime.protocol.fault_kinds import FAULT_KINDS, RULE_KINDS, FaultKind
-from node_runtime.protocol.fault_kinds import LOCAL_KINDS as LOCAL_KINDS
-from node_runtime.protocol.faults import FaultRule as ReportedRule
-from node_runtime.protocol.faults import Injection
+from node_runtime.protocol.fault_kinds import FAULT_KINDS, LOCAL_KINDS, RULE_KINDS, FaultKind
+from node_runtime.protocol.faults import FaultRule, Injection
 from node_runtime.protocol.messages import NodeId
 
 MAX_RULES = 256
@@ -108,7 +106,7 @@ class AppliedRule:
         fault = self.fault
         route = (tuple(sorted(fault.sources)), tuple(sorted(fault.targets)))
         left_ms = None if self.until is None else max(0, self.until - now) // 1000
-        rule = ReportedRule(fault.kind, *route, fault.amount, fault.jitter, fault.is_transport, fault.injection, left_ms)
+        rule = FaultRule(fault.kind, *route, fault.amount, fault.jitter, fault.is_transport, fault.injection, left_ms)
         return rule.to_json() | {"id": self.number}
 
     def to_request(self, now: int) -> dict[str, Any]:
@@ -130,10 +128,6 @@ class AppliedRule:
         if self.until is not None:
             request["for_ms"] = max(1, (self.until - now) / 1000)
         return request
-
-
-FaultRule = AppliedRule
-KINDS = RULE_KINDS
 
 
 class LinkFaults:
