@@ -376,7 +376,11 @@ def _measure_similarity(left: bytes, right: bytes) -> int:
 
 
 def _name_change(files: ComparedFiles, change: FileChange, previous: FileChange | None) -> FileChange:
-    """Give a change that only adds lines or only removes lines its cause. Return any other change as it is."""
+    """Return the change with its cause, if it only adds lines or only removes lines.
+
+    Removed lines were deleted, or cut off the end of the file. Added lines repeat other lines, continue the file after its last
+    decided round, or are foreign. A change that replaces lines is returned as it is.
+    """
     if change.now and change.decided:
         return change
     follows_change = previous is not None and previous.now.stop == change.now.start
