@@ -54,11 +54,12 @@ def test_a_copy_runs_and_its_output_belongs_to_its_owner(make_cluster, tmp_path,
     assert "passes 9 of 11 rules; not checked: majority, agreement" in " ".join(cluster.cli("verify").stdout.split())
 
     subprocess.run([*compose, *down[1:]], capture_output=True, check=True, **options)
-    assert "what the nodes printed is gone" in " ".join(cluster.cli("verify").stdout.split())
+    assert "Mutual exclusion was not checked: the nodes are gone" in " ".join(cluster.cli("verify").stdout.split())
     shared = cluster.directory / "shared_data"
     assert {path.lstat().st_uid for path in (shared, *shared.rglob("*"))} == {owner}
 
 
 def remove_images(cluster):
-    for tag in docker("images", "--format", "{{.Repository}}:{{.Tag}}", f"{cluster.name}[-_]*").split():
+    """Remove the tags that Compose gave the images. Their names begin with that of the project."""
+    for tag in docker("images", "--format", "{{.Repository}}:{{.Tag}}", f"{cluster.name}*").split():
         docker("rmi", "--force", "--no-prune", tag)  # other tests may be using the same layers

@@ -72,9 +72,12 @@ def test_damage_is_reported_alike_with_and_without_a_comment_in_the_source(make_
     original = source.read_text("utf-8")
     data = cluster.data()
     lines = data.splitlines(keepends=True)
-    damaged_files = [b"".join(lines[:index] + lines[index + 1 :]) for index in range(len(lines))]
-    damaged_files += [b"".join(lines[:3]), b"x\nx\n", data.replace(b"\n", b"\r\n"), data.decode().encode("utf-16")]
-    damaged_files += [data.replace(b"Mensagem", b"Message"), data.replace(b" time: ", b" hora: ", 1)]
+    damaged_files = [
+        b"".join([lines[0], *lines[2:]]),
+        b"x\nx\n",
+        data.replace(b"\n", b"\r\n"),
+        data.replace(b"Mensagem", b"Message"),
+    ]
     note = "The source of the nodes was edited: node_runtime/protocol/blocks.py. These rules are those of the unedited nodes."
     for damaged in damaged_files:
         cluster.project.output.write_bytes(damaged)

@@ -42,7 +42,7 @@ def find_project_history(project: ComposeProject, file: Path, *, cluster_exists:
         known = [] if cluster_exists else store.runs_of_removed_cluster(project)
         return _extend_history(known, store.project_runs(project), file, current_generation(project))
     history = find_runs_before(current, file)
-    if not cluster_exists and _has_written(current, file, current.begins_at):
+    if not cluster_exists and has_written(current, file, current.begins_at):
         history.append(current)  # `runs keep` recorded its logs before its cluster disappeared
     return history
 
@@ -60,7 +60,7 @@ def _extend_history(known: Sequence[Run], runs: Sequence[Run], file: Path, gener
         previous_size = (recorded[index - 1].size or 0) if index else 0
         # A run does not know where it began if Compose started it.
         start = run.begins_at or (previous_size if previous_size < size else 0)
-        if run.name not in names and size <= end and _has_written(run, file, start):
+        if run.name not in names and size <= end and has_written(run, file, start):
             chain = [run, *reversed(store.continued_runs(run))]
             history += chain
             names.update(member.name for member in chain)
@@ -68,7 +68,7 @@ def _extend_history(known: Sequence[Run], runs: Sequence[Run], file: Path, gener
     return history[::-1]
 
 
-def _has_written(run: Run, file: Path, start: int) -> bool:
+def has_written(run: Run, file: Path, start: int) -> bool:
     """Return whether a run has vote logs, and has added bytes from `start` on that are at the same place in `file`."""
     size = run.size or 0
     if size <= start or run.gathering or not list_own_logs(run):

@@ -13,7 +13,7 @@ from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.cluster.engines.selection import find_capabilities
 from votesync_cli.cluster.project.spec import parse_node_service_name
 from votesync_cli.errors import VotesyncError
-from votesync_cli.evidence.runs.earlier_runs import list_own_logs
+from votesync_cli.evidence.runs.earlier_runs import has_written, list_own_logs
 from votesync_cli.evidence.runs.evidence import RunEvidence
 from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles
 from votesync_cli.evidence.votelog.sections import (
@@ -34,7 +34,9 @@ def read_printed_sections(run_evidence: RunEvidence) -> PrintedSections:
     """Read what the nodes printed in this run and in the earlier runs of its file, and find the overlaps. Raises: OSError."""
     if not _has_one_clock(run_evidence):
         return PrintedSections(obstacle="the nodes may have run on several machines, whose clocks cannot be compared")
-    earlier_logs = [LogFiles(list_own_logs(run)) for run in run_evidence.earlier_runs]
+    # Sections name no bytes of the file. If it was deleted and Compose has written a new one, only its content shows that.
+    runs = [run for run in run_evidence.earlier_runs if has_written(run, run_evidence.file, run.begins_at)]
+    earlier_logs = [LogFiles(list_own_logs(run)) for run in runs]
     try:
         markers = [_select_markers(logs.lines_by_time()) for logs in (*earlier_logs, run_evidence.logs)]
     except VotesyncError as error:
@@ -49,8 +51,8 @@ def read_printed_sections(run_evidence: RunEvidence) -> PrintedSections:
     if overlaps := find_overlaps(sections):
         return PrintedSections(len(sections), len(overlaps), _describe_overlap(overlaps[0]))
     if not sections and isinstance(run_evidence.logs, ClusterLogs) and not (run_evidence.logs.nodes or earlier_logs):
-        remedy = f"Check before the nodes are removed, or remove them with {format_command('down')}, which keeps it"
-        return PrintedSections(obstacle=f"what the nodes printed is gone. {remedy}")
+        remedy = f"Check before they are removed, or remove them with {format_command('down')}, which records what they printed"
+        return PrintedSections(obstacle=f"the nodes are gone, and no recorded run has this file. {remedy}")
     return PrintedSections(len(sections), obstacle=explain_unusable_sections(sections, has_marker_without_time))
 
 
