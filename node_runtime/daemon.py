@@ -13,7 +13,6 @@ import traceback
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 
-from node_runtime import platform
 from node_runtime.clock import Clock
 from node_runtime.core.members import is_uninvited
 from node_runtime.disk.faulty import FaultyDisks
@@ -66,7 +65,6 @@ def _write_stderr(text: str) -> None:
 
 def run(config: NodeConfig) -> int:
     """Open the journal and the shared file, then run the event loop until the node stops."""
-    platform.raise_open_file_limit()
     if not lock_output(config.shared_dir, config.cluster, config.node):
         return _refuse_file(config)
     config = choose_first_members(config)

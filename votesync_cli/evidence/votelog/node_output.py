@@ -26,6 +26,7 @@ _UNCAUGHT = re.compile(
     "Exception (?:in thread|in callback|occurred during|happened during)"
     "|was never retrieved|Unhandled exception|panic(?::|ked at)"
 )
+_GROUP_MARGIN = re.compile(r"^ +\| ")  # in front of the errors in a Python exception group, as from `asyncio.TaskGroup`
 _TRACEBACK = "Traceback (most recent call last):"
 _LIBRARY_FRAME = re.compile(r"/lib(?:64)?/python|\\Lib\\|-packages/|<frozen |node:|node_modules/|at (?:java|jdk|sun)\.")
 # Empty lines, and what Python's servers print for each request and around a traceback.
@@ -72,7 +73,7 @@ class NodeOutput:
         is_uncaught = False
         for index, line in enumerate(self.lines):
             is_uncaught = is_uncaught or _UNCAUGHT.search(line) is not None
-            if match := _ERROR.match(line):
+            if match := _ERROR.match(_GROUP_MARGIN.sub("", line)):
                 errors[index] = PrintedError(escape_for_terminal(match["error"]), self._lines_around(index), is_uncaught)
                 is_uncaught = False
         if errors and self.exit_code is not None:
