@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from tests.e2e.docker.docker_cluster import docker
+from tests.e2e.docker.docker_cluster import containers, docker
 from tests.support import network_checks
 from tests.support.cli import ROOT, votesync
 from tests.support.waiting import until
@@ -67,3 +67,21 @@ def test_the_links_behave_like_the_network_of_the_containers(make_cluster):
     until(lambda: run(2, "try_to_connect", "1") == "connected", "node 2 is recognized")
     until(lambda: run(0, "try_to_connect", "1") == "TimeoutError", "node 0 is recognized")
     assert run(2, "empty_connections", "1") == 0
+
+
+def test_compose_keeps_the_records_of_a_restart_and_down_removes_nodes_that_the_file_has_lost(make_cluster):
+    cluster = make_cluster("fewer")
+    shutil.copy(EXAMPLE, cluster.directory / "my_node.py")
+    generate = ("generate", "--node", "python my_node.py", "--clients", "0", "--logs", "text", "--nodes")
+    cluster.cli(*generate, "2")
+    cluster.compose("up", "--build", "-d")
+    until(lambda: cluster.cli("send", "--node", "1", "hello", code=None).returncode == 0, "a message is written")
+    records = cluster.directory / ".votesync" / "data" / "links" / "votes.log"
+    before = until(records.read_bytes, "the messages between the nodes are recorded")
+    cluster.cli("restart", "links")
+    until(lambda: cluster.inspect("links")["State"]["Health"]["Status"] == "healthy", "the links have started again")
+    assert records.read_bytes().startswith(before)
+    cluster.cli(*generate, "1")
+    assert "removed 3 services" in cluster.cli("down").stdout
+    assert not containers(cluster.name)
+    assert "cluster_sync_2 | ENTER" in cluster.cli("tail", "--run", "latest").stdout

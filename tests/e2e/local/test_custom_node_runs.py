@@ -66,6 +66,15 @@ def test_nodes_whose_data_is_gone_do_not_start_on_their_file_and_the_advice_keep
     assert "node.py" in re.search("add --fresh to `(.*)`", refusal)[1]
 
 
+def test_the_hint_for_a_wrong_port_writes_the_same_file_again(student):
+    student.cli("generate", "--nodes", "2", "--messages", "7", *NODE)
+    compose_file = student.directory / "compose.yml"
+    text = compose_file.read_text("utf-8")
+    compose_file.write_text(text.replace('CLUSTER_PORT: "6001"', 'CLUSTER_PORT: "6010"'), "utf-8")
+    student.paste(student.cli("up", "--engine", "local", code=2).stderr, "generate")
+    assert compose_file.read_text("utf-8") == text
+
+
 def test_the_clients_say_how_to_start_over_after_the_file_was_deleted(student):
     student.up("--clients", "1", "--messages", "2")
     student.cli("wait")
