@@ -64,7 +64,7 @@ def require_source(directory: Path) -> None:
     if not (directory / PACKAGE).is_dir():
         raise UsageError(
             f"This project is standalone, but {relative_to_cwd(directory / PACKAGE)} is missing.",
-            f"Restore it, or write it again with {format_command('generate --standalone')} and your options.",
+            "Restore it, or repeat the command that generated this project, with all of its options.",
         )
 
 
