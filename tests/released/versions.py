@@ -10,7 +10,8 @@ import pytest
 from tests.support.ports import RESERVED
 
 ROOT = Path(__file__).resolve().parents[2]
-PRODUCT = ("node_runtime", "votesync*", "templates")  # patterns, since the package `votesync` exists only from 0.2.0 on
+# Patterns, since the package `votesync` exists only from 0.2.0 on. A standalone project gets a copy of the license.
+PRODUCT = ("node_runtime", "votesync*", "templates", "LICENSE")
 
 
 def code_of(version, place):

@@ -153,7 +153,7 @@ def clone_override(user):
     """The compose file is not under version control, so the test deletes it before today's `up`."""
     user.generate()
     user.write_own_recipe()
-    user.override({node: {"build": {"context": str(user.context)}} for node in NODES})
+    user.override({service: {"build": {"context": str(user.context)}} for service in (*NODES, "client_1")})
     user.start()
 
 
