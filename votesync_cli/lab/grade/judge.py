@@ -24,7 +24,7 @@ from votesync_cli.lab.grade.failure_report import (
     session_of,
 )
 from votesync_cli.lab.grade.stall import EARLY_ANSWER_HINT, MORE_TIME_HINT, Stall
-from votesync_cli.lab.grade.trial import PhaseOutcome, Trial, TrialMessage
+from votesync_cli.lab.grade.trial import PhaseOutcome, Trial, TrialMessage, WrongLastSeq
 from votesync_cli.verify.verdict import Report, Status, Verdict
 
 TEXT_PROTOCOL_REASON = "the text protocol cannot show it"
@@ -63,6 +63,16 @@ class PromiseGrade:
 def judge_trial(trial: Trial) -> tuple[PromiseGrade, ...]:
     """Return a finding for each promise, in the order of `PROMISES`."""
     return tuple(_judge(trial, promise) for promise in named.PROMISES)
+
+
+def find_wrong_last_seq(trial: Trial) -> WrongLastSeq | None:
+    """Return the first `last_seq` that breaks the contract, if there is one.
+
+    If acknowledged messages are missing, even a node that counts those in the file answers too few. That costs only `no-loss`.
+    """
+    if not trial.wrong_last_seqs or any(verdict.status is Status.FAIL for verdict in _verdicts(trial, named.NO_LOSS)):
+        return None
+    return trial.wrong_last_seqs[0]
 
 
 def _judge(trial: Trial, promise: str) -> PromiseGrade:

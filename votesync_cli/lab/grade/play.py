@@ -16,7 +16,7 @@ from votesync_cli.lab.grade.clients import JsonClient, TextClient, TrialClient
 from votesync_cli.lab.grade.contract_rules import judge_last_seq
 from votesync_cli.lab.grade.exclusion import CALM_DELAY, NOT_SLOWED_NOTE, explain_missing_sections, was_held
 from votesync_cli.lab.grade.fault_log import FaultLog
-from votesync_cli.lab.grade.judge import judge_trial
+from votesync_cli.lab.grade.judge import find_wrong_last_seq, judge_trial
 from votesync_cli.lab.grade.reader import FileWatcher
 from votesync_cli.lab.grade.retry import retry_run
 from votesync_cli.lab.grade.run_store import RunStore
@@ -207,6 +207,7 @@ def _play_once(setup: GradeSetup, name: str, seed: int, stop: Event, runs: RunSt
         if any(finding.counterexample for finding in findings):  # only then is it worth reading the logs once more
             peer_log = trial_cluster.read_peer_log() if trial.is_stuck and not trial.problem else None
             findings = judge_trial(replace(trial, printed=trial_cluster.read_printed_lines(), peer_log=peer_log))
+        wrong_last_seq = find_wrong_last_seq(trial)
         played = ScenarioResult(
             scenario=name,
             seed=seed,
@@ -216,7 +217,7 @@ def _play_once(setup: GradeSetup, name: str, seed: int, stop: Event, runs: RunSt
             messages=len(trial.messages),
             peer_messages=trial.peer_messages,
             needs_network=any(split.has_stopped for split in trial.splits),
-            breaches=tuple(judge_last_seq(wrong).failure_report for wrong in trial.wrong_last_seqs[:1]),
+            breaches=() if wrong_last_seq is None else (judge_last_seq(wrong_last_seq).failure_report,),
             notes=_notes(trial, trial_cluster, SCENARIOS[name]),
             no_effect=trial.no_effect,
             has_line_faults=trial.has_line_faults,

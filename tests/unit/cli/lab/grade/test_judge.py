@@ -8,8 +8,17 @@ from tests.support.grade_builders import SECOND, make_trial, resend, round_bytes
 from votesync_cli.evidence.votelog.node_output import NodeOutput
 from votesync_cli.evidence.votelog.sections import CriticalSection
 from votesync_cli.lab.grade import promises as named
-from votesync_cli.lab.grade.judge import Grade, judge_trial
-from votesync_cli.lab.grade.trial import PhaseOutcome, ReaderViolation, Reply, SplitWriting, Trial, TrialFault, TrialMessage
+from votesync_cli.lab.grade.judge import Grade, find_wrong_last_seq, judge_trial
+from votesync_cli.lab.grade.trial import (
+    PhaseOutcome,
+    ReaderViolation,
+    Reply,
+    SplitWriting,
+    Trial,
+    TrialFault,
+    TrialMessage,
+    WrongLastSeq,
+)
 
 FIRST, SECOND_ONE = sent_message("c0", 1, 0.0, 0.1), sent_message("c1", 1, 0.2, 0.3, node=1)
 GOOD = round_bytes(FIRST) + round_bytes(SECOND_ONE, node=1)
@@ -127,6 +136,12 @@ def test_a_node_that_said_committed_may_still_be_waiting_unless_the_file_was_ove
     assert broken(run, named.ANSWERED).what == "message 1 of client c0 was accepted, but not written within 10 s"
     overwritten = replace(run, reader_violations=(ReaderViolation(named.PREFIX, "3 bytes are gone"),))
     assert grades(overwritten)[named.ANSWERED] is Grade.KEPT
+
+
+def test_a_low_last_seq_breaks_the_contract_only_if_no_message_is_lost(tmp_path):
+    wrong = WrongLastSeq(1, "c0", b'{"ok":true,"session":"c0","last_seq":0}', 1)
+    assert find_wrong_last_seq(replace(make_trial(tmp_path, GOOD, FIRST, SECOND_ONE), wrong_last_seqs=(wrong,))) == wrong
+    assert find_wrong_last_seq(lose_first_message(tmp_path, named.RECOVERY, wrong_last_seqs=(wrong,))) is None
 
 
 def test_what_a_node_answered_instead_is_shown(tmp_path):
