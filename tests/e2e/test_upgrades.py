@@ -5,6 +5,7 @@ import os
 import re
 import shutil
 import subprocess
+from pathlib import Path
 
 import pytest
 
@@ -187,7 +188,7 @@ def test_the_first_release_refuses_upgraded_journals_and_harms_nothing(project, 
 def test_a_version_that_cannot_talk_to_the_others_says_so_and_costs_one_node(project, tmp_path):
     future = tmp_path / "future"
     for pattern in PRODUCT:
-        for folder in ROOT.glob(pattern):
+        for folder in filter(Path.is_dir, ROOT.glob(pattern)):
             shutil.copytree(folder, future / folder.name)
     for path in find_files(future, "node_runtime/protocol/*.py"):
         path.write_text(re.sub(r"(?m)^(PROTOCOL|OLDEST)_VERSION = \d+", r"\1_VERSION = 99", path.read_text()))

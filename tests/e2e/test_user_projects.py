@@ -22,14 +22,9 @@ DRY_RUN = "up", "--engine", "local", "--dry-run", "--json", *OPTIONS
 
 # Where today's version deliberately differs from a release, and why.
 DIFFERENT_PROJECTS = {
-    "An override extends votesync's `build`. In 0.7.0, its context was the project's directory, without a Dockerfile.": [
-        f"0.7.0-override-{change}-{target}" for change in ("build", "build_args") for target in ("second", "all")
-    ],
-    "A build of the user's gets the argument BASE_IMAGE in every service, as in 0.6.0. A Dockerfile need not use it.": [
-        f"0.7.0-override-own_build-{target}" for target in ("second", "all")
-    ],
-    "The other services have their own image. In 0.7.0, nothing built it any more, so they could not start.": [
+    "Another service builds the image that the first one has given up. In 0.7.0, nothing built it any more.": [
         "0.7.0-override-own_build-first",
+        "0.7.0-override-own_build-all",
     ],
 }
 DIFFERENT_CALLS = {

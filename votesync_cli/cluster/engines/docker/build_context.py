@@ -13,7 +13,6 @@ from pathlib import Path
 
 from node_runtime.file_system import ignore_refusal
 from node_runtime.standalone import PROJECT_DIR, SETUP_DIR, SOURCE_DIR
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.journals import timestamp
 from votesync_cli.cluster.project.node_source import DOCKERFILE, hash_files, is_source_file, read_files, read_installed_source
 from votesync_cli.cluster.project.project_files import (
@@ -139,5 +138,5 @@ def _move_aside(directory: Path) -> None:
     directory.rename(target)
     print_progress(
         f"note: {relative_to_cwd(directory)} was edited, so it was moved to {relative_to_cwd(target)}, and the nodes get"
-        f" votesync's own source. For a source that you can edit, run {format_command('generate --standalone')}."
+        f" votesync's own source. For a source that you can edit, generate the project with your options and --standalone."
     )

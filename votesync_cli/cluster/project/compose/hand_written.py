@@ -31,9 +31,11 @@ def find_start_obstacle(
 ) -> ComposeFileError | None:
     """Return why `up` cannot start these services as Compose would, or None. `unread` is what the parser has left out."""
     only_for_compose = list(unread)
-    for service in services:
-        with collect_error(only_for_compose):
-            _check_supported_keys(source, service)
+    # If all nodes have a data directory, every release starts them, with a note about the keys that it ignores.
+    if any(service.role == "node" and service.data_dir is None for service in services):
+        for service in services:
+            with collect_error(only_for_compose):
+                _check_supported_keys(source, service)
     if only_for_compose:
         first = only_for_compose[0]
         first.hint = f"{'Change that line.' if first.hint == FIX_LINE_HINT else first.hint} {COMPOSE_HINT}"

@@ -11,7 +11,6 @@ from tests.compose.cases import CASES, NODE, keys, over
 from tests.compose.real import ANSWERS, project_directory
 from tests.support.posix import needs_posix_paths, needs_symlinks
 from votesync_cli.cluster.project.compose.file import load
-from votesync_cli.cluster.project.compose.hand_written import KEYS_FOR_COMPOSE
 from votesync_cli.cluster.project.compose.sources import find_sources
 from votesync_cli.durations import parse_duration
 from votesync_cli.errors import ComposeFileError, VotesyncError
@@ -23,9 +22,7 @@ POSIX_CASES = {"COMPOSE_FILE", "a volume in the home directory"}  # Windows has 
 def read(directory, environment):
     with contextlib.chdir(directory):
         project = load(find_sources(None, environment))
-    # The nodes of these files are the user's own, so some errors wait for `up`. It also refuses keys that are read correctly.
-    if project.start_obstacle and not any(f"ignores `{key}`" in project.start_obstacle.message for key in KEYS_FOR_COMPOSE):
-        raise project.start_obstacle
+    project.require_startable()  # the nodes of these files are the user's own, so some errors wait for `up`
     return project
 
 
@@ -55,8 +52,7 @@ def test_a_file_means_what_compose_makes_of_it(tmp_path, name):
         as_json = json.dumps({"project": project.name, **asdict(service)}, default=Path.as_posix)
         portable = as_json.replace(tmp_path.as_posix(), "/cases").replace(f'"{tmp_path.drive}/', '"/')
         assert json.loads(portable) == expected_service(answer)
-        notes = [project.start_obstacle.message] if project.start_obstacle else project.notes
-        assert [case.note in note for note in notes] == ([True] if case.note else []), notes
+        assert [case.note in note for note in project.notes] == ([True] if case.note else []), project.notes
 
 
 def expected_service(answer):

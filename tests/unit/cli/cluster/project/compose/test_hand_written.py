@@ -63,6 +63,12 @@ def test_what_keeps_the_nodes_from_starting_matters_only_for_a_start(tmp_path, c
     assert ("docker compose up" in caught.value.hint) == is_for_compose
 
 
+def test_nodes_that_the_releases_started_despite_an_ignored_key_still_start(tmp_path):
+    project = read(tmp_path, volumes=(SHARED, DATA), entrypoint="./node")
+    project.require_startable()
+    assert any("`entrypoint`" in note for note in project.notes)
+
+
 @pytest.mark.parametrize(
     "keys", [{"command": "python -m node_runtime node"}, {"command": "sh -c 'python -m node_runtime node'"}]
 )
