@@ -229,7 +229,8 @@ def read_text(path: Path) -> str:
         ) from None
     except UnicodeDecodeError as error:
         line = error.object.count(b"\n", 0, error.start) + 1
-        raise ComposeFileError(path.name, line, "the file is not UTF-8 text.", "Save it as UTF-8.") from None
+        hint = "Save it as UTF-8. To replace it, add --force to the options with which you generate the project."
+        raise ComposeFileError(path.name, line, "the file is not UTF-8 text.", hint) from None
     except OSError as error:
         raise EnvironmentFault(
             f"{path} cannot be read: {error.strerror}.", "Fix its permissions, or choose another file with -f."
