@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-import math
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -39,8 +38,7 @@ def wait(global_options: GlobalOptions, timeout: TimeoutOption = None) -> Comman
     """Wait until all clients have finished. The exit code is 1 if any of them failed.
 
     Clients send one message a second by default, so that you can watch them. `wait` lets them send the rest at full speed,
-    unless you chose a rate with `up --rate`. Without --timeout, it gives up if a node of your own has crashed and nothing has
-    been written for 30 seconds.
+    unless you chose a rate with `up --rate`. It names each node that has ended meanwhile.
 
     Examples:
       votesync wait --timeout 60 && votesync verify
@@ -87,7 +85,7 @@ def _count_resent_messages(client: Service) -> int:
 def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> list[ServiceState]:
     """Wait until all clients have ended, and return them.
 
-    Raises: CommandFailed if one does not exist, or if a crashed node keeps them waiting and there is no deadline; TimedOut.
+    Raises: CommandFailed if one does not exist; TimedOut.
     """
     waiting = -1  # the number of running clients that was last reported
     reported: set[str] = set()
@@ -118,8 +116,6 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> l
         for reason in sorted(idle_reasons - reported):
             print_progress(reason)
         reported = idle_reasons
-        if deadline == math.inf:
-            stopped_nodes.check_progress(list(seen.values()))
     names = ", ".join(f"{client.service} ({client.state})" for client in running[:4])
     if len(running) > 4:
         names += " …"

@@ -111,14 +111,17 @@ def test_tail_and_who_follow_the_critical_sections_and_the_records_outlast_a_res
     assert "ENTER" not in student.read_records()
 
 
-def test_wait_names_a_node_that_has_crashed_and_gives_up(student, monkeypatch):
+def test_wait_names_a_node_that_has_crashed(student):
     student.write_node('print("KeyError: 7", flush=True); os._exit(3)')
     student.up("--clients", "1", "--no-wait")
     until(lambda: any(row["state"] == "exited" for row in student.rows("ps")), "a node has crashed")
     sentence = r"Node \d \(cluster_sync_\d\) exited with code 3 after KeyError: 7\."
     assert re.search(f"Timed out.*{sentence}", student.cli("wait", "--timeout", "0.1", code=None).stderr)
-    monkeypatch.setattr("votesync_cli.operations.stopped_nodes.STALL_SECONDS", 0.2)
-    assert re.search(f"Nothing was written.*{sentence}", student.cli("wait", code=1).stderr)
+    with student.begin("wait") as waiting:
+        try:
+            assert any(re.search(sentence, line) for line in waiting.stderr)
+        finally:
+            waiting.kill()
 
 
 def test_a_client_says_that_it_leaves_a_slow_node_after_the_time_of_its_variable(student):
