@@ -33,7 +33,7 @@ def render_project(
     builders: list[str] = []
     if len(sources.files) > 1 and _has_old_form(compose_sources(global_options)):
         first_service = "links" if spec.has_custom_nodes else node_service_name(0)
-        builders = _choose_builders(load_text(render_text(builders=[first_service])))
+        builders = _choose_builders(load_text(render_text(builders=[first_service])), first_service)
     text = render_text(builders=builders)
     project = load_text(text)
     if project.exposed_service is not None and not project.is_secured:  # an override file may publish the ports, too
@@ -51,17 +51,16 @@ def _has_old_form(sources: ComposeSources) -> bool:
         return False
 
 
-def _choose_builders(project: ComposeProject) -> list[str]:
+def _choose_builders(project: ComposeProject, first_service: str) -> list[str]:
     """Return the services that get `build` in the form of 0.7.0, or none if the overrides do not need that form.
 
     That is the first service. If an override gives it another image, the next one that runs the generated image builds that.
     """
     if not project.overrides_images:
         return []
-    first = project.services[0]
     users = [service for service in project.services if is_generated_name(project, service.image)]
-    needs_builder = all(service.build is None for service in users) and first not in users
-    return [first.name, *(service.name for service in users[:1] if needs_builder)]
+    needs_builder = all(service.build is None for service in users)
+    return [first_service, *(service.name for service in users[:1] if needs_builder)]
 
 
 def warn_of_different_images(project: ComposeProject) -> None:

@@ -11,6 +11,7 @@ from dataclasses import replace
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.services import IMAGE_REPOSITORY, ComposeProject, Service
 
+_GENERATED_SERVICE = r"cluster_sync_\d+|client_\d+|links"
 _SHARED_SETTINGS = "x-service"  # the section of a generated file that all of votesync's services inherit
 
 
@@ -18,7 +19,7 @@ def is_generated_name(project: ComposeProject, image: str) -> bool:
     """Return whether any version of votesync writes this image name into the compose file of this project."""
     names = "|".join(re.escape(str(name)) for name in (project.name, project.settings.get("cluster", project.name)))
     source_hash = "[0-9a-f]{12}"
-    project_tag = rf"({source_hash}|standalone)-({names})(\.(cluster_sync|client)_\d+)?"
+    project_tag = rf"({source_hash}|standalone)-({names})(\.({_GENERATED_SERVICE}))?"
     return re.fullmatch(rf"{IMAGE_REPOSITORY}:({source_hash}|{project_tag})", image) is not None
 
 
@@ -30,11 +31,14 @@ def has_one_builder(source: ComposeDocument) -> bool:
 
 def mark_images(source: ComposeDocument, project: ComposeProject) -> ComposeProject:
     """Return the project with what its files say about the images of its services."""
+    names = [service.name for service in project.services]
+    # With a `command` of the user's, a generated service is no longer part of the cluster, but it still inherits the build.
+    generated = [name for name in source.data["services"] if re.fullmatch(_GENERATED_SERVICE, name)]
     return replace(
         project,
         with_own_image=frozenset(each.name for each in project.services if _names_own_image(source, project, each)),
         never_pulled=frozenset(each.image for each in project.services if _forbids_pull(source, each)),
-        overrides_images=any(_is_image_overridden(source, project, each) for each in project.services),
+        overrides_images=any(_is_image_overridden(source, project, name) for name in (*names, *generated)),
     )
 
 
@@ -61,6 +65,6 @@ def _forbids_pull(source: ComposeDocument, service: Service) -> bool:
     return policy == "never" and "pull_policy" in source.list_keys_beside(("services", service.name, "image"))
 
 
-def _is_image_overridden(source: ComposeDocument, project: ComposeProject, service: Service) -> bool:
-    paths = [("services", service.name, key) for key in ("image", "build")]
+def _is_image_overridden(source: ComposeDocument, project: ComposeProject, service: str) -> bool:
+    paths = [("services", service, key) for key in ("image", "build")]
     return any(source.locate(path)[0] != project.file.name for path in paths)

@@ -84,6 +84,7 @@ def test_only_a_pull_policy_beside_the_name_forbids_the_pull(tmp_path):
     [
         ({FIRST: {"mem_limit": "1g"}, "database": {"image": "postgres"}}, [FIRST, SECOND, CLIENT]),
         ({CLIENT: {"image": "mine"}}, [FIRST]),
+        ({CLIENT: {"image": "mine", "command": "my-program"}}, [FIRST]),
         ({FIRST: {"build": {"no_cache": True}}}, [FIRST]),
         ({FIRST: {"build": {"context": "nodes"}}, CLIENT: {"image": "mine", "build": "client"}}, [FIRST, CLIENT]),
         ({FIRST: {"image": "mine"}}, [FIRST, SECOND]),
