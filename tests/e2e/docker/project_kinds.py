@@ -152,8 +152,10 @@ def name_standalone_image(user):
 def clone_override(user):
     """The compose file is not under version control, so the test deletes it before today's `up`."""
     user.generate()
-    user.write_own_recipe()
-    user.override({service: {"build": {"context": str(user.context)}} for service in (*NODES, "client_1")})
+    shutil.copytree(user.code / "node_runtime", user.context / ".votesync/image/node_runtime")
+    (user.context / "Dockerfile").write_text(COPY_ALL, "utf-8")
+    build = {"context": str(user.context), "args": {"BASE_IMAGE": user.cluster.variables["VOTESYNC_BASE_IMAGE"]}}
+    user.override({service: {"build": build} for service in (*NODES, "client_1")})
     user.start()
 
 
