@@ -16,6 +16,7 @@ from node_runtime import platform
 from node_runtime.file_system import find_relative_path, identify_path, is_deleted_file, is_inside, remove_tree
 from node_runtime.output_lock import has_other_writer, is_locked
 from node_runtime.protocol.layout import LINKS_HOST_FILE, MARKER_DIR
+from votesync_cli.cluster.project.own_records import has_own_journal
 from votesync_cli.cluster.project.project_files import (
     HISTORY_DIR,
     MEMBERS_FILE,
@@ -69,7 +70,7 @@ def _has_custom_cluster(project: ComposeProject) -> bool:
 
 def has_votesync_data(project: ComposeProject) -> bool:
     """Return whether there are marker files or journals as votesync's node writes them."""
-    return bool(_marked_nodes(project)) or any(project.state_dir.glob("data/*/promised"))
+    return bool(_marked_nodes(project)) or any(map(has_own_journal, project.state_dir.glob("data/*")))
 
 
 def find_marked_cluster(shared_dir: Path) -> tuple[str, int] | None:

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 from votesync_cli.cluster.project.compose.document import FIX_LINE_HINT, ComposeDocument
 from votesync_cli.cluster.project.compose.parser import CLUSTER_SERVICE, collect_error
 from votesync_cli.cluster.project.compose.validation import COMPOSE_HINT, check_hand_written_services
+from votesync_cli.cluster.project.own_records import has_run_own_node
 from votesync_cli.cluster.project.services import IMAGE_REPOSITORY, Service
 from votesync_cli.errors import ComposeFileError
 
@@ -47,6 +47,11 @@ def find_start_obstacle(
     return None
 
 
+def is_left_to_compose(obstacle: ComposeFileError) -> bool:
+    """Return whether a start obstacle is a limit of `up`, and no mistake in the file."""
+    return obstacle.hint.endswith(COMPOSE_HINT)
+
+
 def _check_supported_keys(source: ComposeDocument, service: Service) -> None:
     """Raise ComposeFileError if a service has one of the `KEYS_FOR_COMPOSE`. It may name the default network."""
     raw = source.merge_service(service.name, CLUSTER_SERVICE)
@@ -56,11 +61,10 @@ def _check_supported_keys(source: ComposeDocument, service: Service) -> None:
 
 
 def _runs_votesync(node: Service) -> bool:
-    """Return whether the file says that a node is votesync's, or the node has left a journal that shows it."""
+    """Return whether the file says that a node is votesync's, or the node has recorded that it is."""
     if any("node_runtime" in word for word in node.command):
         return True
     if not node.command and node.image.startswith(f"{IMAGE_REPOSITORY}:"):
         return True
-    has_journal = node.data_dir is not None and os.path.exists(node.data_dir / "promised")
     has_own_feature = "TLS_CERT" in node.environment or node.environment.get("FILE") == "copies"  # the contract has neither
-    return has_journal or has_own_feature
+    return has_own_feature or has_run_own_node(node)

@@ -78,8 +78,23 @@ def test_a_hand_written_file_may_run_the_built_in_node(tmp_path, keys):
         read(tmp_path, **keys)
 
 
-def test_a_journal_shows_that_an_unknown_image_runs_the_built_in_node(tmp_path):
-    assert read(tmp_path, volumes=(SHARED, DATA)).has_custom_nodes
-    (tmp_path / "data1").mkdir()
-    (tmp_path / "data1" / "promised").touch()
-    assert not read(tmp_path, volumes=(SHARED, DATA)).has_custom_nodes
+MARKER = {"shared_data/.votesync/votesync/node_1": b"0123456789abcdef" * 2 + b"\n"}
+
+
+@pytest.mark.parametrize(
+    ("files", "volumes", "is_built_in"),
+    [
+        ({}, (SHARED, DATA), False),
+        ({"data1/state": b"VSST\x02\x00"}, (SHARED, DATA), True),
+        ({"data1/promised": b"VSWM" + bytes(12)}, (SHARED, DATA), True),
+        ({"data1/promised": b"1\n", "data1/state": b"{}"}, (SHARED, DATA), False),
+        (MARKER, (SHARED, DATA), True),
+        (MARKER | {"data1/promised": b"1\n"}, (SHARED, DATA), False),
+        (MARKER, (SHARED,), False),
+    ],
+)
+def test_only_its_own_records_show_that_an_unknown_image_runs_the_built_in_node(tmp_path, files, volumes, is_built_in):
+    for name, content in files.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_bytes(content)
+    assert read(tmp_path, volumes=volumes).has_custom_nodes != is_built_in
