@@ -26,7 +26,7 @@ from node_runtime.load.bench_clients import BenchClient, BenchPlan, BenchProtoco
 from node_runtime.load.bench_history import SessionRecord
 from node_runtime.platform import open_file_limit
 from node_runtime.protocol.client_lines import hello_request
-from node_runtime.protocol.config import HISTORY_DIR, Address, parse_peers
+from node_runtime.protocol.config import HISTORY_DIR, Address
 from node_runtime.protocol.messages import NodeId
 
 _MAX_REQUEST = 60 * 1024  # bytes of one request, below a node's limit of 64 KiB
@@ -192,6 +192,23 @@ def _explain_failure(error: NodeError | OSError, plan: BenchPlan) -> str:
     return f"cannot connect to a node: {error}. Is the cluster running?"
 
 
+def parse_nodes(texts: Sequence[str]) -> dict[NodeId, Address]:
+    """Read the values of `--node`. The ids may be any numbers: some nodes may be down, and a user's may count from 1.
+
+    Raises: ConfigError.
+    """
+    nodes: dict[NodeId, Address] = {}
+    for index, text in enumerate(texts):
+        node, _, address = text.rpartition("=")
+        try:
+            nodes[int(node or index)] = Address.parse(address)
+        except ValueError:
+            raise ConfigError("--node", text, "host:port, or id=host:port") from None
+    if len(nodes) < len(texts):
+        raise ConfigError("--node", ",".join(texts), "a different id for each node")
+    return nodes
+
+
 def main(argv: Sequence[str]) -> int:
     """Run `bench`, and print the result as one JSON line. Return 0 if any message was acknowledged."""
     parser = argparse.ArgumentParser(
@@ -211,8 +228,7 @@ def main(argv: Sequence[str]) -> int:
     options = parser.parse_args(argv)
     plan = BenchPlan(options.clients, options.in_flight, options.size, options.seconds, options.warm_up)
     try:
-        named = (text if "=" in text else f"{index}={text}" for index, text in enumerate(options.node))
-        nodes = parse_peers("--node", ",".join(named))
+        nodes = parse_nodes(options.node)
         shared = None if options.no_history else shared_dir(os.environ)
         history = None if shared is None else Path(shared) / HISTORY_DIR
         credentials = Credentials.from_env(os.environ)

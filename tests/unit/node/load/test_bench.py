@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from node_runtime.load.bench import VotesyncProtocol
+from node_runtime.load.bench import VotesyncProtocol, parse_nodes
 from node_runtime.load.bench_clients import BenchProtocolError, BenchStats
 from node_runtime.load.histogram import Histogram
 from node_runtime.protocol.client_lines import ack_line, ok_line
@@ -13,6 +13,11 @@ from node_runtime.protocol.client_lines import ack_line, ok_line
 
 def ack(seq: int) -> bytes:
     return ack_line("s", (seq, 1, 0)).encode()
+
+
+def test_the_ids_of_the_nodes_need_not_count_from_zero():
+    assert {node: address.port for node, address in parse_nodes(["1=a:1", "5003=b:2"]).items()} == {1: 1, 5003: 2}
+    assert list(parse_nodes(["a:1", "b:2"])) == [0, 1]
 
 
 def test_small_values_are_exact_and_large_ones_within_two_percent():
