@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Annotated
 
@@ -122,17 +122,20 @@ def _select_in_run(
         raise Inconclusive(f"Run {run_evidence.title} has no vote logs.", run_evidence.advise_on_missing_file())
     end = run_evidence.run.kept.timestamp() if run_evidence.run and run_evidence.run.kept else time.time()
     project = run_evidence.run.project if run_evidence.run else ""
-    node_ids = frozenset(_find_recorded_node(parse_container_name(project, name) or name, nodes) for name in names)
+    services = run_evidence.run.node_names if run_evidence.run else {}
+    node_ids = frozenset(_find_recorded_node(parse_container_name(project, name) or name, nodes, services) for name in names)
     start = parse_point_in_time(since, end) if since else None
     return Selection(node_ids, events, start)
 
 
-def _find_recorded_node(text: str, nodes: Sequence[int]) -> int:
-    """Find a node of a recorded run by its id or service name.
+def _find_recorded_node(text: str, nodes: Sequence[int], services: Mapping[int, str]) -> int:
+    """Find a node of a recorded run by its id or service name. `services` is empty if the names are those of `generate`.
 
     Raises: UsageError.
     """
     node = parse_node_id(text)
+    if services and not text.isdigit():
+        node = next((node for node, name in services.items() if name == text), None)
     if node is None or node not in nodes:
         raise UsageError(f"There is no node {text!r} in this run.", f"Its nodes are {', '.join(map(str, nodes))}.")
     return node

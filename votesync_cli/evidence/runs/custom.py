@@ -69,7 +69,8 @@ def read_custom_run(evidence: RunEvidence, index: VoteLogIndex) -> Recording | N
             times.append(message.answered_at)
     end = max(times, default=0)
     recording.base = clock_origin_us
-    members = {*outputs, *range(evidence.run.nodes if evidence.run else 0), *(line.node for line in printed)}
+    recorded_nodes = (evidence.run.node_names or range(evidence.run.nodes)) if evidence.run else ()
+    members = {*outputs, *recorded_nodes, *(line.node for line in printed)}
     recording.members = sorted(members.union(*((message.source, message.target) for message in messages)))
     recording.paused = find_downtimes(actions, clock_origin_us, end, ("pause",))
     recording.stops = find_stops(actions, clock_origin_us)

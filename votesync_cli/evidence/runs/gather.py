@@ -120,6 +120,7 @@ def gather_evidence(engine: Engine, project: ComposeProject, run: Run, stage: Pa
     return replace(
         run,
         nodes=max(run.nodes, node_count),  # the cluster may have grown since it was opened
+        node_names={node.id: node.name for node in project.nodes if project.is_hand_written},
         histories={path.name: length for path, length in histories.items()},
         size=size,
         messages=count.counts[BLOCK_START] if is_copied else None,

@@ -56,6 +56,7 @@ _PARSERS: dict[str, Callable[[Any], object]] = {  # for `run.json`; importing ms
     **dict.fromkeys(("missing", "chaos", "cut_logs"), lambda names: tuple(map(str, names))),
     "histories": lambda sizes: {name: int(size) for name, size in sizes.items()},
     "lengths": lambda sizes: {name: int(size) for name, size in sizes.items()},
+    "node_names": lambda names: {int(node): str(name) for node, name in names.items()},
     "copies": lambda sizes: {int(node): int(size) for node, size in sizes.items()},
 }
 
@@ -89,6 +90,7 @@ class Run:
     lengths: Mapping[str, int] = field(default_factory=dict)  # its part of the files that it shares with later runs
     began_empty: bool = False  # it is known that no round was written before this run
     position: int | None = None  # higher than that of every run before it; versions before 0.7.0 did not record it
+    node_names: Mapping[int, str] = field(default_factory=dict)  # the services of a hand-written file, by node id
 
     @property
     def name(self) -> str:

@@ -6,7 +6,7 @@ import json
 import sys
 import time
 from collections import deque
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from itertools import chain
 from operator import attrgetter
@@ -47,14 +47,15 @@ def read_cluster_lines(global_options: GlobalOptions, engine: Engine, project: C
     yield order.close()
 
 
-def read_recorded_lines(evidence: RunEvidence, nodes: Collection[str]) -> Batches:
-    """Return the lines of a recorded run whose logs are named after these `nodes`."""
+def read_recorded_lines(evidence: RunEvidence, services: Mapping[str, str]) -> Batches:
+    """Return the lines of a recorded run. `services` has the name of each node's service, by the name of its log."""
     lines = [replace(line, service=PurePath(line.service).stem) for line in evidence.logs.lines_by_time()]
     if evidence.directory is not None:  # the times that Docker had for the lines
         lines += read_logs({PRINTED_FILE: evidence.directory / store.CLIENTS / PRINTED_FILE}, None, None)
     end = max((line.ts for line in lines), default=0.0)
-    order = LineOrder(nodes)
-    return [order.add(sorted(lines, key=attrgetter("ts")), end) + order.close()]
+    order = LineOrder(services)
+    ordered = order.add(sorted(lines, key=attrgetter("ts")), end) + order.close()
+    return [[replace(line, service=services.get(line.service, line.service)) for line in ordered]]
 
 
 def print_lines(

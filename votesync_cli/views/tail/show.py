@@ -209,8 +209,10 @@ def _show_printed_lines(engine: Engine, project: ComposeProject, display: Displa
 
 
 def show_recorded_lines(run_evidence: RunEvidence, nodes: Mapping[str, int], display: DisplayOptions) -> int:
-    """Print the output of the custom nodes of a recorded run. `nodes` has their ids by service. Return the exit code."""
-    _print_selected_lines(read_recorded_lines(run_evidence, nodes), nodes, display)
+    """Print the output of the custom nodes of a recorded run. `nodes` has their ids by log. Return the exit code."""
+    services = run_evidence.run.node_names if run_evidence.run else {}
+    names = {log: services.get(node, log) for log, node in nodes.items()}
+    _print_selected_lines(read_recorded_lines(run_evidence, names), {names[log]: node for log, node in nodes.items()}, display)
     return 0
 
 
