@@ -154,7 +154,10 @@ def _read_unchanged(
             alone = load_project(replace(sources, files=(sources.main,)), global_options.project, text)
             unmet_in_file = _find_unmet_options(alone, spec, unmet)
     if new := [name for name in unmet_in_file if not _is_repeated(name, requested[name], stored)]:
-        raise _refuse_to_replace(_format_flags(new), sources.main, text)
+        refusal = _refuse_to_replace(_format_flags(new), sources.main, text)
+        if project.is_hand_written:  # a generated file would run other programs
+            refusal.hint = f"It runs nodes of your own, so make the change in {sources.main.name} itself."
+        raise refusal
     edit = f"an edit of {project.file.name}"
     _warn_of_unmet_options(project, unmet_in_file, [edit, *(file.name for file in project.overrides)])
     _warn_of_unmet_options(project, set(unmet).difference(unmet_in_file), [file.name for file in project.overrides])
@@ -172,10 +175,14 @@ def _is_stored(name: str, value: object, stored: Mapping[str, Any]) -> bool:
 
 
 def _refuse_to_replace(flags: str, path: Path, text: str) -> UsageError:
-    return UsageError(
-        f"{flags or 'This'} would replace {path}, which {_NOT_OURS[authorship(text)]}.",
-        "Use --force to replace it anyway (the old file is kept next to it), or name another file with --file.",
-    )
+    author = authorship(text)
+    hint = "Use --force to replace it anyway (the old file is kept next to it), or name another file with --file."
+    if author == "foreign":
+        hint = (
+            "Edit it, or name another file with --file. "
+            "--force replaces all of its services with generated ones (the old file is kept next to it)."
+        )
+    return UsageError(f"{flags or 'This'} would replace {path}, which {_NOT_OURS[author]}.", hint)
 
 
 def _format_flags(names: Iterable[str]) -> str:

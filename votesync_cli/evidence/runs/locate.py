@@ -10,14 +10,15 @@ from node_runtime import platform
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.advice import format_command, format_command_line, quote_word
 from votesync_cli.cluster.engines.context import compose_sources
-from votesync_cli.cluster.project.compose.file import read_project_name
+from votesync_cli.cluster.project.compose.document import ComposeDocument
+from votesync_cli.cluster.project.compose.file import authorship, read_project_name, read_text
 from votesync_cli.cluster.project.compose.sources import FILE_NAMES, ComposeSources, find_sources
 from votesync_cli.cluster.project.compose.validation import NoNodeService
 from votesync_cli.cluster.project.first_members import load_project
 from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.same_entry import is_same_entry
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
-from votesync_cli.errors import EnvironmentFault, Inconclusive, UsageError, VotesyncError
+from votesync_cli.errors import ComposeFileError, EnvironmentFault, Inconclusive, UsageError, VotesyncError
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.evidence import EvidenceSource, StandaloneFile
 from votesync_cli.global_options import GlobalOptions
@@ -51,20 +52,47 @@ def find_evidence_source(
         return StandaloneFile(read_project_name(sources, global_options.project), usual_file)
     try:
         project = load_project(sources, global_options.project)
-    except NoNodeService:
-        if needs_votes or not usual_file.is_file():
+        _require_shared_dir(project)
+    except UsageError as error:
+        if needs_votes or not usual_file.is_file() or not _is_unrelated_to_votesync(sources.main):
             raise
-        note = f"No service of {sources.main.name} has ID and PEERS, so none counts as a node, and no node's output was read."
+        note = f"No node's output was read. {error.message}"
+        if isinstance(error, NoNodeService):
+            note = f"No service of {sources.main.name} has ID and PEERS, so none is a node, and no node's output was read."
         return StandaloneFile(read_project_name(sources, global_options.project), usual_file, (note,))
-    if project.nodes[0].shared_dir is None:  # in a hand-written file
-        raise UsageError(
-            f"The shared file of {project.nodes[0].name} is in no directory of this machine.",
-            f"Mount one at its SHARED_DIR under `volumes`, such as ./{SHARED_DIR_NAME}:/shared.",
-        )
     if needs_votes and (runs := store.runs_of_removed_cluster(project)):
         print_progress(f"The cluster no longer exists. Reading its recorded run {runs[-1].name}.")
         return relative_to_cwd(runs[-1].path)
     return project
+
+
+def _is_unrelated_to_votesync(path: Path) -> bool:
+    """Return whether a file describes services, and neither comes from votesync nor names its program.
+
+    What is left of a generated file may be anything, so a file that cannot be read as a compose file does not count.
+
+    Raises: UsageError, EnvironmentFault.
+    """
+    try:
+        text = read_text(path)
+        source = ComposeDocument((path.name, text))
+        is_generated = authorship(text) != "foreign" or "nodes" in source.settings
+    except ComposeFileError:
+        return False
+    return not is_generated and "node_runtime" not in text and bool(source.data.get("services") or "include" in source.data)
+
+
+def _require_shared_dir(project: ComposeProject) -> None:
+    """Make sure that the nodes see the directory of the project's shared file, which a hand-written file may mount anywhere.
+
+    Raises: UsageError.
+    """
+    node = project.nodes[0]
+    if node.shared_dir is None and not any(is_same_entry(mount.source, project.shared_dir) for mount in node.volumes):
+        raise UsageError(
+            f"The shared file of {node.name} is in no directory of this machine.",
+            f"Mount one at its SHARED_DIR under `volumes`, such as ./{SHARED_DIR_NAME}:/shared.",
+        )
 
 
 def _reject_mistaken_file(file: Path, sources: ComposeSources, name: str | None) -> None:
