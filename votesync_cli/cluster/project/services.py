@@ -194,6 +194,7 @@ class ComposeProject:
     `settings` is the content of `x-votesync`; `notes` are warnings about parts of the file that votesync ignores. The files in
     `overrides` take precedence over `file`. Paths are as in docker compose: absolute, with symlinks not resolved.
     `other_services` names the services that are not part of the cluster. They are not in `services`, so no command sees them.
+    Nor are the `inactive_services`, whose profiles are not enabled.
     `with_own_image` names the services to which the user has given an `image`, but no `build` for it. `never_pulled` has
     the images that are named beside `pull_policy: never`. With `overrides_images`, an override file sets an `image` or a
     `build`.
@@ -211,6 +212,7 @@ class ComposeProject:
     overrides: tuple[Path, ...] = ()
     converts_windows_paths: bool = False  # COMPOSE_CONVERT_WINDOWS_PATHS, from the shell or from `.env`
     other_services: tuple[str, ...] = ()
+    inactive_services: tuple[str, ...] = ()
     with_own_image: frozenset[str] = frozenset()
     never_pulled: frozenset[str] = frozenset()
     overrides_images: bool = False

@@ -65,8 +65,7 @@ class ContainerFinder:
         if not labels.is_orphan(project, summary):
             return False
         with translate_sdk_errors(f"inspect {labels.labelled_service(summary)}", ignore=[404]):  # removed meanwhile
-            variables = self._api.inspect_container(summary["Id"])["Config"].get("Env") or ()
-            return {"ID", "PEERS"} <= {variable.partition("=")[0] for variable in variables}
+            return labels.is_listed_in_own_peers(self._api.inspect_container(summary["Id"]))
         return False
 
     def _read_image_labels(self, summary: Summary) -> Mapping[str, str]:

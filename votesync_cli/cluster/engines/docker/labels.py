@@ -102,13 +102,30 @@ def is_ours(project: ComposeProject, summary: Mapping[str, Any]) -> bool:
 
 
 def is_orphan(project: ComposeProject, summary: Mapping[str, Any]) -> bool:
-    """Return whether Compose created a container from the project's compose file, for a service that is no longer in it."""
+    """Return whether Compose created a container from exactly the project's compose files, which no longer have its service."""
     labels = summary.get("Labels") or {}
-    if labels.get(SERVICE) in {*project.other_services, *(service.name for service in project.services)}:
+    if not project.services or other_directory(project, labels) is not None:  # without services, the files were not read
         return False
+    names = {*project.other_services, *project.inactive_services, *(service.name for service in project.services)}
     # docker-compose 1.29 records the paths as they were given.
     files = [project.directory / decode_path(path) for path in labels.get(CONFIG_FILES, "").split(",") if path]
-    return other_directory(project, labels) is None and any(is_same_path(file, project.file) for file in files)
+    has_same_files = len(files) == len(project.files) and all(map(is_same_path, files, project.files))
+    return has_same_files and labels.get(SERVICE) not in names
+
+
+def is_listed_in_own_peers(details: Mapping[str, Any]) -> bool:
+    """Return whether the PEERS of an inspected container give one of its own names for its ID, which shows that it is a node.
+
+    A client or a monitor may have ID and PEERS too.
+    """
+    config = details["Config"]
+    environment = dict(variable.partition("=")[::2] for variable in config.get("Env") or ())
+    addresses = dict(peer.strip().partition("=")[::2] for peer in environment.get("PEERS", "").split(","))
+    host = addresses.get(environment.get("ID"), "").rpartition(":")[0]
+    names = [(config.get("Labels") or {}).get(SERVICE), config.get("Hostname"), details.get("Name", "").lstrip("/")]
+    # Behind the service `links`, a node has its own name in `extra_hosts`.
+    extra_hosts = (details.get("HostConfig") or {}).get("ExtraHosts") or ()
+    return bool(host) and (host in names or f"{host}:0.0.0.0" in extra_hosts)
 
 
 def has_own_labels(summary: Mapping[str, Any], image_labels: Mapping[str, str]) -> bool:

@@ -270,6 +270,7 @@ def _build_project(
         settings=source.settings,
         notes=tuple(filter(None, notes)),
         other_services=others,
+        inactive_services=tuple(service for service in source.data["services"] if service not in by_name),
         overrides=sources.files[1:],
         converts_windows_paths=environment.get("COMPOSE_CONVERT_WINDOWS_PATHS", "").lower() in _TRUE,
         is_hand_written=is_hand_written,

@@ -117,6 +117,41 @@ def test_the_container_of_another_service_is_ours_only_if_votesync_created_it(tm
     assert labels.is_ours(project, container)
 
 
+@pytest.mark.parametrize(
+    ("service", "files", "is_orphan"),
+    [
+        ("gone", "compose.yml,compose.override.yml", True),
+        ("gone", "compose.yml,compose.override.yml,extra.yml", False),
+        ("gone", "compose.yml,extra.yml", False),
+        ("gone", "compose.yml", False),
+        ("gone", "", False),
+        ("monitor", "compose.yml,compose.override.yml", False),
+        ("app", "compose.yml,compose.override.yml", False),
+    ],
+)
+def test_a_container_is_an_orphan_only_if_its_service_has_left_exactly_these_files(tmp_path, service, files, is_orphan):
+    project = read(tmp_path, {"app": {"image": "x"}, "monitor": {"image": "x", "profiles": ["debug"]}})
+    container = {"Labels": {labels.SERVICE: service, labels.CONFIG_FILES: files, labels.WORKING_DIR: str(tmp_path)}}
+    assert labels.is_orphan(project, container) == is_orphan
+    assert not labels.is_orphan(replace(project, services=()), container), "files that were not read say nothing"
+
+
+@pytest.mark.parametrize(
+    ("variables", "is_node"),
+    [
+        (["ID=1", "PEERS=0=n0:6000,1=n1:6000"], True),
+        (["ID=1", "PEERS=0=node-0:6000,1=node-1:6001"], True),
+        (["ID=0", "PEERS=0=n0:6000,1=n1:6000"], False),
+        (["ID=9", "PEERS=0=n0:6000"], False),
+        (["ID=1", "PEERS=a,b"], False),
+        ([], False),
+    ],
+)
+def test_a_container_was_a_node_only_if_its_peers_name_it(variables, is_node):
+    details = {"Config": {"Env": variables, "Labels": {labels.SERVICE: "n1"}}, "HostConfig": {"ExtraHosts": ["node-1:0.0.0.0"]}}
+    assert labels.is_listed_in_own_peers(details) == is_node
+
+
 @pytest.mark.parametrize("project", ["lab", "my-lab_1", "cluster_sync"])
 @pytest.mark.parametrize("service", ["cluster_sync_1", "cluster_sync_2", "client_1"])
 @pytest.mark.parametrize("form", ["{}-{}-1", "{}_{}_1", "{}_{}.1.k2v8z0q4m7w1x9c3b5n6j8h0d"], ids=["v2", "v1", "swarm"])
