@@ -23,9 +23,12 @@ from typing import Any, NamedTuple
 
 from docker.api.client import APIClient
 from docker.errors import create_api_error_from_http_exception
+from docker.types import CancellableStream
 from requests import HTTPError, Response
+from requests.exceptions import ChunkedEncodingError
 
 from votesync_cli.cluster.engines.base import LineFilter, LogLine
+from votesync_cli.cluster.engines.context import lines_from_chunks
 from votesync_cli.cluster.engines.docker.sdk_errors import GONE_STATUSES, translate_sdk_errors
 from votesync_cli.cluster.engines.log_files import read_logs
 from votesync_cli.cluster.project.project_files import file_error
@@ -117,6 +120,16 @@ def lines_from_frames(service: str, frames: Iterable[bytes]) -> Iterator[LogLine
         yield LogLine(service, line.decode(errors="replace"), ts)
 
 
+def frames_from_terminal(chunks: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield a frame for each line of a container with a terminal (`tty: true`), whose log is one stream of bytes.
+
+    The terminal ends lines with CRLF, and the engine repeats the timestamp inside a line that is longer than 16 KiB.
+    """
+    for line in lines_from_chunks(chunks):
+        stamp, space, text = line.removesuffix(b"\n").removesuffix(b"\r").partition(b" ")
+        yield stamp + space + text.replace(stamp + space, b"") + b"\n"
+
+
 def read_log(
     api: APIClient, source: LogSource, streams: dict[LogSource, Any] | None = None, **options: Any
 ) -> Iterator[LogLine]:
@@ -127,7 +140,7 @@ def read_log(
     Raises: EnvironmentFault.
     """
     with translate_sdk_errors(f"read the log of {source.service}", ignore=GONE_STATUSES):
-        stream = api.logs(source.container, stream=True, follow=streams is not None, timestamps=True, **options)
+        stream = _open_frames(api, source, follow=streams is not None, **options)
         if streams is not None:
             streams[source] = stream
         try:
@@ -137,12 +150,32 @@ def read_log(
             _close(stream)
 
 
+def _open_frames(api: APIClient, source: LogSource, *, follow: bool, **options: Any) -> Any:
+    """Return a stream of the frames of a log. For a container with a terminal, the SDK would return single bytes."""
+    if not api.inspect_container(source.container)["Config"].get("Tty"):
+        return api.logs(source.container, stream=True, follow=follow, timestamps=True, **options)
+    params = {"stdout": 1, "stderr": 1, "timestamps": 1, "follow": int(follow), **options}
+    response = api.get(_format_log_url(api, source), params=params, stream=True, timeout=None if follow else api.timeout)
+    _check_status(response)
+    return CancellableStream(frames_from_terminal(_read_until_closed(response)), response)
+
+
+def _read_until_closed(response: Response) -> Iterator[bytes]:
+    """Yield the chunks of a response. Like the SDK's streams, it ends without an error if the connection is closed."""
+    with contextlib.suppress(ChunkedEncodingError):
+        yield from response.iter_content(_CHUNK_BYTES)
+
+
+def _format_log_url(api: APIClient, source: LogSource) -> str:
+    return f"{api.base_url}/v{api.api_version}/containers/{source.container}/logs"
+
+
 def raw_log(api: APIClient, source: LogSource) -> Iterator[bytes]:
     """Yield a container's whole log without timestamps. The SDK's own reader returns single lines and is ten times slower.
 
     Raises: EnvironmentFault.
     """
-    url = f"{api.base_url}/v{api.api_version}/containers/{source.container}/logs"
+    url = _format_log_url(api, source)
     params = {"stdout": 1, "stderr": 1}
     action = f"read the log of {source.service}"
     with translate_sdk_errors(action), api.get(url, params=params, stream=True, timeout=api.timeout) as response:

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from tests.support.docker_api import FakeDocker, frame, stamp
 from tests.support.waiting import LIMIT
 from votesync_cli.cluster.engines.docker import labels
-from votesync_cli.cluster.engines.docker.logs import LogPosition, lines_from_frames, strip_frame_headers
+from votesync_cli.cluster.engines.docker.logs import LogPosition, frames_from_terminal, lines_from_frames, strip_frame_headers
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import EnvironmentFault
 
@@ -72,6 +72,15 @@ def test_the_raw_log_survives_any_splitting_of_its_frames(bodies, step):
 
 def test_the_raw_log_of_a_container_with_a_terminal_has_no_frames():
     assert b"".join(strip_frame_headers([b'{"ts":', b"1}\n", b"more\n"])) == b'{"ts":1}\nmore\n'
+
+
+@given(st.integers(1, 200))
+def test_the_lines_of_a_terminal_have_their_times_however_they_are_split(step):
+    stream = f"{stamp(1)} one\r\n{stamp(2)} \r\n{stamp(3)} lo{stamp(3)} ng\r\n{stamp(4)} é".encode()
+    chunks = (stream[place : place + step] for place in range(0, len(stream), step))
+    lines = list(lines_from_frames("a", frames_from_terminal(chunks)))
+    assert [line.line for line in lines] == ["one", "", "long", "é"]
+    assert [line.ts for line in lines] == [datetime.fromisoformat(stamp(number)).timestamp() for number in range(1, 5)]
 
 
 def test_engine_times_are_read_with_any_precision_in_every_zone():
