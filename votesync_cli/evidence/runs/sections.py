@@ -15,6 +15,7 @@ from votesync_cli.cluster.project.spec import parse_node_service_name
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.runs.earlier_runs import has_written, list_own_logs
 from votesync_cli.evidence.runs.evidence import RunEvidence
+from votesync_cli.evidence.runs.file_start import find_file_start
 from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles
 from votesync_cli.evidence.votelog.sections import (
     CriticalSection,
@@ -49,11 +50,23 @@ def read_printed_sections(run_evidence: RunEvidence) -> PrintedSections:
         has_marker_without_time |= any(map(is_marker_without_time, lines))
     sections = list(by_entry.values())
     if overlaps := find_overlaps(sections):
-        return PrintedSections(len(sections), len(overlaps), _describe_overlap(overlaps[0]))
+        return _judge_overlaps(overlaps, len(sections), find_file_start(run_evidence.file, run_evidence.history_lines()))
     if not sections and isinstance(run_evidence.logs, ClusterLogs) and not (run_evidence.logs.nodes or earlier_logs):
         remedy = f"Check before they are removed, or remove them with {format_command('down')}, which records what they printed"
         return PrintedSections(obstacle=f"the nodes are gone, and no recorded run has this file. {remedy}")
     return PrintedSections(len(sections), obstacle=explain_unusable_sections(sections, has_marker_without_time))
+
+
+def _judge_overlaps(overlaps: Sequence[Overlap], total: int, file_start: int | None) -> PrintedSections:
+    """Count the overlaps since the file began. Nodes keep their logs when it is deleted, so earlier ones prove nothing."""
+    if own := [overlap for overlap in overlaps if file_start is not None and overlap.intruder.start >= file_start]:
+        return PrintedSections(total, len(own), _describe_overlap(own[0]))
+    if file_start is None:
+        reason = "neither a client's history nor a Unix timestamp says when its first message was sent"
+    else:
+        reason = "that was before its first message was sent"
+    last = _describe_overlap(overlaps[-1]).what
+    return PrintedSections(total, obstacle=f"{last}, but it cannot be told whether that concerns this file: {reason}")
 
 
 def _has_one_clock(run_evidence: RunEvidence) -> bool:

@@ -59,10 +59,17 @@ def read_sections(node: int, lines: Iterable[str], shift: int = 0) -> list[Criti
 def _find_markers(line: str) -> Iterator[tuple[str, int, int]]:
     """Yield each word with its time, and with what the last digit of that is worth, both in microseconds."""
     for word, number in _MARKER.findall(line):
-        whole, _, decimals = number.partition(".")
-        unit = _MICROSECONDS_PER_UNIT.get(len(whole))
-        if unit is not None:
-            yield word, int(Decimal(number) * unit), max(1, int(unit.scaleb(-len(decimals))))
+        if parsed := parse_unix_time(number):
+            yield word, *parsed
+
+
+def parse_unix_time(number: str) -> tuple[int, int] | None:
+    """Return a Unix time and what its last digit is worth, both in microseconds; None for any other text."""
+    whole, _, decimals = number.partition(".")
+    unit = _MICROSECONDS_PER_UNIT.get(len(whole))
+    if unit is None or not (whole + decimals).isdecimal():
+        return None
+    return int(Decimal(number) * unit), max(1, int(unit.scaleb(-len(decimals))))
 
 
 def is_section_marker(line: str) -> bool:

@@ -20,7 +20,7 @@ def print_sections(sections):
     return "".join(f"ENTER {NOW + start:.3f}\nI write.\nLEAVE {NOW + end:.3f}\n" for start, end in sections)
 
 
-def verify(directory, outputs, engine="local", code=0):
+def verify(directory, outputs, engine="local", code=0, first_time=NOW * 10**6, history=()):
     """Check a run with four messages in which each node has printed this. Return the row of the rule, and the text."""
     run = directory / "run"
     for name in store.VOTES, store.CLIENTS:
@@ -28,7 +28,12 @@ def verify(directory, outputs, engine="local", code=0):
     (run / store.CLIENTS / "links.log").touch()
     for node, output in enumerate(outputs):
         (run / store.VOTES / f"cluster_sync_{node + 1}.log").write_text(output, "utf-8")
-    write_output(run, file_of(good_rounds(2, sessions=2)))
+    rounds = good_rounds(2, sessions=2)
+    shift = first_time - rounds[0][0][2]
+    write_output(run, file_of([[(node, name, time + shift, text) for node, name, time, text in rows] for rows in rounds]))
+    if history:
+        (run / store.HISTORY).mkdir()
+        (run / store.HISTORY / "client_0.jsonl").write_text("".join(json.dumps(event) + "\n" for event in history), "utf-8")
     at = datetime(2026, 11, 24, tzinfo=UTC)
     store.write_run(store.Run(run, "lab", engine, 2, 2, at, kept=at, ended=at))
     rows = map(json.loads, votesync(directory, "verify", "--run", "run", "--json", code=code).stdout.splitlines())
@@ -54,6 +59,34 @@ def test_overlapping_sections_fail_and_are_quoted(tmp_path):
         ("node 0", "LEAVE 1800000002.000000"),
         ("node 1", "LEAVE 1800000003.000000"),
     ]
+
+
+OVERLAPPING = [(0, 2), (4, 6)], [(1, 3), (5, 7)]
+
+
+@pytest.mark.parametrize(
+    ("first_time", "reason"), [((NOW + 8) * 10**6, "that was before its first message"), (368186, "neither a client's history")]
+)
+def test_overlaps_that_may_belong_to_a_deleted_file_do_not_fail(tmp_path, first_time, reason):
+    row, text = verify(tmp_path, map(print_sections, OVERLAPPING), first_time=first_time)
+    assert row["status"] == "NOT CHECKED"
+    assert f"while node 0 was in it, but it cannot be told whether that concerns this file: {reason}" in text
+
+
+@pytest.mark.parametrize("unit", [1, 10**3, 10**6])
+def test_only_the_overlaps_since_the_first_message_count(tmp_path, unit):
+    row, _ = verify(tmp_path, map(print_sections, OVERLAPPING), code=1, first_time=(NOW + 4) * unit)
+    assert (row["status"], row["violations"]) == ("FAIL", 1)
+
+
+@pytest.mark.parametrize("first_time", [368186, (NOW - 3600) * 10**6], ids=["random", "late clock"])
+def test_a_history_says_when_the_first_message_was_sent(tmp_path, first_time):
+    history = [
+        {"event": "begin", "session": "0", "from": 1, "to": 2, "boot": "b", "mono": 10**6, "ts": NOW - 1.0},
+        {"event": "invoke", "session": "0", "seq": 1, "time": first_time, "text": "1", "node": 0, "mono": 6 * 10**6},
+    ]
+    row, _ = verify(tmp_path, map(print_sections, OVERLAPPING), code=1, first_time=first_time, history=history)
+    assert (row["status"], row["violations"]) == ("FAIL", 1)
 
 
 def test_a_node_that_was_stopped_in_its_section_holds_nothing_afterwards(tmp_path):
