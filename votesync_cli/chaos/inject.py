@@ -283,7 +283,9 @@ def send_to_all_nodes(
         heal = _list_heal_requests(engine, project, name, is_replaced) if is_replaced else []
         return [send(name, request) for request in (*requests, *heal)]
 
-    answers, unreached = _ask_running(engine, project, ask, is_replaced)
+    # A stopped node does not get the new fault. It loses a partition that has ended, but keeps a fault that is only repeated.
+    is_partition = "groups" in requests[0].get("injection", {})
+    answers, unreached = _ask_running(engine, project, ask, is_replaced if is_partition else None)
     affected = set()
     for node, replies in answers.items():
         for reply in replies:

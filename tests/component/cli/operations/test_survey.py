@@ -111,6 +111,13 @@ def test_the_faults_of_stopped_nodes_are_found_listed_and_healed(project, stoppe
     assert state_of(project, stopped) is ProjectState.STOPPED
 
 
+def test_a_stopped_node_keeps_a_fault_that_is_repeated_without_it(project, stopped):
+    save_faults(f"{project.nodes[0].data_dir}/faults", [{"kind": "move", "from": [0]}], 0)
+    requests = inject.add_identity("move", [{"op": "fault", "kind": "move", "from": [0]}], replaces=True)
+    inject.send_to_all_nodes(stopped, project, requests)
+    assert [row["kind"] for row in inject.active_faults(stopped, project).rows] == ["move"]
+
+
 # --- start ---
 
 
