@@ -38,7 +38,7 @@ def make_image(base_image, tmp_path):
         return tag
 
     yield make
-    for name in names:
+    for name in dict.fromkeys(names):
         if docker("images", "-q", image_name(name)).strip():  # the node image on top of it
             docker("rmi", image_name(name))
         docker("rmi", name)

@@ -140,7 +140,7 @@ def rename_image(user):
 def name_standalone_image(user):
     user.generate("--standalone")
     name = user.name_image("mine")
-    if user.release == "0.7.0":
+    if user.release == "0.7.0" or user.starter == "up":
         user.override({service: {"image": name} for service in (*NODES, "client_1")})
     else:
         user.override({NODES[0]: {"image": name, "build": {"context": "."}}})

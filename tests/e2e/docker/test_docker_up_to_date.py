@@ -70,7 +70,7 @@ def test_a_script_in_the_source_that_becomes_executable_is_built_again(make_clus
 def test_a_name_of_the_user_is_kept_up_to_date_only_while_it_has_the_image_that_up_gave_it(make_image, make_cluster):
     cluster = make_cluster("named")
     name = make_image("named", f"FROM {cluster.variables['VOTESYNC_BASE_IMAGE']}\n")
-    other_base = make_image("base", f"FROM {name}\nCOPY Dockerfile /other\n")
+    other_base = make_image("base", f"FROM {name}\nENV ONLY=a-variable\n")
     docker("rmi", name)
     cluster.cli("generate", *ALONE)
     override = f"services: {{cluster_sync_1: {{image: '{name}', pull_policy: never}}}}"
@@ -87,6 +87,30 @@ def test_a_name_of_the_user_is_kept_up_to_date_only_while_it_has_the_image_that_
     cluster.cli("down")
 
 
+def test_a_dockerfile_that_extends_the_name_of_its_own_service_is_applied_once(make_cluster):
+    cluster = make_cluster("extends")
+    cluster.cli("up", "--engine", "docker", "--no-wait", *ALONE)
+    (cluster.directory / "Dockerfile").write_text(f"FROM {cluster.project.image}\nENV STEPS=${{STEPS}}x\n")
+    (cluster.directory / "compose.override.yml").write_text("services: {cluster_sync_1: {build: {context: .}}}")
+    for _ in range(2):
+        cluster.cli("up", "--no-wait")
+        assert "STEPS=x" in cluster.inspect(NODES[0])["Config"]["Env"]
+
+
+def test_a_project_whose_dockerfile_was_built_starts_without_the_base_image(make_cluster, base_image):
+    cluster = make_cluster("nobase")
+    base = cluster.variables["VOTESYNC_BASE_IMAGE"] = f"127.0.0.1:1/{cluster.name}:1"
+    docker("tag", base_image, base)
+    try:
+        cluster.cli("generate", "--standalone", *ALONE)
+        with (cluster.directory / "Dockerfile").open("a") as file:
+            file.write("ENV EDITED=1\n")
+        cluster.cli("up", "--engine", "docker", "--no-wait")
+    finally:
+        docker("rmi", base)
+    assert "is used as it is, without any edit since its last build" in cluster.cli("up", "--no-wait").stderr
+
+
 def test_a_node_has_the_packages_and_the_programs_of_its_base_image(make_image, make_cluster):
     cluster = make_cluster("course")
     recipe = f"""FROM {cluster.variables["VOTESYNC_BASE_IMAGE"]}
@@ -98,6 +122,10 @@ def test_a_node_has_the_packages_and_the_programs_of_its_base_image(make_image, 
     cluster.cli("up", "--engine", "docker", *ALONE)
     program = "import in_venv, on_path, node_runtime, shutil; print(shutil.which('compiler'))"
     assert docker("exec", cluster.inspect(NODES[0])["Id"], "python", "-c", program) == "/tools/compiler\n"
+
+    make_image("course", f"{recipe}ENV ADDED=later\n")  # the same name and the same layers
+    cluster.cli("up", "--no-wait")
+    assert "ADDED=later" in cluster.inspect(NODES[0])["Config"]["Env"]
     cluster.cli("down")
 
 

@@ -13,7 +13,6 @@ from docker.errors import APIError, DockerException
 from votesync_cli.cluster.engines.docker.build_output import BASE_IMAGE_HINT as BASE_IMAGE_HINT
 from votesync_cli.cluster.engines.docker.build_output import BuildStep, explain_failed_build, split_steps
 from votesync_cli.cluster.engines.docker.context_archive import pack_context
-from votesync_cli.cluster.engines.docker.image_content import CONTENT_LABEL
 from votesync_cli.cluster.engines.docker.pull import read_event_error
 from votesync_cli.cluster.engines.docker.registry_auth import without_logins
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
@@ -24,22 +23,21 @@ _CONTROL_CODES = re.compile(r"\x1b\[[\d;]*m|[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 _FAILED_BUILD_LINES = 20  # how much of the output of a failed build is shown
 
 
-def build_image(api: APIClient, project: ComposeProject, name: str, build: Build, *, content: str) -> list[BuildStep]:
+def build_image(api: APIClient, project: ComposeProject, name: str, build: Build, labels: Mapping[str, str]) -> list[BuildStep]:
     """Build an image, and return the steps of the build.
 
-    `content` is the hash of the source if the Dockerfile is one of votesync's, which needs nothing but the base image. Any
-    other Dockerfile gets no label, so that its image is the one that `docker build` would make.
+    Only the Dockerfiles of votesync get `labels`. They need nothing but the base image, which is there by now.
 
     Raises: EnvironmentFault.
     """
-    is_ours = bool(content)
+    is_ours = bool(labels)
     archive, dockerfile = pack_context(project, build)
     options: dict[str, Any] = {
         "fileobj": archive,
         "custom_context": True,
         "tag": name,
         "buildargs": dict(build.args),
-        "labels": {CONTENT_LABEL: content} if is_ours else None,
+        "labels": dict(labels),
         "dockerfile": dockerfile,
         "target": build.stage or None,
         "network_mode": build.network or ("none" if is_ours else None),

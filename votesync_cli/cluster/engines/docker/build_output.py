@@ -6,6 +6,7 @@ import re
 from textwrap import shorten
 from typing import NamedTuple
 
+from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.cluster.engines.docker.build_context import NO_PYTHON_EXIT_CODE
 from votesync_cli.cluster.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT, known_error
 from votesync_cli.cluster.project.node_source import DOCKERFILE
@@ -126,8 +127,11 @@ def _explain_missing_file(reason: str, step: BuildStep, build: Build) -> tuple[s
     path = match[1] or match[2]
     if not (build.context / path).exists():
         return f"there is no {path} in {build.context}", "Create it, or change that instruction."
+    hint = f"Add the line `!{path}` at the end of {build.context / '.dockerignore'}."
+    if {SHARED_DIR_NAME, STATE_DIR_NAME}.intersection(path.split("/")):
+        return f"{path} was left out of the context, as the cluster's data or by .dockerignore", hint
     if (build.context / ".dockerignore").is_file():
-        return f".dockerignore excludes {path}", f"Add the line `!{path}` at the end of {build.context / '.dockerignore'}."
+        return f".dockerignore excludes {path}", hint
     return None
 
 

@@ -1,25 +1,27 @@
-"""Packs the context of a build for the engine, without the files that the cluster writes while it runs.
+"""Packs the context of a build for the engine, without the files that votesync writes while the cluster runs.
 
 With `COPY . .`, those files would change the image at every `up`, and so recreate every container.
 """
 
 from __future__ import annotations
 
-import re
+from collections.abc import Iterator
 from pathlib import Path
 from typing import IO, Any
 
 from docker.utils.build import tar
 
 from node_runtime.file_system import find_relative_path
+from node_runtime.protocol.blocks import KEPT_PREFIX
+from node_runtime.protocol.layout import MARKER_DIR
 from votesync_cli.cluster.project.node_source import DOCKERFILE
 from votesync_cli.cluster.project.project_files import translate_os_errors
-from votesync_cli.cluster.project.services import Build, ComposeProject
+from votesync_cli.cluster.project.services import OUTPUT_FILE, Build, ComposeProject
 
 # The name in the archive of a Dockerfile that is outside of the context. The SDK would choose a new one for every build.
 _OUTSIDE_DOCKERFILE = ".votesync.Dockerfile"
-_CONTINUED_LINE = re.compile(r"\\[ \t]*\n")
-_COPY_INSTRUCTION = re.compile(r"^[ \t]*(?:COPY|ADD)\s.*", re.IGNORECASE | re.MULTILINE)
+# In the shared directory: the file and what repairs have kept of it, the histories, the markers, the copies and older runs.
+_SHARED_FILES = OUTPUT_FILE, f"{KEPT_PREFIX}*", "history", MARKER_DIR, "node_[0-9]*", "old-[0-9]*"
 
 
 def pack_context(project: ComposeProject, build: Build) -> tuple[IO[bytes], str]:
@@ -30,24 +32,21 @@ def pack_context(project: ComposeProject, build: Build) -> tuple[IO[bytes], str]
     dockerfile = build.context / (build.dockerfile or DOCKERFILE)
     inner_path = _find_inner_path(dockerfile, build.context)
     with translate_os_errors(build.context):
-        text = dockerfile.read_text("utf-8", "replace")
-        patterns = [*_read_ignore_file(build.context), *list_data_patterns(project, build.context, text)]
-        entry: Any = (inner_path, None) if inner_path else (_OUTSIDE_DOCKERFILE, text)
+        patterns = [*_list_data_patterns(project, build.context), *_read_ignore_file(build.context)]  # the last match counts
+        entry: Any = (inner_path, None) if inner_path else (_OUTSIDE_DOCKERFILE, dockerfile.read_text("utf-8", "replace"))
         archive: Any = tar(build.context, exclude=patterns, dockerfile=entry)
     return archive, entry[0]
 
 
-def list_data_patterns(project: ComposeProject, context: Path, dockerfile_text: str) -> list[str]:
-    """Return the patterns that exclude the cluster's data from a context. A path that COPY or ADD names is not excluded."""
-    copies = "\n".join(_COPY_INSTRUCTION.findall(_CONTINUED_LINE.sub("", dockerfile_text)))
-    mounted = {path for service in project.services for path in (service.shared_dir, service.data_dir) if path}
-    own_files = set(project.state_dir.glob("*")) - {project.managed_context}
-    patterns = []
-    for path in sorted({project.shared_dir, *mounted, *own_files}):
-        inner_path = _find_inner_path(path, context)
-        if inner_path and inner_path not in copies:
-            patterns.append(inner_path if path in own_files else f"{inner_path}/*")  # a mounted directory stays, empty
-    return patterns
+def _list_data_patterns(project: ComposeProject, context: Path) -> Iterator[str]:
+    """Yield the patterns that exclude votesync's own data from a context. Any other file in those directories is the user's."""
+    if state_dir := _find_inner_path(project.state_dir, context):
+        yield from (f"{state_dir}/*", f"!{state_dir}/image", f"!{state_dir}/tls")
+    if shared_dir := find_relative_path(project.shared_dir, context):
+        yield from ((Path(shared_dir) / name).as_posix() for name in _SHARED_FILES)
+    for node in () if project.has_custom_nodes else project.nodes:
+        if node.data_dir and (data_dir := _find_inner_path(node.data_dir, context)):
+            yield f"{data_dir}/*"
 
 
 def _find_inner_path(path: Path, context: Path) -> str:

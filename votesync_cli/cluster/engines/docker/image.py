@@ -13,14 +13,20 @@ from typing import Any, NamedTuple, cast
 from docker.api.client import APIClient
 from docker.utils import parse_repository_tag
 
+from votesync_cli.advice import quote_word
 from votesync_cli.cluster.engines.docker.build import BASE_IMAGE_HINT, build_image
 from votesync_cli.cluster.engines.docker.build_context import context_files, image_name, is_standalone_dockerfile
+from votesync_cli.cluster.engines.docker.build_output import BuildStep
 from votesync_cli.cluster.engines.docker.image_content import (
+    BASE_LABEL,
+    CONTENT_LABEL,
     Source,
     SourceReader,
+    has_recorded_name,
+    hash_variables,
     list_layers,
-    read_content_label,
     read_directory_source,
+    read_label,
 )
 from votesync_cli.cluster.engines.docker.image_identity import identify_image
 from votesync_cli.cluster.engines.docker.image_record import RecordedTag, read_image_record, write_image_record
@@ -94,16 +100,19 @@ class _Builder:
         groups: list[tuple[_Recipe, list[str]]] = []
         for name, build in builds.items():
             image = None if name in declared else find_image(self._api, name)
-            if image is not None and self._record.find_tag(name, image["Id"]) is None:
+            if image is not None and not self._has_set_tag(name, image):
                 print_progress(
-                    f"note: Your image {name} is used as it is, and `up` does not update it."
-                    " `docker compose build` would replace it."
+                    f"note: Your image {name} is used as it is; `docker compose build` would replace it. If it has nothing of"
+                    f" your own, run `docker rmi --force {quote_word(name)}`, so that `up` builds it and keeps it up to date."
                 )
                 continue
             if all(recipe.build != build for recipe, _ in groups):
                 groups.append((_read_recipe(self._project, build), []))
             next(names for recipe, names in groups if recipe.build == build).append(name)
         return groups
+
+    def _has_set_tag(self, name: str, image: Mapping[str, Any]) -> bool:
+        return self._record.find_tag(name, image["Id"]) is not None or has_recorded_name(self._api, image, name)
 
     def find_outdated(self, recipe: _Recipe, names: Sequence[str]) -> tuple[str, list[str]]:
         """Return the name of an image that is known to be up to date, or "", and those of `names` that are not."""
@@ -125,9 +134,11 @@ class _Builder:
         current, outdated = self.find_outdated(recipe, names)
         if current:
             report_step(Step("image", recipe.shared_name or names[0], "up to date", "done"))
-        else:
+        elif self._fetch_base(recipe, names):
             current = recipe.shared_name or names[0]
             self._build(current, recipe)
+        else:
+            return
         if not outdated:
             return
         image = find_image(self._api, current)
@@ -137,39 +148,85 @@ class _Builder:
             )
         for name in outdated:
             if name != current:
-                with translate_sdk_errors(f"tag the image {current}"):
-                    self._api.tag(current, *parse_repository_tag(name))
+                self._move_tag(name, current)
             self._record.tags[name] = RecordedTag(image["Id"], recipe.content)
         write_image_record(self._project.state_dir, self._record)
 
+    def _fetch_base(self, recipe: _Recipe, names: Sequence[str]) -> bool:
+        """Pull the base image unless it is here. Return False if that fails, but a Dockerfile of the user was built before."""
+        base = recipe.build.args.get("BASE_IMAGE", "")
+        hint = f"{BASE_IMAGE_HINT}, run `docker pull {base}` with network access, {WITHOUT_DOCKER_HINT}."
+        try:
+            if base:
+                _ensure_present(self._api, base, hint)
+        except EnvironmentFault as error:
+            if recipe.content or not all(find_image(self._api, name) for name in names):
+                raise
+            print_progress(f"warning: {error.message} So {names[0]} is used as it is, without any edit since its last build.")
+            return False
+        return True
+
     def _build(self, name: str, recipe: _Recipe) -> None:
         base = recipe.build.args.get("BASE_IMAGE", "")
-        if base:
-            hint = f"{BASE_IMAGE_HINT}, run `docker pull {base}` with network access, {WITHOUT_DOCKER_HINT}."
-            _ensure_present(self._api, base, hint)
         report_step(Step("image", name, "building"), f"Building the image {name}" + (f" from {base}" if base else ""))
-        steps = build_image(self._api, self._project, name, recipe.build, content=recipe.content)
+        if recipe.content:
+            labels = {CONTENT_LABEL: recipe.content, BASE_LABEL: hash_variables(find_image(self._api, base) or {})}
+            steps = build_image(self._api, self._project, name, recipe.build, labels)
+        else:
+            steps = self._build_users_dockerfile(name, recipe.build)
         if not recipe.shared_name:  # other projects use the shared image too, so it is never removed
-            self._record.created += [step.new_layer for step in steps if step.new_layer]
+            self._record.created += [step.new_layer for step in _list_last_stage(steps) if step.new_layer]
             self._record.cache[name] = [step.layer for step in steps[:-1] if step.layer]
         report_step(Step("image", name, "built", "done"))
+
+    def _build_users_dockerfile(self, name: str, build: Build) -> list[BuildStep]:
+        """Build it. If it extends the image that has its own name, begin from the same image each time, not from the result."""
+        previous = (find_image(self._api, name) or {}).get("Id", "")
+        start = previous
+        base = self._record.bases.get(name)
+        if base and self._record.find_tag(name, previous) and find_image(self._api, base):
+            start = base
+            self._move_tag(name, base)
+        try:
+            steps = build_image(self._api, self._project, name, build, {})
+        except BaseException:
+            if start != previous:
+                self._move_tag(name, previous)
+            raise
+        self._record.bases.pop(name, None)
+        if any(step.keyword == "FROM" and step.layer and start.startswith(f"sha256:{step.layer}") for step in steps):
+            self._record.bases[name] = start
+        return steps
+
+    def _move_tag(self, name: str, image: str) -> None:
+        with translate_sdk_errors(f"tag the image {image}"):
+            self._api.tag(image, *parse_repository_tag(name))
 
     def _is_current(self, name: str, recipe: _Recipe) -> bool:
         """Return whether an image is known to have the source and the base of a recipe. A missing base has not changed."""
         image = find_image(self._api, name) if recipe.content else None
         if image is None:
             return False
-        base_layers = list_layers(find_image(self._api, recipe.build.args["BASE_IMAGE"]))
+        base = find_image(self._api, recipe.build.args["BASE_IMAGE"])
+        base_layers = list_layers(base)
         if list_layers(image)[: len(base_layers)] != base_layers:
+            return False
+        if base is not None and read_label(image, BASE_LABEL) not in {"", hash_variables(base)}:
             return False
         if recorded := self._record.find_tag(name, image["Id"]):
             return recorded.content == recipe.content
-        label = read_content_label(image)
+        label = read_label(image, CONTENT_LABEL)
         if not label:
             return self._reader.read(image).compute_hash(with_modes=not recipe.shared_name) == recipe.content
         # An image on top of the shared one has its label too.
         labelled = find_image(self._api, recipe.shared_name) if recipe.shared_name else image
         return label == recipe.content and labelled is not None and labelled["Id"] == image["Id"]
+
+
+def _list_last_stage(steps: Sequence[BuildStep]) -> Sequence[BuildStep]:
+    """Return the steps from the last FROM on. No image shows that it needs an earlier stage, which other projects may use."""
+    start = max((index for index, step in enumerate(steps) if step.keyword == "FROM"), default=0)
+    return steps[start:]
 
 
 def _list_image_names(project: ComposeProject) -> list[str]:

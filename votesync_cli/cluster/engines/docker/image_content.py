@@ -21,6 +21,8 @@ from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
 from votesync_cli.cluster.project.node_source import DOCKERFILE, PACKAGE, hash_files, is_source_file, read_source
 
 CONTENT_LABEL = "io.votesync.content"
+BASE_LABEL = "io.votesync.base"  # a hash of the base image's variables, which its layers do not show
+_NAME_LABEL = "io.votesync.built-as"  # in which 0.8.0 has recorded the tag of a build
 
 
 class Source(NamedTuple):
@@ -68,9 +70,26 @@ def list_layers(image: Mapping[str, Any] | None) -> tuple[str, ...]:
     return tuple(((image or {}).get("RootFS") or {}).get("Layers") or ())
 
 
-def read_content_label(image: Mapping[str, Any]) -> str:
-    """Return the hash with which votesync has labelled an inspected image or the image's base, or ""."""
-    return str(((image.get("Config") or {}).get("Labels") or {}).get(CONTENT_LABEL, ""))
+def read_label(image: Mapping[str, Any], name: str) -> str:
+    """Return a label of an inspected image, which it may have inherited from its base, or ""."""
+    return str(((image.get("Config") or {}).get("Labels") or {}).get(name, ""))
+
+
+def hash_variables(image: Mapping[str, Any]) -> str:
+    """Return a hash of the variables that an inspected image sets."""
+    return hash_files(dict.fromkeys((image.get("Config") or {}).get("Env") or (), b""))
+
+
+def has_recorded_name(api: APIClient, image: Mapping[str, Any], name: str) -> bool:
+    """Return whether 0.8.0 has built this very image under this name. Its labels are the last step of such a build.
+
+    Raises: EnvironmentFault.
+    """
+    if read_label(image, _NAME_LABEL) != name:
+        return False
+    with translate_sdk_errors("read the history of an image"):
+        newest_step = api.history(image["Id"])[0]  # type: ignore[no-untyped-call]  # the stubs have no types for it
+    return CONTENT_LABEL in newest_step.get("CreatedBy", "")
 
 
 def _read_image_source(api: APIClient, image_id: str) -> Source:

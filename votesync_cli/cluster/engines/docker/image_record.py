@@ -32,13 +32,15 @@ class ImageRecord:
     """The content of `.votesync/images.json`.
 
     `created` has the images that the project's builds have created, the oldest first. `cache` has, by the name of an image,
-    the results of the steps of its latest build, which the next build may use again.
+    the results of the steps of its latest build, which the next build may use again. `bases` has, for a Dockerfile that begins
+    with `FROM` and the name that it is built under, the image that this name had before the first build.
     """
 
     format: int = _FORMAT
     tags: dict[str, RecordedTag] = field(default_factory=dict)
     created: list[str] = field(default_factory=list)
     cache: dict[str, list[str]] = field(default_factory=dict)
+    bases: dict[str, str] = field(default_factory=dict)
 
     def find_tag(self, name: str, image_id: str) -> RecordedTag | None:
         """Return the entry of a tag if the tag still has the ID that votesync gave it."""

@@ -33,19 +33,24 @@ def remove_replaced_images(api: APIClient, project: ComposeProject) -> None:
     record = read_image_record(project.state_dir)
     cached = {image_id for service in project.services for image_id in record.cache.get(service.image, ())}
     unneeded = [image_id for image_id in reversed(record.created) if image_id not in cached]
-    removed = {image_id for image_id in unneeded if _remove_unless_needed(api, image_id)}
+    if not unneeded:
+        return
+    with translate_sdk_errors("list the images"):
+        parents = {image["Id"]: image.get("ParentId") for image in api.images(all=True)}
+    removed = {image_id for image_id in unneeded if _remove_unless_needed(api, image_id, parents)}
     if removed:
         record.created = [image_id for image_id in record.created if image_id not in removed]
         write_image_record(project.state_dir, record)
 
 
-def _remove_unless_needed(api: APIClient, image_id: str) -> bool:
-    """Remove an image unless it has a name or is in use, and return whether it is gone."""
+def _remove_unless_needed(api: APIClient, image_id: str, parents: dict[str, str | None]) -> bool:
+    """Remove an image unless it has a name, is in use, or is in the `parents` of all images. Return whether it is gone."""
     image = find_image(api, image_id)
     if image is None:
         return True
-    if not image.get("RepoTags"):
+    if not image.get("RepoTags") and image["Id"] not in parents.values():
         with translate_sdk_errors("remove a replaced image", ignore=[404, 409]):
             api.remove_image(image["Id"], noprune=True)
+            parents.pop(image["Id"], None)
             return True
     return False

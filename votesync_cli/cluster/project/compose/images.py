@@ -6,27 +6,40 @@ Every generated service has a `build`, so a `build` alone does not say that vote
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from dataclasses import replace
+from typing import Any
 
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.services import IMAGE_REPOSITORY, ComposeProject, Service
 
+_HASH = "[0-9a-f]{12}"
 _GENERATED_SERVICE = r"cluster_sync_\d+|client_\d+|links"
 _SHARED_SETTINGS = "x-service"  # the section of a generated file that all of votesync's services inherit
 
 
 def is_generated_name(project: ComposeProject, image: str) -> bool:
-    """Return whether any version of votesync writes this image name into the compose file of this project."""
+    """Return whether this is one of the tags that votesync generates for a project, since 0.7.0."""
     names = "|".join(re.escape(str(name)) for name in (project.name, project.settings.get("cluster", project.name)))
-    source_hash = "[0-9a-f]{12}"
-    project_tag = rf"({source_hash}|standalone)-({names})(\.({_GENERATED_SERVICE}))?"
-    return re.fullmatch(rf"{IMAGE_REPOSITORY}:({source_hash}|{project_tag})", image) is not None
+    return bool(re.fullmatch(rf"{IMAGE_REPOSITORY}:({_HASH}|standalone)-({names})(\.({_GENERATED_SERVICE}))?", image))
+
+
+def _is_name_of_older_file(source: ComposeDocument, image: str) -> bool:
+    """Return whether this is the one tag that all services of a file have up to 0.6.0. Only later files have `pull_policy`."""
+    shared = _read_shared_settings(source)
+    is_generated = shared.get("image") == image and "pull_policy" not in shared
+    return is_generated and bool(re.fullmatch(f"{IMAGE_REPOSITORY}:{_HASH}", image))
+
+
+def _read_shared_settings(source: ComposeDocument) -> Mapping[str, Any]:
+    shared = source.merge({_SHARED_SETTINGS: dict.fromkeys(("build", "image", "pull_policy"), True)}).get(_SHARED_SETTINGS)
+    return shared if isinstance(shared, dict) else {}
 
 
 def has_one_builder(source: ComposeDocument) -> bool:
     """Return whether a generated file has the form of 0.7.0, in which the first service builds the image for all."""
-    shared = source.merge({_SHARED_SETTINGS: {"build": True, "image": True}}).get(_SHARED_SETTINGS)
-    return isinstance(shared, dict) and "image" in shared and "build" not in shared
+    shared = _read_shared_settings(source)
+    return "image" in shared and "build" not in shared
 
 
 def mark_images(source: ComposeDocument, project: ComposeProject) -> ComposeProject:
@@ -44,15 +57,19 @@ def mark_images(source: ComposeDocument, project: ComposeProject) -> ComposeProj
 
 def _names_own_image(source: ComposeDocument, project: ComposeProject, service: Service) -> bool:
     """Return whether the user has named an image for a service, and the service's `build` was not written for that name."""
-    if service.build is None or is_generated_name(project, service.image):
+    if service.build is None or is_generated_name(project, service.image) or _is_name_of_older_file(source, service.image):
         return False
     if not source.merge_service(service.name, {"image": True}).get("image"):
         return False  # the image is named after the service
+    image_path = "services", service.name, "image"
+    is_build_overridden = source.locate(("services", service.name, "build"))[0] != project.file.name
+    is_in_shared_settings = source.locate(image_path) == source.locate((_SHARED_SETTINGS, "image"))
+    is_build_generated = not is_build_overridden and (is_in_shared_settings or has_one_builder(source))
+    if "build" in source.list_keys_beside(image_path) and not is_build_generated:
+        return False  # the user has written both
     if service.build.context == project.managed_context:
         return True
-    image_path = "services", service.name, "image"
-    build_path = "services", service.name, "build"
-    if source.locate(build_path)[0] != project.file.name or "build" in source.list_keys_beside(image_path):
+    if is_build_overridden:
         return False
     if project.settings.get("standalone") and service.build.context == project.directory:
         return not has_one_builder(source)  # the only `build` of a project is meant for any name that its service has

@@ -40,7 +40,7 @@ def list_builders(project):
 @pytest.mark.parametrize(
     ("name", "is_ours"),
     [
-        (IMAGE, True),
+        (IMAGE, False),
         (f"{IMAGE}-demo", True),
         (f"{IMAGE}-demo.client_12", True),
         ("votesync-node:standalone-demo.cluster_sync_2", True),
@@ -58,14 +58,17 @@ def test_only_the_names_that_the_generator_writes_are_ours(tmp_path, name, is_ou
     ("override", "settings", "kept"),
     [
         ({CLIENT: {"image": "votesync-node:patched"}}, {}, {CLIENT}),
-        ({CLIENT: {"image": "mine", "build": {"network": "host"}}}, {}, {CLIENT}),
+        ({CLIENT: {"image": "votesync-node:feedfacecafe"}}, {}, {CLIENT}),
+        ({CLIENT: {"image": "mine", "build": {"args": {"BASE_IMAGE": "other"}}}}, {}, set()),
+        ({}, {"edit": ('-${COMPOSE_PROJECT_NAME:-lab}"\n  pull_policy: never', '"')}, set()),  # as up to 0.6.0
+        ({}, {"edit": ('-${COMPOSE_PROJECT_NAME:-lab}"', '"')}, {FIRST}),
         ({CLIENT: {"image": "mine", "build": {"context": "client"}}}, {}, set()),
         ({FIRST: {"image": "mine"}}, {"is_old": True}, {FIRST}),
         ({FIRST: {"image": "mine"}}, {"standalone": True}, {FIRST}),
         ({FIRST: {"image": "mine", "build": {"context": "."}}}, {"standalone": True}, set()),
         ({FIRST: {"image": "mine"}}, {"standalone": True, "is_old": True}, set()),
         ({}, {"standalone": True, "edit": ('.client_1"', '.mine"')}, {CLIENT}),
-        ({}, {"standalone": True, "edit": (f'image: "{IMAGE}', 'image: "mine:')}, set()),
+        ({}, {"standalone": True, "edit": (f'image: "{IMAGE}', 'image: "mine:')}, {FIRST}),
     ],
     ids=str,
 )
@@ -122,30 +125,15 @@ def test_a_new_file_gets_a_warning_if_its_nodes_would_run_different_images(tmp_p
     assert warning in said if warning else "another image" not in said
 
 
-@pytest.mark.parametrize(
-    ("dockerfile", "data"),
-    [
-        ("RUN mkdir shared_data\nCOPY . .", set()),
-        ("copy notes.txt \\\r\n  shared_data/seed.txt /", {"shared_data/seed.txt", "shared_data/output.txt"}),
-        ("ADD .votesync/tls /tls", {".votesync/tls/ca.pem"}),
-    ],
-)
-def test_a_context_has_the_data_of_the_cluster_only_if_the_dockerfile_names_it(tmp_path, dockerfile, data):
+@pytest.mark.parametrize("requested", ["", "shared_data/output.txt"])
+def test_a_context_has_the_files_of_the_user_but_the_data_of_votesync_only_on_request(tmp_path, requested):
     project = write_project(tmp_path, {})
-    kept = {"notes.txt", ".votesync/image/Dockerfile", "Dockerfile", ".dockerignore"}
-    others = {
-        "shared_data/seed.txt",
-        "shared_data/output.txt",
-        ".votesync/tls/ca.pem",
-        f".votesync/data/{FIRST}/state",
-        "a.log",
-    }
-    for name in kept | others:
+    kept = {"Dockerfile", ".dockerignore", "shared_data/seed.txt", ".votesync/image/Dockerfile", ".votesync/tls/ca.pem"}
+    data = {f"shared_data/{name}" for name in ("output.txt", "history/client_0.jsonl", "node_1/output.txt", ".votesync/0")}
+    for name in kept | data | {f".votesync/data/{FIRST}/state", ".votesync/runs/1/run.json", "ignored.log"}:
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).touch()
-    (tmp_path / "Dockerfile").write_bytes(dockerfile.encode())
-    (tmp_path / ".dockerignore").write_bytes(b"\xef\xbb\xbf*.log\r\n*.yml\r\n")
+    (tmp_path / ".dockerignore").write_bytes(f"\ufeff*.log\r\n*.yml\r\n!{requested or 'nothing'}\r\n".encode())
     archive, _ = pack_context(project, Build(tmp_path))
     with archive, tarfile.open(fileobj=archive) as packed:
-        assert {member.name for member in packed if member.isfile()} == kept | data
-        assert packed.getmember("shared_data").isdir()
+        assert {member.name for member in packed if member.isfile()} == kept | {requested} - {""}
