@@ -14,6 +14,7 @@ from votesync_cli.evidence.lag import count_lag, find_leader
 from votesync_cli.evidence.votelog.events import ClusterEvent
 from votesync_cli.evidence.votelog.rounds import RoundView, StreamItem, VoteView
 from votesync_cli.evidence.votelog.text import describe_role
+from votesync_cli.evidence.votelog.voters import VoterHistory
 from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.result import CommandResult
 from votesync_cli.views.cluster_advice import advise_on_cluster, explain_health
@@ -39,6 +40,7 @@ class RoundMeter:
     def __init__(self, rounds: int = DEFAULT_ROUNDS) -> None:
         self._finished: deque[_FinishedRound] = deque(maxlen=100_000)
         self._missed: deque[list[tuple[int, int]]] = deque(maxlen=MISSED_VOTE_ROUNDS)  # (leader, node without which it decided)
+        self._voters = VoterHistory()
         self.votes: dict[int, VoteView] = {}
         self.cluster_events: deque[ClusterEvent] = deque(maxlen=MAX_EVENTS)
         self.rounds: deque[RoundView] = deque(maxlen=rounds)
@@ -46,6 +48,7 @@ class RoundMeter:
     def add_items(self, items: Iterable[StreamItem], every: int = 1) -> None:
         """Add items. If rounds are sampled, each one represents `every` rounds."""
         for item in items:
+            self._voters.observe(item)
             if isinstance(item, ClusterEvent):
                 if item.is_always_in_json or not item.is_routine:
                     self.cluster_events.append(item)
@@ -55,7 +58,8 @@ class RoundMeter:
                 self.rounds.append(item)
                 if item.leader is not None:
                     missing = [node for node, vote in item.votes.items() if vote.kind in ("no", "silent")]
-                    self._missed.append([(item.leader, node) for node in missing])
+                    voters = self._voters.voters_of(item.round)
+                    self._missed.append([(item.leader, node) for node in missing if voters is None or node in voters])
 
     def recent_rounds(self, now: float) -> list[_FinishedRound]:
         """Return the rounds of the last `RATE_WINDOW` seconds. `now` is in Unix seconds."""

@@ -93,6 +93,14 @@ def test_latencies_and_their_history():
     assert history[-3:] == (900, 0, 500)
 
 
+def test_a_node_misses_no_round_before_it_is_a_voter():
+    meter = RoundMeter()
+    for number, voters in (1, [0, 1]), (2, [0, 1, 2]):
+        members = make_cluster_event("members", round=number, voters=voters, learners=[])
+        meter.add_items([members, make_round_view(number, EPOCH, n0="yes", n1="yes", n2="silent")])
+    assert meter.count_missed_votes() == {(0, 2): 1}
+
+
 def test_missing_votes_are_counted_per_leader():
     meter = RoundMeter()
     meter.add_items(
