@@ -84,7 +84,7 @@ class CardOutput:
         if self.card.contract_breaches:
             clauses.append("it does not keep the contract")
         if self.card.are_nodes_silent:
-            clauses.append("its nodes never exchanged a message")
+            clauses.append("its nodes never exchanged a message through PEERS")
         if self.card.runs_left:
             clauses.append(self._unfinished_clause)
         return f"{'; '.join(clauses)} ({plural(len(self.card.played), 'run')})."
