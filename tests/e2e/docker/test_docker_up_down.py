@@ -166,7 +166,7 @@ def test_an_empty_base_image_is_reported(make_image, make_cluster):
     name = make_image("empty", "FROM scratch\nLABEL empty=1\n")
     stderr = refused(make_cluster("empty"), *UP, "--base-image", name)
     assert f"The image {name} has no shell, which the build needs." in stderr
-    assert re.search(r"^Step \d+/\d+: RUN for python in .* …$", stderr, re.MULTILINE), "truncated at a word, with an ellipsis"
+    assert re.search(r"^Step \d+/\d+: RUN python -c .* …$", stderr, re.MULTILINE), "truncated at a word, with an ellipsis"
 
 
 @pytest.mark.long
