@@ -109,6 +109,19 @@ def test_a_project_whose_dockerfile_was_built_starts_without_the_base_image(make
     finally:
         docker("rmi", base)
     assert "is used as it is, without any edit since its last build" in cluster.cli("up", "--no-wait").stderr
+    cluster.variables["VOTESYNC_BASE_IMAGE"] = f"{base}-mistyped"
+    cluster.cli("up", "--no-wait", code=4)
+
+
+def test_an_image_from_a_build_of_the_user_stays_when_that_build_is_taken_out(make_image, make_cluster, tmp_path):
+    cluster = make_cluster("dropped")
+    cluster.cli("up", "--engine", "docker", "--no-wait", *ALONE)
+    name = make_image("dropped", f"FROM {cluster.project.image}\nENV MINE=1\n")
+    for build in f", build: '{tmp_path / 'context'}'", "":
+        (cluster.directory / "compose.override.yml").write_text(f"services: {{{NODES[0]}: {{image: '{name}'{build}}}}}")
+        cluster.cli("up", "--no-wait")
+        assert "MINE=1" in cluster.inspect(NODES[0])["Config"]["Env"]
+    cluster.cli("down")
 
 
 def test_a_node_has_the_packages_and_the_programs_of_its_base_image(make_image, make_cluster):

@@ -20,8 +20,9 @@ from votesync_cli.cluster.project.services import OUTPUT_FILE, Build, ComposePro
 
 # The name in the archive of a Dockerfile that is outside of the context. The SDK would choose a new one for every build.
 _OUTSIDE_DOCKERFILE = ".votesync.Dockerfile"
-# In the shared directory: the file and what repairs have kept of it, the histories, the markers, the copies and older runs.
-_SHARED_FILES = OUTPUT_FILE, f"{KEPT_PREFIX}*", "history", MARKER_DIR, "node_[0-9]*", "old-[0-9]*"
+# In the shared directory: the file and what repairs have kept of it, the markers, the copies, the histories and older runs.
+_NODE_FILES = OUTPUT_FILE, f"{KEPT_PREFIX}*", MARKER_DIR
+_SHARED_FILES = *_NODE_FILES, *(f"node_*/{name}" for name in _NODE_FILES), "history", "old-????????T??????Z"
 
 
 def pack_context(project: ComposeProject, build: Build) -> tuple[IO[bytes], str]:

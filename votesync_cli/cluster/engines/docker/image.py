@@ -100,7 +100,7 @@ class _Builder:
         groups: list[tuple[_Recipe, list[str]]] = []
         for name, build in builds.items():
             image = None if name in declared else find_image(self._api, name)
-            if image is not None and not self._has_set_tag(name, image):
+            if image is not None and not self._has_set_tag(name, image, build):
                 print_progress(
                     f"note: Your image {name} is used as it is; `docker compose build` would replace it. If it has nothing of"
                     f" your own, run `docker rmi --force {quote_word(name)}`, so that `up` builds it and keeps it up to date."
@@ -111,8 +111,13 @@ class _Builder:
             next(names for recipe, names in groups if recipe.build == build).append(name)
         return groups
 
-    def _has_set_tag(self, name: str, image: Mapping[str, Any]) -> bool:
-        return self._record.find_tag(name, image["Id"]) is not None or has_recorded_name(self._api, image, name)
+    def _has_set_tag(self, name: str, image: Mapping[str, Any], build: Build) -> bool:
+        """Return whether votesync gave a name its image. The node's image never replaces one from a Dockerfile of the user."""
+        recorded = self._record.find_tag(name, image["Id"])
+        if build.context == self._project.managed_context:
+            return recorded is not None and bool(recorded.content)
+        is_standalone = build.context == self._project.source_dir
+        return recorded is not None or (is_standalone and has_recorded_name(self._api, image, name))
 
     def find_outdated(self, recipe: _Recipe, names: Sequence[str]) -> tuple[str, list[str]]:
         """Return the name of an image that is known to be up to date, or "", and those of `names` that are not."""
@@ -149,18 +154,20 @@ class _Builder:
         for name in outdated:
             if name != current:
                 self._move_tag(name, current)
-            self._record.tags[name] = RecordedTag(image["Id"], recipe.content)
+            self._record.tags[name] = RecordedTag(image["Id"], recipe.content, recipe.build.args.get("BASE_IMAGE", ""))
         write_image_record(self._project.state_dir, self._record)
 
     def _fetch_base(self, recipe: _Recipe, names: Sequence[str]) -> bool:
-        """Pull the base image unless it is here. Return False if that fails, but a Dockerfile of the user was built before."""
+        """Pull the base image unless it is here. Return False if that fails, but a Dockerfile of the user was built on it."""
         base = recipe.build.args.get("BASE_IMAGE", "")
         hint = f"{BASE_IMAGE_HINT}, run `docker pull {base}` with network access, {WITHOUT_DOCKER_HINT}."
         try:
             if base:
                 _ensure_present(self._api, base, hint)
         except EnvironmentFault as error:
-            if recipe.content or not all(find_image(self._api, name) for name in names):
+            recorded = self._record.tags.get(names[0])
+            is_new_base = recorded is not None and recorded.base != base
+            if recipe.content or is_new_base or not all(find_image(self._api, name) for name in names):
                 raise
             print_progress(f"warning: {error.message} So {names[0]} is used as it is, without any edit since its last build.")
             return False

@@ -21,10 +21,14 @@ _FORMAT = 1
 
 @dataclass(frozen=True, slots=True)
 class RecordedTag:
-    """The `id` that votesync has given a tag. `content` is the hash of the source, or empty for a Dockerfile of the user."""
+    """The `id` that votesync has given a tag.
+
+    `content` is the hash of the source, or empty for a Dockerfile of the user. `base` is the build's argument BASE_IMAGE.
+    """
 
     id: str
     content: str
+    base: str = ""
 
 
 @dataclass(slots=True)
