@@ -89,7 +89,7 @@ def test_restart_runs_an_edit_and_no_build_leaves_an_image_behind(make_cluster):
     cluster.cli("generate", "--standalone", "--nodes", "2", "--clients", "0")
     cluster.compose("up", "--build", "-d")
     images = []
-    for text in ("first edit", "second edit"):
+    for text in (f"first edit of {cluster.name}", f"second edit of {cluster.name}"):  # so that no other test has built them
         print_at_start(cluster.directory, text)
         assert "created before an edit of node_runtime" in cluster.cli("restart", "0").stderr
         assert text not in read_node_log(cluster)
