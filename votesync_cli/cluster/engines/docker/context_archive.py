@@ -15,14 +15,14 @@ from node_runtime.file_system import find_relative_path
 from node_runtime.protocol.blocks import KEPT_PREFIX
 from node_runtime.protocol.layout import MARKER_DIR
 from votesync_cli.cluster.project.node_source import DOCKERFILE
-from votesync_cli.cluster.project.project_files import translate_os_errors
+from votesync_cli.cluster.project.project_files import HISTORY_DIR, translate_os_errors
 from votesync_cli.cluster.project.services import OUTPUT_FILE, Build, ComposeProject
 
 # The name in the archive of a Dockerfile that is outside of the context. The SDK would choose a new one for every build.
 _OUTSIDE_DOCKERFILE = ".votesync.Dockerfile"
 # In the shared directory: the file and what repairs have kept of it, the markers, the copies, the histories and older runs.
 _NODE_FILES = OUTPUT_FILE, f"{KEPT_PREFIX}*", MARKER_DIR
-_SHARED_FILES = *_NODE_FILES, *(f"node_*/{name}" for name in _NODE_FILES), "history", "old-????????T??????Z"
+_SHARED_FILES = *_NODE_FILES, *(f"node_*/{name}" for name in _NODE_FILES), HISTORY_DIR, "old-????????T??????Z"
 
 
 def pack_context(project: ComposeProject, build: Build) -> tuple[IO[bytes], str]:

@@ -19,8 +19,7 @@ def remove_project_tags(api: APIClient, project: ComposeProject) -> None:
     for image in images:
         tags = [tag.removeprefix("localhost/").removeprefix("docker.io/library/") for tag in image.get("RepoTags") or ()]
         for tag in tags:
-            shared_name = find_shared_name(tag)
-            if shared_name in tags and tag != shared_name and is_generated_name(project, tag):
+            if is_generated_name(project, tag) and find_shared_name(tag) in tags:
                 with translate_sdk_errors(f"remove the tag {tag}", ignore=[404, 409]):
                     api.remove_image(tag, noprune=True)
 
