@@ -98,6 +98,8 @@ def project(request, tmp_path):
 @pytest.mark.parametrize(
     ("version", "options"),
     [
+        ("adc70a9", ""),
+        pytest.param("adc70a9", "--copies --tls", marks=long),
         ("b59a5d6", ""),
         pytest.param("b59a5d6", "--copies --tls", marks=long),
         ("5b816d0", ""),
@@ -115,7 +117,7 @@ def project(request, tmp_path):
 def test_the_previous_release_is_upgraded_and_can_take_over_again(project, version, options, tmp_path):
     previous = code_of(version, tmp_path / "previous")
     project.start_with(previous, *options.split())
-    if version not in ("c070be3", "1bf6994", "ea60145", "5b816d0", "b59a5d6"):  # since 0.4.0, nodes know this fault
+    if version not in ("c070be3", "1bf6994", "ea60145", "5b816d0", "b59a5d6", "adc70a9"):  # since 0.4.0, nodes know this fault
         assert "older version of votesync on nodes 0, 1 and 2" in project.cli("fault", "hold", code=1).stderr
     elif not options:  # but they do not know the identity of a fault
         project.cli("fault", "delay", "0:1", "1ms")
@@ -132,7 +134,7 @@ def test_the_previous_release_is_upgraded_and_can_take_over_again(project, versi
 
 @long
 @pytest.mark.parametrize(
-    "version", ["1274c96", "549f58a", "229abfe", "ee370d4", "c070be3", "1bf6994", "ea60145", "5b816d0", "b59a5d6"]
+    "version", ["1274c96", "549f58a", "229abfe", "ee370d4", "c070be3", "1bf6994", "ea60145", "5b816d0", "b59a5d6", "adc70a9"]
 )
 def test_every_release_is_upgraded_with_its_leader_last(project, version, tmp_path):
     steady = "--election-min", "4000", "--election-max", "6000"  # so that a busy machine causes no election
@@ -143,7 +145,7 @@ def test_every_release_is_upgraded_with_its_leader_last(project, version, tmp_pa
 
 
 @long
-@pytest.mark.parametrize("version", ["ea60145", "5b816d0", "b59a5d6"])
+@pytest.mark.parametrize("version", ["ea60145", "5b816d0", "b59a5d6", "adc70a9"])
 def test_a_cluster_that_compose_has_started_is_upgraded_one_node_at_a_time(project, version, tmp_path):
     if project.engine != "docker":
         pytest.skip("Compose starts containers")

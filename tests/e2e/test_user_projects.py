@@ -1,4 +1,4 @@
-"""What worked with the last three releases still works on projects that users have changed. The release is the oracle.
+"""What worked with the last four releases still works on projects that users have changed. The release is the oracle.
 
 These tests start no container: they compare the plan of `up`, and what Compose makes of the files before and after it.
 """
@@ -41,6 +41,7 @@ DIFFERENT_CALLS = {
         ],
     },
     "0.8.0": {},
+    "0.9.0": {},
 }
 
 

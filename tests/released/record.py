@@ -270,7 +270,36 @@ def play_standalone(version):
     version.pack_project()
 
 
-PLAYS = (play_compacted, play_defaults, play_recovered, play_secured, play_foreign, play_text_logs, play_standalone)
+def play_hand_written(version):
+    """A compose file that was written by hand, with nodes of the user's own."""
+    version.enter("hand-written")
+    shutil.copytree(version.code / "examples/assignment", version.project, dirs_exist_ok=True)
+    version.run_each("""
+        up --engine local --json
+        send one two --json
+        send --node 3 three --json
+        ps --json
+        status --json
+        who --json
+        tail --no-follow -n all --json
+        verify --json
+        report --json
+        down --json
+        runs pack -o ../hand-written-run.tar.gz --json
+    """)
+    version.pack_project()
+
+
+PLAYS = (
+    play_compacted,
+    play_defaults,
+    play_recovered,
+    play_secured,
+    play_foreign,
+    play_text_logs,
+    play_standalone,
+    play_hand_written,
+)
 
 
 def record_conversations(version):

@@ -21,20 +21,36 @@ RUNS += ["5b816d0/compacted-run", "5b816d0/defaults-run", "5b816d0/recovered-run
 RUNS += ["5b816d0/text-logs-run", "5b816d0/standalone-run"]
 RUNS += ["b59a5d6/compacted-run", "b59a5d6/defaults-run", "b59a5d6/recovered-run", "b59a5d6/foreign", "b59a5d6/secured"]
 RUNS += ["b59a5d6/text-logs-run", "b59a5d6/standalone-run"]
+RUNS += ["adc70a9/compacted-run", "adc70a9/defaults-run", "adc70a9/recovered-run", "adc70a9/foreign", "adc70a9/secured"]
+RUNS += ["adc70a9/hand-written-run", "adc70a9/text-logs-run", "adc70a9/standalone-run"]
 NEED_HISTORIES = ("session-order", "no-loss", "no-duplicate", "real-time")
 KILLED = ["1274c96/killed", "549f58a/copies", "229abfe/compacted", "ee370d4/compacted", "c070be3/compacted"]  # all at once
-KILLED += ["1bf6994/compacted", "ea60145/compacted", "5b816d0/compacted", "b59a5d6/compacted"]
+KILLED += ["1bf6994/compacted", "ea60145/compacted", "5b816d0/compacted", "b59a5d6/compacted", "adc70a9/compacted"]
 REMOVED = ["1274c96/turns", "549f58a/members", "229abfe/defaults", "ee370d4/defaults", "c070be3/defaults"]  # with `down`
 REMOVED += ["ee370d4/recovered", "c070be3/recovered", "1bf6994/defaults", "ea60145/defaults", "ea60145/recovered"]
 REMOVED += ["5b816d0/defaults", "5b816d0/recovered", "5b816d0/text-logs"]
 REMOVED += ["b59a5d6/defaults", "b59a5d6/recovered", "b59a5d6/text-logs"]
+REMOVED += ["adc70a9/defaults", "adc70a9/recovered", "adc70a9/text-logs"]
 # These were removed too, and are tested for every change.
-QUICK = ["1bf6994/recovered", "ea60145/text-logs", "5b816d0/standalone", "b59a5d6/standalone"]
+QUICK = ["1bf6994/recovered", "ea60145/text-logs", "5b816d0/standalone", "b59a5d6/standalone", "adc70a9/standalone"]
 
 
 def mark_first_and_last_as_smoke(names):
     """`make test` opens something of the oldest and of the newest release, and leaves the others to `make test-rest`."""
     return [pytest.param(name, marks=pytest.mark.smoke if name in (names[0], names[-1]) else ()) for name in names]
+
+
+def test_a_stored_hand_written_project_goes_on(tmp_path):
+    directory = unpack("adc70a9/hand-written", tmp_path)
+    before = _file(directory)
+    try:
+        votesync(directory, "up", "--engine", "local", "--timeout", "180")
+        votesync(directory, "send", "written by today's version")
+        votesync(directory, "verify")
+        assert _file(directory).startswith(before)
+        assert b"written by today's version" in _file(directory)
+    finally:
+        votesync(directory, "down", "--no-keep", code=None)
 
 
 @pytest.mark.parametrize("name", mark_first_and_last_as_smoke(RUNS))

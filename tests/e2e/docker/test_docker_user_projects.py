@@ -39,7 +39,7 @@ FOR_EVERY_CHANGE = [
 # In these kinds, the first node runs an image of the user, which `up` does not upgrade.
 WITH_SOURCE_OF_RELEASE = {"whole project as context", "renamed image", "clone"}
 REFUSED_BY_RELEASE = {("comment", "0.7.0", "up")}  # it took the override's MESSAGES for a new option for an edited file
-ROWS = sorted({*FOR_EVERY_CHANGE, *product(KINDS, ("0.7.0", "0.8.0"), ("up", "compose"))} - REFUSED_BY_RELEASE)
+ROWS = sorted({*FOR_EVERY_CHANGE, *product(KINDS, ("0.7.0", "0.8.0", "0.9.0"), ("up", "compose"))} - REFUSED_BY_RELEASE)
 TABLE = [
     pytest.param(*row, marks=() if row in FOR_EVERY_CHANGE else pytest.mark.long, id="-".join(row).replace(" ", "_"))
     for row in ROWS
