@@ -62,9 +62,11 @@ class ComposeFileError(UsageError):
     """
 
     def __init__(self, file: str, line: int, message: str, hint: str) -> None:
-        super().__init__(f"{file}:{line}: {message}", hint)
+        super().__init__(f"{file}:{line}: {message}", hint or "Fix that line.")
         self.file = file
         self.line = line
+        self.has_own_hint = bool(hint)
+        self.is_left_to_compose = False  # True if votesync cannot follow the line, which may be right for Compose
 
 
 class Inconclusive(VotesyncError):

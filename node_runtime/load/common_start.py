@@ -19,8 +19,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from node_runtime.protocol.config import LoadConfig, find_group_file
+from node_runtime.protocol.layout import ARRIVALS_FILE
 
-ARRIVALS_FILE = ".arrivals"  # beside the histories
 # How long clients wait for the next one. Compose starts each when its node is found healthy, which can be 5 seconds later.
 PATIENCE_S = 6.0
 NOTICE_S = 0.25  # after the last arrival, so that all have read it before they begin

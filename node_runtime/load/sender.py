@@ -51,6 +51,7 @@ class SendJob:
     is_new: bool = False
     match_time: bool = False
     window: int = WINDOW
+    timeout_hint: str = "is a majority of the nodes running? If it is gone for good, see `votesync recover`"
 
 
 def new_session_name() -> str:
@@ -148,6 +149,7 @@ class Sender:
         locator = Locator(".", lambda _: find_again() if find_again else location)
         locator.cached_location = location
         self._timeout = job.timeout
+        self._timeout_hint = job.timeout_hint
         self._settings = _SendSettings(job, locator)
         self._writer = Writer(self._settings)
         self._writer.start_session()
@@ -219,8 +221,7 @@ class Sender:
                 print(f"votesync: {text}", file=sys.stderr)  # noqa: T201 - not for the stream of replies
 
     def _describe_failure(self, session: Session) -> SendFailure:
-        question = "is a majority of the nodes running? If it is gone for good, see `votesync recover`"
-        code, why = session.last_rejection or ("unknown", f"no ack in {self._timeout:g} s; {question}")
+        code, why = session.last_rejection or ("unknown", f"no ack in {self._timeout:g} s; {self._timeout_hint}")
         if session.error is not None:
             code, why = "unknown", str(session.error)
         pending = sum(1 for message in session.pending if not message.is_refused)

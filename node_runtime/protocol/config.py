@@ -22,7 +22,7 @@ from node_runtime.protocol.messages import MAX_NODES, MAX_SEQ, NodeId, Policy
 _PEER = re.compile(r"(\d{1,3})=(\[[0-9a-fA-F:]+\]|[A-Za-z0-9_.-]+):(\d{1,5})\Z")
 _HOST = re.compile(r"(\[[0-9a-fA-F:]+\]|[A-Za-z0-9_.-]+)\Z")
 _LINK = re.compile(r"(\d{1,3}):(\d{1,3})=([A-Za-z0-9_.-]+):(\d{1,5})\Z")
-_CLUSTER = re.compile(r"[a-z0-9][a-z0-9_-]{0,62}\Z")
+CLUSTER_NAME = re.compile(r"[a-z0-9][a-z0-9_-]{0,62}\Z")
 
 
 @dataclass(frozen=True, slots=True)
@@ -176,7 +176,7 @@ class NodeConfig:
         bind = env.get("BIND", "0.0.0.0")
         peers = parse_peers("PEERS", env.get("PEERS", ""))
         cluster = env.get("CLUSTER", "votesync")
-        if not _CLUSTER.match(cluster):
+        if not CLUSTER_NAME.match(cluster):
             raise ConfigError("CLUSTER", cluster, "lower-case letters, digits, - and _, starting with a letter or digit")
         has_copy = _read_choice(env, "FILE", ("shared", "copies")) == "copies"
         tunables = read_tunables(env)

@@ -249,7 +249,7 @@ class AdminHandler:
         reported: dict[str, Any] = {}
         if self._without_status.get(node) != starts and node not in self._text_nodes:
             reply = await query_node(address, b'{"op":"status"}\n')
-            if reply.get("error") == SPEAKS_TEXT:
+            if reply.get("speaks_text"):
                 self._text_nodes.add(node)
             if reply.get("ok") is True:
                 reported = {name: value for name, value in reply.items() if name != "ok"}
@@ -283,7 +283,7 @@ async def query_node(address: Address, request: bytes) -> dict[str, Any]:
                 writer.write(request)
                 start = await reader.read(len(SLEEP))
                 if start in (COMMITTED[: len(SLEEP)], SLEEP):
-                    return {"error": SPEAKS_TEXT}
+                    return {"error": SPEAKS_TEXT, "speaks_text": True}
                 line = start if start.endswith(b"\n") else start + await reader.readline()
                 reply = json.loads(line or b"null")
     except (OSError, TimeoutError, ValueError) as error:

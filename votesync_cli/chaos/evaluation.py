@@ -109,7 +109,7 @@ def wait_for_recovery(engine: Engine, project: ComposeProject, traffic: ClientTr
 
     def have_converged() -> bool:
         answers = [node.status for node in statuses() if node.status]
-        if project.has_custom_nodes and not any("written" in status for status in answers):
+        if not project.node_kind.answers_status and not any("written" in status for status in answers):
             return len(answers) == len(project.nodes)  # custom nodes need not report their progress
         positions = {(status["decided"], status["written"], status["queue"]) for status in answers}
         return len(answers) == len(project.nodes) and positions == {(answers[0]["decided"], file_size(), 0)}

@@ -86,7 +86,7 @@ def inject_fault(
     nodes = [node.id for node in project.nodes]
     words = [_NAME.sub(lambda name: project.to_service_name(name[0]), word) for word in words]
     parsed = parse_fault(words, nodes, lambda role: resolve_role(engine, project, role))
-    if project.is_hand_written:
+    if not project.node_kind.has_admin_socket:
         raise no_links_error(project)
     if not allows_faults(project):
         raise CommandFailed(
@@ -201,7 +201,7 @@ def _check_timer_control(engine: Engine, project: ComposeProject) -> None:
 
     Raises: CommandFailed.
     """
-    if project.has_custom_nodes:
+    if not project.node_kind.answers_status:
         raise CommandFailed(
             "votesync cannot control the election timers of your own nodes.",
             f"To make the others time out, cut a node off: {format_command('fault cut 0')}.",
@@ -218,7 +218,7 @@ def _check_timer_control(engine: Engine, project: ComposeProject) -> None:
 
 def allows_faults(project: ComposeProject) -> bool:
     """Return True if all nodes, or the links between them, allow faults to be injected."""
-    if project.is_hand_written:
+    if not project.node_kind.has_admin_socket:
         return False
     disturbed = (project.links,) if project.links else project.nodes
     return all(service.environment.get("FAULTS") in ("1", "true") for service in disturbed)
@@ -462,7 +462,7 @@ def _ask_running(
     down = {
         name: f"{no_response_reason(state)}."
         for name, state in states.items()
-        if state == "absent" or (state != "running" and not project.has_custom_nodes)
+        if state == "absent" or (state != "running" and project.node_kind.answers_status)
     }
     for node in project.nodes:
         if is_healed is not None and node.name in down and node.data_dir is not None:

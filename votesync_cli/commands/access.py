@@ -56,7 +56,7 @@ def access(global_options: GlobalOptions, host: HostOption = None, here: HereOpt
             diagnosis = diagnose_project(engine, project, observed=services)
             hint = str(diagnosis) if diagnosis.prevents(Intent.WAIT) else f"Start one: {format_command_line('up')}"
             raise CommandFailed(f"Project {project.name} has no cluster.", hint)
-    if not nodes and project.is_hand_written:
+    if not nodes and project.node_kind.is_hand_written:
         raise CommandFailed(
             "No node has an address that clients can use.",
             f"Start them with {format_command('up')}, or publish each node's PORT under `ports` in {project.file.name}.",
@@ -67,7 +67,7 @@ def access(global_options: GlobalOptions, host: HostOption = None, here: HereOpt
             f"Start them with {format_command('up')},"
             f" or publish them on this machine: {format_command_line('up --publish 5100')}",
         )
-    if not is_open and not here and project.has_custom_nodes:  # they have no TLS, which `--listen` would turn on
+    if not is_open and not here and not project.node_kind.answers_status:  # they have no TLS, which `--listen` would turn on
         print_progress("These addresses work on this machine only.")
     elif not is_open and not here:
         print_progress(

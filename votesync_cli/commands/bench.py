@@ -62,14 +62,14 @@ def bench(
             result = _generate_load(engine, project, nodes, plan)
     report = parse_load_report(result.code, result.stdout, result.stderr)
     writer = nodes[0].environment.get("WRITER", "turns")
-    return build_bench_result(project.name, len(nodes), writer, report, is_custom=project.has_custom_nodes)
+    return build_bench_result(project.name, len(nodes), writer, report, has_writer=project.node_kind.logs_votes)
 
 
 def _generate_load(engine: Engine, project: ComposeProject, nodes: Sequence[Service], plan: LoadPlan) -> ExecResult:
     """Run the load generator beside the first node if that has votesync's image, and otherwise on this machine."""
     name = f"bench-{secrets.token_hex(3)}"
     timeout = plan.seconds + TIMEOUT_MARGIN
-    if not project.is_hand_written and not project.settings.get("node_image"):
+    if project.node_kind.has_admin_socket and not project.settings.get("node_image"):
         command = plan.command_line({node.id: node.client_address for node in nodes}, name)
         return engine.run_command(project, nodes[0].name, command, b"", timeout)
     with contextlib.ExitStack() as stack:

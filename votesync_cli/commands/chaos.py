@@ -99,7 +99,7 @@ def chaos(
         global_options = in_current_directory(global_options)
     warn_of_project_above(global_options)
     project = _ensure_cluster(global_options, nodes)
-    if project.is_hand_written and not set(FAULT_KINDS).isdisjoint(fault_kinds):
+    if not project.node_kind.has_admin_socket and not set(FAULT_KINDS).isdisjoint(fault_kinds):
         raise CommandFailed(no_links_error(project).message, f"Run {format_command('chaos --kinds kill,pause,stop')}.")
     if not allows_faults(project) and not set(FAULT_KINDS).isdisjoint(fault_kinds):
         raise CommandFailed(
@@ -107,7 +107,7 @@ def chaos(
             f"Start it with {format_command('up --faults')}, or use --kinds kill,pause,stop,client.",
         )
     with open_engine(global_options, project) as engine:
-        if project.has_custom_nodes:
+        if not project.node_kind.answers_status:
             # These faults are injected inside a node, which is impossible with custom nodes.
             fault_kinds = tuple(kind for kind in fault_kinds if kind not in LOCAL_KINDS)
             if not fault_kinds:
@@ -192,9 +192,9 @@ def _run_chaos(
         project_files.write_file(record / "votes.jsonl", "".join(f"{line}\n" for _, line in logs))
     counts = evaluation.count_activity(traffic, outcomes, events)
     stuck = [f"{name} could not be restarted: {reason}" for name, reason in run.start_errors.items()]
-    unchecked = [] if project.has_custom_nodes else evaluation.rules_without_evidence(report)  # they need not log votes
+    unchecked = evaluation.rules_without_evidence(report) if project.node_kind.logs_votes else []
     doubts = (*stuck, *find_inconclusive_reasons(outcomes, counts, len(project.clients), unchecked))
-    has_vote_logs = not project.has_custom_nodes or counts.leader_changes + counts.turns_taken_over + counts.restarts > 0
+    has_vote_logs = project.node_kind.logs_votes or counts.leader_changes + counts.turns_taken_over + counts.restarts > 0
     result = ChaosResult(
         seed,
         seconds,

@@ -16,7 +16,6 @@ from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.context import compose_file_path, read_project
 from votesync_cli.cluster.engines.local.ports import has_wildcard_server, is_port_free
 from votesync_cli.cluster.project import project_files
-from votesync_cli.cluster.project.compose.hand_written import is_left_to_compose
 from votesync_cli.cluster.project.needed_calls import find_refused_call
 from votesync_cli.cluster.project.spec import CLIENT_PORT, DEFAULT_BASE_IMAGE, PEER_PORT
 from votesync_cli.errors import VotesyncError, importing
@@ -178,7 +177,7 @@ def _check_compose_file(global_options: GlobalOptions) -> Check:
     except VotesyncError as error:
         return Check("compose file", False, error.message, error.hint)
     obstacle = project.start_obstacle
-    if obstacle is not None and not is_left_to_compose(obstacle):
+    if obstacle is not None and not obstacle.is_left_to_compose:
         return Check("compose file", False, obstacle.message, obstacle.hint)
     clients = plural(len(project.clients), "client")
     if project.leaves_clients_to_compose:

@@ -8,7 +8,7 @@ import typer
 
 from votesync_cli.advice import format_command, format_command_line
 from votesync_cli.cluster.engines.context import compose_sources, read_project_or_empty, warn_of_project_above
-from votesync_cli.cluster.project import journals
+from votesync_cli.cluster.project import journals, removal
 from votesync_cli.cluster.project.services import ComposeProject, describe_other_services
 from votesync_cli.errors import UsageError
 from votesync_cli.global_options import GlobalOptions
@@ -44,14 +44,14 @@ def down(
     removed = result.services
     run = result.run
     if volumes:
-        journals.clear_member_count(project)
-        journals.remove_markers(project)
+        removal.clear_member_count(project)
+        removal.remove_markers(project)
     outcome = "nothing to remove"
     has_removed_data = any(str(node.data_dir) in result.others for node in project.nodes)
     if removed:
         outcome = f"removed {plural(len(removed), 'service')}"
     elif has_removed_data:
-        outcome = "removed the nodes' data" if project.has_custom_nodes else "removed the journals"
+        outcome = "removed the journals" if project.node_kind.keeps_journals else "removed the nodes' data"
     text = f"{project.name}: {outcome}."
     if project.services and project.output.exists():
         text += f" {project.output.relative_to(project.shared_dir.parent)} was kept."
@@ -67,7 +67,7 @@ def _describe_remaining_data(project: ComposeProject) -> str:
     """Return a sentence about what is left of the nodes' data after `down -v`, and about how to go on with the file."""
     has_data = not all(map(journals.is_fresh, project.nodes))
     start_over = format_command("up --fresh")
-    if not project.has_custom_nodes:
+    if project.node_kind.keeps_journals:
         if has_data:
             return "Journals that lie outside of .votesync were kept too."
         return f"The journals are gone: continue it with {format_command('recover')}, or start again with {start_over}."

@@ -17,7 +17,8 @@ from votesync.read_cursor import Cursor
 from votesync.read_file import read_chunk
 from votesync_cli.advice import ProjectFlags, format_command, format_command_line
 from votesync_cli.cluster.engines.base import Engine
-from votesync_cli.cluster.engines.context import is_remote, lines_from_chunks, open_engine, read_project
+from votesync_cli.cluster.engines.context import is_remote, open_engine, read_project
+from votesync_cli.cluster.engines.log_files import lines_from_chunks
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands.options import parse_point_in_time

@@ -12,7 +12,7 @@ from votesync_cli.cluster.deploy.plan import Operation
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.context import open_project, warn_of_project_above
 from votesync_cli.cluster.engines.polling import poll_for
-from votesync_cli.cluster.project import journals
+from votesync_cli.cluster.project import removal
 from votesync_cli.cluster.project.state import Intent
 from votesync_cli.commands.options import TimeoutOption
 from votesync_cli.errors import UsageError
@@ -38,7 +38,7 @@ def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutO
     warn_of_project_above(global_options)
     with open_project(global_options) as (engine, project):
         service = project.find_node(node)
-        if project.has_custom_nodes:
+        if not project.node_kind.keeps_journals:
             raise UsageError(
                 "Only votesync's own nodes can be replaced.",
                 f"To start {service.display_name} again, run {format_command(f'restart {service.id}')}.",
@@ -62,7 +62,7 @@ def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutO
                 print_progress(line)
             if exists:
                 engine.remove(project, service.name)
-            journals.retire_journal(project, service.name, removed_id)
+            removal.retire_journal(project, service.name, removed_id)
             create_mounted_directories(project)
             print_progress(f"Creating {service.name}")
             engine.create(project, service)

@@ -101,7 +101,8 @@ def compute_report(run_evidence: RunEvidence) -> RunReport:
     violations = locate_violations(scan.round_spans, scan.rounds_by_offset, verdict_rows, run_evidence.file_lines())
     fairness = order.result() if run_evidence.size else None
     actions = run_evidence.manual_actions(recording.clocks, recording.base)
-    material = ReportEvidence(index, scan, actions, client_stats, verdict, violations, fairness, run_evidence.logs.has_links)
+    logs_votes = run_evidence.node_kind.logs_votes
+    material = ReportEvidence(index, scan, actions, client_stats, verdict, violations, fairness, logs_votes)
     return build_report(run_evidence.title, material, tuple(_report_notes(run_evidence, recording, client_stats)))
 
 

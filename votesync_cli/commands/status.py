@@ -70,10 +70,10 @@ def status_table(project: str, nodes: Sequence[NodeStatus], warning: str = "", p
 
 def _tabulate_nodes(nodes: Sequence[NodeStatus]) -> Table:
     """Return the table. That of custom nodes has only the columns that one of them reports."""
-    is_custom = any(node.is_custom for node in nodes)
+    reports_all = all(node.kind.answers_status for node in nodes)
     figures = [{**(node.status or {}), "lag": count_lag(node, nodes)} for node in nodes]
-    numbers = [name for name in _NUMBERS if not is_custom or any(row.get(name) is not None for row in figures)]
-    has_roles = not is_custom or any("role" in row for row in figures)
+    numbers = [name for name in _NUMBERS if reports_all or any(row.get(name) is not None for row in figures)]
+    has_roles = reports_all or any("role" in row for row in figures)
     rows = []
     for node, row in zip(nodes, figures, strict=True):
         cells = ("-" if row.get(name) is None else str(row[name]) for name in numbers)
@@ -84,7 +84,7 @@ def _tabulate_nodes(nodes: Sequence[NodeStatus]) -> Table:
 def _describe_node(node: NodeStatus) -> str:
     if node.status is None:
         return "unreachable" if node.state == "running" else node.state
-    if node.is_custom and "role" not in node.status:
+    if not node.kind.answers_status and "role" not in node.status:
         return "ready" if node.is_healthy else "not ready"
     return describe_role(node.status)
 

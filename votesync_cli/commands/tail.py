@@ -11,6 +11,7 @@ import typer
 
 from votesync_cli.advice import format_command_line
 from votesync_cli.cluster.engines.context import open_engine
+from votesync_cli.cluster.project.node_kinds import LINKS_LOG
 from votesync_cli.cluster.project.services import ComposeProject, parse_container_name
 from votesync_cli.cluster.project.spec import parse_node_id, parse_node_service_name
 from votesync_cli.commands import completions
@@ -18,7 +19,7 @@ from votesync_cli.commands.options import RunOption, parse_point_in_time
 from votesync_cli.errors import Inconclusive, UsageError
 from votesync_cli.evidence.runs.evidence import RunEvidence
 from votesync_cli.evidence.runs.locate import find_evidence_source
-from votesync_cli.evidence.runs.logs import LINKS_LOG, LogFiles
+from votesync_cli.evidence.runs.logs import LogFiles
 from votesync_cli.evidence.votelog.events import CLUSTER_EVENT_KINDS
 from votesync_cli.evidence.votelog.rounds import ROUND
 from votesync_cli.evidence.votelog.stream import Selection
@@ -86,7 +87,8 @@ def tail(
         assert isinstance(run_evidence.logs, LogFiles)
         node_ids = run_evidence.logs.node_ids()
         # The faults of custom nodes are events, which --json and --event select.
-        printing = {} if node_ids and (events or global_options.json) else _find_printing_nodes(run_evidence.logs)
+        shows_events = run_evidence.node_kind.logs_votes or (node_ids and (events or global_options.json))
+        printing = {} if shows_events else _find_printing_nodes(run_evidence.logs)
         selection = _select_in_run(run_evidence, sorted(printing.values()) or node_ids, node or (), events, since)
         display = DisplayOptions(global_options, selection, keep=given, follow=False, dense=dense, last_lines=given)
         return show_recorded_lines(run_evidence, printing, display) if printing else show_recorded_run(run_evidence, display)
@@ -105,8 +107,8 @@ def tail(
 
 
 def _find_printing_nodes(logs: LogFiles) -> dict[str, int]:
-    """Return the ids of a run's nodes by service, if they are custom nodes that log no votes. Otherwise return none."""
-    if not logs.has_links or LogFiles([path for path in logs.paths if path.name != LINKS_LOG]).node_ids():
+    """Return the ids of a run's nodes by service, unless they have logged votes. Then return none."""
+    if LogFiles([path for path in logs.paths if path.name != LINKS_LOG]).node_ids():
         return {}
     return {path.stem: node for path in logs.paths if (node := parse_node_service_name(path.stem)) is not None}
 

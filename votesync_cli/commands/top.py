@@ -69,7 +69,7 @@ def who(global_options: GlobalOptions, timeout: TimeoutOption = 2.0) -> CommandR
       votesync who
     """
     with open_project(global_options) as (engine, project):
-        if project.has_custom_nodes:
+        if not project.node_kind.answers_status:
             nodes = query_node_statuses(engine, project, timeout)
             if not any("holder" in (node.status or ()) for node in nodes):  # only nodes that are built on votesync's have turns
                 outputs = {node.node: last_lines(engine, project, node.service, _SEARCHED_LINES) for node in nodes}

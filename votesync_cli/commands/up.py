@@ -85,6 +85,7 @@ def _show_plan(
         diagnosis = diagnose_project(engine, project)
         if diagnosis.state is ProjectState.OTHER_ENGINE:  # the plan would be for the wrong engine
             diagnosis.require(Intent.DISCARD)
+        engine.check_start(project)
         if diagnosis.prevents(choose_intent(engine, fresh=fresh, wait=wait)):
             print_progress(f"note: `up` would refuse. {diagnosis}")
         return describe_plan(project.name, engine.name, plan_start(engine, global_options, draft))

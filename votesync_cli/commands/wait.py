@@ -58,7 +58,7 @@ def wait(global_options: GlobalOptions, timeout: TimeoutOption = None) -> Comman
         ended = await_clients(engine, project, deadline)
         failed = [client.service for client in ended if client.exit_code != 0]
         last_output = {name: add_project_flags("".join(last_lines(engine, project, name, 1))) for name in failed}
-        if project.has_custom_nodes and (resent := sum(map(_count_resent_messages, project.clients))):
+        if not project.node_kind.keeps_journals and (resent := sum(map(_count_resent_messages, project.clients))):
             print_progress(
                 f"note: The clients got no answer to {plural(resent, 'message')}, which they sent again, perhaps to another"
                 " node. If your nodes are only slow, raise ANSWER_TIMEOUT in the clients' environment (default: 3 seconds)."
@@ -120,7 +120,7 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> l
     if len(running) > 4:
         names += " …"
     message = " ".join([f"Timed out waiting for {names}.", *sorted(idle_reasons)])
-    command = format_command("tail --no-follow" if project.has_custom_nodes else "status")
+    command = format_command("status" if project.node_kind.answers_status else "tail --no-follow")
     raise TimedOut(message, f"See {command}, or wait longer with --timeout.")
 
 

@@ -97,16 +97,11 @@ def draft_compose_file(
     if old_text is not None and is_protected and not from_defaults:
         project = _read_unchanged(global_options, old_text, stored, requested, fresh=fresh)
         return ComposeDraft(old_text, project, old_text, author)
-    settings = {} if from_defaults else stored
     if from_defaults and stored.get("standalone"):  # otherwise the user's source would silently stop running
         requested["standalone"] = True
-    user = _service_user(global_options, None if from_defaults else old_text)
-    if "cluster" not in settings and not fresh:
-        settings = {**settings, "cluster": _find_cluster_name(sources.directory)}
-    spec = _build_spec(global_options, settings, requested, user)
-    generation = max(spec.generation, recorded_generation(sources.directory / STATE_DIR_NAME))
-    first = None if fresh else _initial_node_count(global_options, stored, spec)
-    spec = replace(spec, first=first, generation=generation)
+    settings = {} if from_defaults else stored
+    spec = _build_spec(global_options, settings, requested, _service_user(global_options, None if from_defaults else old_text))
+    spec = _fit_to_data(global_options, spec, settings, stored, fresh=fresh)
     if old_text is not None and is_protected:
         is_repeated = all(_is_stored(name, value, stored) for name, value in requested.items())
         if author != "edited" or not is_repeated or _find_reset_settings(stored, spec, requested):
@@ -118,14 +113,37 @@ def draft_compose_file(
     if stored.get("pinned") and text != old_text:
         sources = _choose_file_beside(global_options, sources)
         text, project = render_project(global_options, sources, replace(spec, pinned=False), fresh=fresh)
-    _print_notes(project)
-    _warn_of_overridden_options(project, spec, requested)
-    if old_text is None:
-        warn_of_different_images(project)
-    if spec.first not in (None, spec.nodes) and text != old_text:
-        warn_if_clone_cannot_start(project)
+    _comment_on_new_text(project, spec, requested, is_first=old_text is None, has_changed=text != old_text)
     reset = _find_reset_settings(stored, spec, requested) if from_defaults else {}
     return ComposeDraft(text, project, old_text, author if project.file.exists() else None, reset)
+
+
+def _fit_to_data(
+    global_options: GlobalOptions, spec: ClusterSpec, settings: Mapping[str, Any], stored: Mapping[str, Any], *, fresh: bool
+) -> ClusterSpec:
+    """Return the spec with the name, the generation and the initial members of the cluster whose data is in the project.
+
+    `settings` are those that the spec was made from, and `stored` those of the existing file.
+    """
+    directory = compose_file_path(global_options).parent
+    generation = max(spec.generation, recorded_generation(directory / STATE_DIR_NAME))
+    if fresh:
+        return replace(spec, first=None, generation=generation)
+    name = None if "cluster" in settings else _find_cluster_name(directory)
+    cluster = name if isinstance(name, str) else spec.cluster
+    return replace(spec, cluster=cluster, first=_initial_node_count(global_options, stored, spec), generation=generation)
+
+
+def _comment_on_new_text(
+    project: ComposeProject, spec: ClusterSpec, requested: Mapping[str, Any], *, is_first: bool, has_changed: bool
+) -> None:
+    """Print the notes and warnings for a rendered file. `is_first` is True if the project had none."""
+    _print_notes(project)
+    _warn_of_overridden_options(project, spec, requested)
+    if is_first:
+        warn_of_different_images(project)
+    if spec.first not in (None, spec.nodes) and has_changed:
+        warn_if_clone_cannot_start(project)
 
 
 def _read_unchanged(
@@ -155,7 +173,7 @@ def _read_unchanged(
             unmet_in_file = _find_unmet_options(alone, spec, unmet)
     if new := [name for name in unmet_in_file if not _is_repeated(name, requested[name], stored)]:
         refusal = _refuse_to_replace(_format_flags(new), sources.main, text)
-        if project.is_hand_written:  # a generated file would run other programs
+        if project.node_kind.is_hand_written:  # a generated file would run other programs
             refusal.hint = f"It runs nodes of your own, so make the change in {sources.main.name} itself."
         raise refusal
     edit = f"an edit of {project.file.name}"
@@ -279,7 +297,7 @@ def _initial_node_count(global_options: GlobalOptions, stored: Mapping[str, Any]
     The journals are consulted, because the old file may describe a cluster that never ran here. `stored` has the
     old file's settings.
     """
-    if spec.has_custom_nodes:  # custom nodes have no journals
+    if spec.has_links:  # custom nodes have no journals
         return None
     started = initial_member_count(compose_file_path(global_options).parent / STATE_DIR_NAME)
     has_changed = started != spec.nodes or started == stored.get("first")
@@ -337,13 +355,14 @@ def create_mounted_directories(project: ComposeProject) -> None:
     """
     for service in project.services:
         for mount in service.volumes:
-            make_directory(mount.source, service_user(service))
+            if not mount.source.exists():  # what exists may be a single file
+                make_directory(mount.source, service_user(service))
     record_owner(project)
 
 
 def _make_certificates(project: ComposeProject) -> None:
     """Create the certificates that the project's services need."""
-    if any("TLS_CA" in service.environment for service in project.services):
+    if any(service.runs_votesync and "TLS_CA" in service.environment for service in project.services):
         from votesync_cli.cluster.project.certificates import authority_of  # imported late: most clusters have no TLS
 
         authority = authority_of(project)

@@ -12,20 +12,22 @@ from votesync_cli.operations.draft import ComposeDraft
 from votesync_cli.progress import print_progress
 
 
-def prepare_file_rollback(draft: ComposeDraft, previous: ComposeProject, *, fresh: bool) -> Callable[[], None]:
+def prepare_file_rollback(draft: ComposeDraft, previous: ComposeProject) -> Callable[..., None]:
     """Read the files that saving a draft would change, and return a function that restores them.
 
     `previous` is the project of the existing file. The first file of a project stays, because all other commands need one.
+    The function takes `is_fresh_start`, which says that the old journals have been moved aside.
 
     Raises: EnvironmentFault.
     """
     project = draft.project
     if not draft.needs_write or draft.old_text is None:
-        return lambda: None
+        return lambda is_fresh_start=False: None
     contents = {path: _read_if_present(path) for path in (project.file.resolve(), draft.backup)}
-    has_journals = not fresh and journals.initial_member_count(project.state_dir) is not None
+    had_journals = journals.initial_member_count(project.state_dir) is not None
 
-    def restore_files() -> None:
+    def restore_files(*, is_fresh_start: bool = False) -> None:
+        has_journals = had_journals and not is_fresh_start
         has_new_journals = not has_journals and not all(map(journals.is_fresh, project.nodes))
         if has_new_journals and len(project.nodes) != len(previous.nodes):
             print_progress(f"Kept the new {project.file.name}, because journals were begun for its number of nodes.")

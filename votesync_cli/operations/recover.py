@@ -25,7 +25,7 @@ from node_runtime.recovery.survivors import LOCAL_DISK
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine
-from votesync_cli.cluster.project import journals, recovery
+from votesync_cli.cluster.project import journals, recovery, removal
 from votesync_cli.cluster.project.certificates import authority_of
 from votesync_cli.cluster.project.project_files import (
     HISTORY_DIR,
@@ -127,10 +127,11 @@ def _link_or_copy_files(source: Path, target: Path) -> None:
 def _clear_staging(project: ComposeProject) -> None:
     """Remove what an earlier attempt had prepared."""
     staging = RecoveryDir(project)
-    recovery.discard_plan(project)
-    for path in (staging.path, *(_staged_dir(project, node) for node in project.nodes)):
-        if path.exists():
-            remove_tree(path)
+    removal.discard_recovery_plan(project)
+    removal.delete_data(project, staging.path)
+    for staged in (_staged_dir(project, node) for node in project.nodes):
+        if staged.exists():  # beside a data directory on another disk
+            remove_tree(staged)
     make_directory(staging.histories)
 
 
@@ -193,7 +194,7 @@ def install_recovery(
         _install_journals(project, plan)
         for output in journals.find_outputs(project):
             if not file_starts_with(staging.output, output) and not (is_resumed and _continues(output, staging.output)):
-                _move_output_aside(output, plan.stamp)
+                _move_output_aside(project, output, plan.stamp)
         for node_id, output in project.outputs.items():
             separate_file(output)
             complete_file(staging.output, output, service_user(project.find_service(str(node_id))))
@@ -210,7 +211,7 @@ def install_recovery(
         staging.plan.unlink()
         platform.sync_path(staging.path)
         if not staging.uploads.exists():
-            remove_tree(staging.path)
+            removal.delete_data(project, staging.path)
     return draft.project
 
 
@@ -225,7 +226,7 @@ def _install_journals(project: ComposeProject, plan: RecoveryPlan) -> None:
     wanted = {identify_path(data_dir_of(node)) for node in project.nodes}
     for former in (project.state_dir / "data").glob("cluster_sync_*"):
         if identify_path(former) not in wanted:
-            _rename(former, old / former.name)
+            removal.move_data(project, former, old / former.name)
     for node in project.nodes:
         staged = _staged_dir(project, node)
         data_dir = data_dir_of(node).resolve()
@@ -233,10 +234,11 @@ def _install_journals(project: ComposeProject, plan: RecoveryPlan) -> None:
             continue  # installed before an interruption
         if data_dir.exists():
             kept = _path_on_same_disk(project, node, old, old.name)
-            make_directory(kept.parent)
-            _rename(data_dir, kept)
+            removal.move_data(project, data_dir, kept)
         make_directory(data_dir.parent)
-        _rename(staged, data_dir)
+        staged.rename(data_dir)
+        platform.sync_path(data_dir.parent)
+        platform.sync_path(staged.parent)
 
 
 def _continues(output: Path, recovered: Path) -> bool:
@@ -246,11 +248,11 @@ def _continues(output: Path, recovered: Path) -> bool:
         return bool(parse_messages(stream.read(MAX_FRAME), lambda _: 0)) and file_starts_with(output, recovered)
 
 
-def _move_output_aside(output: Path, stamp: str) -> None:
+def _move_output_aside(project: ComposeProject, output: Path, stamp: str) -> None:
     kept = output.with_name(f"output-{stamp}.txt")
     if kept.exists():  # from before an interruption
         kept = output.with_name(f"output-{stamp}-{os.urandom(2).hex()}.txt")
-    _rename(output, kept)
+    removal.move_data(project, output, kept)
     print_progress(f"Moved {relative_to_cwd(output)} to {kept.name}: it has bytes that are not in the recovered log.")
 
 
@@ -266,16 +268,10 @@ def _install_histories(project: ComposeProject, plan: RecoveryPlan) -> None:
     if selection.find_capabilities(plan.engine).has_remote_files:
         for path in history.glob("client_*.jsonl"):
             if path.suffixes == [".jsonl"]:
-                _rename(path, path.with_suffix(f".generation-{plan.generation - 1}.jsonl"))
+                removal.move_data(project, path, path.with_suffix(f".generation-{plan.generation - 1}.jsonl"))
 
 
 def _copy_durably(source: Path, target: Path) -> None:
     """Copy a file, so that `target` is complete or unchanged."""
     with replace_atomically(target) as draft:
         shutil.copyfile(source, draft)
-
-
-def _rename(source: Path, target: Path) -> None:
-    source.rename(target)
-    platform.sync_path(target.parent)
-    platform.sync_path(source.parent)

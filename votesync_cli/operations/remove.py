@@ -11,7 +11,7 @@ from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.engines.context import open_engine
 from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.engines.polling import query_in_parallel
-from votesync_cli.cluster.project import journals
+from votesync_cli.cluster.project import journals, removal
 from votesync_cli.cluster.project.ownership import require_own_data
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.state import Intent
@@ -74,7 +74,7 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
     others = list(engine.teardown(project))
     if volumes:
         _release_journals(engine, project)
-        others += journals.remove_journals(project)
+        others += removal.remove_journals(project)
     selection.record_engine(project, None)
     if has_nodes:
         recorder.drop_run(project, engine.name)

@@ -32,7 +32,7 @@ def render_project(
     load_text = partial(load_project, sources, global_options.project)
     builders: list[str] = []
     if len(sources.files) > 1 and _has_old_form(compose_sources(global_options)):
-        first_service = "links" if spec.has_custom_nodes else node_service_name(0)
+        first_service = "links" if spec.has_links else node_service_name(0)
         builders = _choose_builders(load_text(render_text(builders=[first_service])), first_service)
     text = render_text(builders=builders)
     project = load_text(text)

@@ -106,7 +106,7 @@ def write_standalone_files(project: ComposeProject, directory: Path) -> None:
 def _warn_of_missing_scripts(project: ComposeProject, directory: Path) -> None:
     """Warn of each Python file in the command of custom nodes that a clone would not have."""
     node_dir = directory / project.settings.get("node_dir", ".")
-    words = project.nodes[0].command if project.has_custom_nodes else ()
+    words = () if project.nodes[0].runs_votesync else project.nodes[0].command
     for script in (word for word in words if word.endswith(".py") and " " not in word):
         if not ((node_dir / script).is_file() and is_inside(node_dir / script, directory)):
             print_progress(f"warning: The nodes run {script}, which is not in this project. Copy it here first.")

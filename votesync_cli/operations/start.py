@@ -24,12 +24,11 @@ from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, NodeStatus,
 from votesync_cli.cluster.engines.cluster_id import record_cluster_id
 from votesync_cli.cluster.engines.context import open_engine, read_project
 from votesync_cli.cluster.engines.node_status import query_node_statuses
-from votesync_cli.cluster.project import journals
+from votesync_cli.cluster.project import journals, removal
 from votesync_cli.cluster.project.kept_files import describe_kept_files
 from votesync_cli.cluster.project.needed_calls import require_needed_calls
 from votesync_cli.cluster.project.ownership import require_own_data
 from votesync_cli.cluster.project.project_files import relative_to_cwd
-from votesync_cli.cluster.project.recovery import discard_plan
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import node_service_name, parse_node_service_name
 from votesync_cli.cluster.project.state import Intent, ProjectState, describe_older_than_edit
@@ -48,6 +47,7 @@ from votesync_cli.operations.faults import record_fault
 from votesync_cli.operations.file_rollback import prepare_file_rollback
 from votesync_cli.operations.hard_links import separate_hard_links
 from votesync_cli.operations.remove import stop_all
+from votesync_cli.operations.standalone import require_source
 from votesync_cli.operations.survey import diagnose_project
 from votesync_cli.progress import print_progress
 
@@ -87,6 +87,7 @@ def start_cluster(
     draft = draft_compose_file(global_options, options, force=force, fresh=fresh)
     project = draft.project
     with open_engine(global_options, project) as engine, selection.project_lock(project):
+        engine.check_start(project)
         if timeout is None:
             rollout = Rollout(engine, project, time.monotonic() + PATIENCE_SECONDS, patience=PATIENCE_SECONDS)
         else:
@@ -95,9 +96,16 @@ def start_cluster(
         before = observe_draft(engine, draft, previous)
         if wait and rollback and not fresh:
             refuse_outage(plan(project, before), before)
-        _prepare_data(engine, project, before, choose_intent(engine, fresh=fresh, wait=wait))
-        rollout.after_undo = prepare_file_rollback(draft, previous, fresh=fresh)
+        moves = _check_data(engine, project, before, choose_intent(engine, fresh=fresh, wait=wait))
+        restore_files = prepare_file_rollback(draft, previous)
+        rollout.after_undo = restore_files
         save_draft(draft)
+        if fresh:
+            _start_fresh(rollout, moves, rollback=rollback)
+            rollout.after_undo = partial(restore_files, is_fresh_start=True)
+        else:
+            removal.discard_recovery_plan(project)
+            separate_hard_links(engine, project, before)
         warn_of_other_version(engine, project)
         steps = plan(project, before, image_ids=_prepare_images(rollout, rollback=rollback) if before else None)
         rollout.is_upgrade = _changes_version(previous, project, steps) and previous.is_secured == project.is_secured
@@ -152,15 +160,22 @@ def _changes_version(previous: ComposeProject, project: ComposeProject, steps: S
 
 def _prepare_images(rollout: Rollout, *, rollback: bool) -> Mapping[str, str]:
     """Build the images, so that the plan can compare existing containers with them. Return their IDs by their names."""
+    with _preparing(rollout, rollback=rollback, is_new_project=False):
+        return rollout.engine.prepare_images(rollout.project)
+
+
+@contextlib.contextmanager
+def _preparing(rollout: Rollout, *, rollback: bool, is_new_project: bool) -> Iterator[None]:
+    """Return a context for work that comes before the first step. Its time does not count toward --timeout."""
     started = time.monotonic()
     try:
-        return rollout.engine.prepare_images(rollout.project)
+        yield
     except (VotesyncError, KeyboardInterrupt):
         if rollback:
-            _roll_back(rollout, is_new_project=False)
+            _roll_back(rollout, is_new_project=is_new_project)
         raise
     finally:
-        rollout.deadline += time.monotonic() - started  # the time to build an image does not count toward --timeout
+        rollout.deadline += time.monotonic() - started
 
 
 def choose_intent(engine: Engine, *, fresh: bool, wait: bool) -> Intent:
@@ -183,6 +198,8 @@ def prepare_start(engine: Engine, project: ComposeProject, names: Collection[str
         diagnosis = diagnose_project(engine, project, observed=before)
         if leaves_misplaced_node or diagnosis.prevents(Intent.START):
             raise CheckFailed(diagnosis.explanation, diagnosis.next_step)
+    if not any(service.service in names for service in before):
+        return set()
     separate_hard_links(engine, project, before)
     recreations = _find_recreations(engine, project, names, before)
     steps = _plan_recreations(project, recreations, names, before)
@@ -242,7 +259,7 @@ def heal_before_update(
     """
     nodes = {each.service for each in before if each.role == "node"}
     replaced = {step.service for step in steps if step.kind in {"recreate", "remove"}}
-    if not nodes or not nodes <= replaced or project.has_custom_nodes:
+    if not nodes or not nodes <= replaced or not project.node_kind.answers_status:
         return
     if faults := name_active_faults(query_node_statuses(engine, project, 2.0)):
         print_progress(f"Healing {faults} first, because recreating the nodes ends all faults.")
@@ -313,25 +330,36 @@ def refuse_outage(steps: Sequence[Operation], before: Sequence[ServiceState]) ->
         )
 
 
-def _prepare_data(engine: Engine, project: ComposeProject, before: Sequence[ServiceState], intent: Intent) -> None:
-    """Make sure that the nodes can continue with the shared file and the journals, or move these out of the way."""
+def _check_data(engine: Engine, project: ComposeProject, before: Sequence[ServiceState], intent: Intent) -> list[removal.Move]:
+    """Make sure that the nodes can continue with the shared file and the journals, or return how these are moved aside."""
     diagnosis = diagnose_project(engine, project, observed=before)
     diagnosis.require(intent)
+    if project.source_dir is not None:
+        require_source(project.source_dir)
     if not before:
         require_needed_calls(project.state_dir)
     if intent is not Intent.DISCARD:
         if diagnosis.state is ProjectState.FAULTS_STORED:
             print_progress(f"note: {diagnosis}")
-        discard_plan(project)
-        separate_hard_links(engine, project, before)
-        return
+        return []
     if before:
         raise CommandFailed(
             f"--fresh requires that the cluster is removed, but {project.name} still exists.",
             f"Run {format_command('down')} first.",
         )
-    for line in (*journals.move_aside(project, journals.timestamp()), *engine.discard_remote_data(project)):
+    return removal.plan_fresh_start(project)
+
+
+def _start_fresh(rollout: Rollout, moves: list[removal.Move], *, rollback: bool) -> None:
+    """Move the data aside. The images and the ports come first, so that it stays where it is if they cannot be had."""
+    project = rollout.project
+    if not rollout.engine.capabilities.has_remote_files:  # other hosts are prepared for the data that they have
+        with _preparing(rollout, rollback=rollback, is_new_project=True):
+            rollout.engine.prepare(project)
+    removal.start_fresh(project, moves)
+    for line in rollout.engine.discard_remote_data(project):
         print_progress(line)
+    create_mounted_directories(project)
 
 
 def execute_plan(
@@ -386,9 +414,8 @@ def _prepare_engine(rollout: Rollout, before: Sequence[ServiceState]) -> None:
     """Record the engine and the cluster's identity, create what the services need, and stop misplaced nodes."""
     selection.record_engine(rollout.project, rollout.engine.name)
     record_cluster_id(rollout.project, before)
-    started = time.monotonic()
-    rollout.engine.prepare(rollout.project)
-    rollout.deadline += time.monotonic() - started  # the time to build an image does not count toward --timeout
+    with _preparing(rollout, rollback=False, is_new_project=False):
+        rollout.engine.prepare(rollout.project)
     stop_all(rollout.engine, rollout.project, _find_misplaced_nodes(before))
 
 
@@ -439,7 +466,7 @@ def _retire_node(rollout: Rollout, leaving: Sequence[Operation], node: int) -> N
     for line in rollout.engine.discard_remote_data(rollout.project, [service]):
         print_progress(line)
     rollout.execute([step for step in leaving if step.service == service])
-    journals.retire_journal(rollout.project, service, node)
+    removal.retire_journal(rollout.project, service, node)
 
 
 def _roll_back(rollout: Rollout, *, is_new_project: bool) -> None:
@@ -449,7 +476,7 @@ def _roll_back(rollout: Rollout, *, is_new_project: bool) -> None:
         if is_new_project:
             selection.record_engine(rollout.project, None)
             if not rollout.engine.capabilities.has_remote_files:
-                journals.clear_member_count(rollout.project)
+                removal.clear_member_count(rollout.project)
     except KeyboardInterrupt:
         raise Interrupted(
             "Interrupted again: some services are left.", f"Run {format_command('down')} to remove them."

@@ -21,6 +21,7 @@ from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, NodeStatus,
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.project import journals, ownership, recovery
 from votesync_cli.cluster.project.compose.file import authorship, read_text
+from votesync_cli.cluster.project.node_kinds import names_custom_node
 from votesync_cli.cluster.project.project_files import describe_broken_link, file_size, find_broken_link, relative_to_cwd
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.cluster.project.state import Intent, ProjectDiagnosis, Survey, decide_state
@@ -55,9 +56,12 @@ def diagnose_project(
     if observed is None:
         observed = engine.observe(project)
     if statuses is None:
-        can_answer = not project.has_custom_nodes and _find_nodes(observed, {"running"})
+        can_answer = project.node_kind.answers_status and _find_nodes(observed, {"running"})
         statuses = query_node_statuses(engine, project, _STATUS_TIMEOUT) if can_answer else ()
-    survey = _survey_services(_survey_files(project, observed), engine, project, observed, statuses)
+    survey = _survey_files(project, observed)
+    survey = _survey_other_users(survey, engine, project, observed, statuses)
+    survey = _survey_services(survey, project, observed, statuses)
+    survey = _survey_faults(survey, project, observed, statuses)
     return decide_state(_survey_journals(survey, engine, project, observed, remains, thorough=thorough))
 
 
@@ -100,7 +104,7 @@ def _survey_files(project: ComposeProject, observed: Sequence[ServiceState]) -> 
         name=project.name,
         nodes=len(project.nodes),
         is_saved=is_saved,
-        has_custom_nodes=project.has_custom_nodes,
+        keeps_journals=project.node_kind.keeps_journals,
         has_copies=project.has_copies,
         is_resized=project.members_changed,
         generation_hint=generation_hint,
@@ -113,7 +117,7 @@ def _survey_files(project: ComposeProject, observed: Sequence[ServiceState]) -> 
         members=journals.count_members(project),
         has_majority=quorum.is_reached,
         lost=lost,
-        is_compacted=not project.has_custom_nodes and journals.is_compacted(project.state_dir),
+        is_compacted=project.node_kind.keeps_journals and journals.is_compacted(project.state_dir),
     )
 
 
@@ -129,35 +133,40 @@ def _survey_links(project: ComposeProject) -> tuple[str, str] | None:
 def _ran_custom_nodes(project: ComposeProject, observed: Sequence[ServiceState]) -> bool:
     """Return whether custom nodes ran last. They may be built on votesync's node, and then write the same files."""
     if observed:
-        return project.is_hand_written or any(service.role == "links" for service in observed)
-    settings = read_last_run_settings(project.state_dir)
-    return bool(settings.get("node") or settings.get("node_image"))
+        return not project.node_kind.has_admin_socket or any(service.role == "links" for service in observed)
+    return names_custom_node(read_last_run_settings(project.state_dir))
 
 
-def _survey_services(
+def _survey_other_users(
     survey: Survey, engine: Engine, project: ComposeProject, observed: Sequence[ServiceState], statuses: Sequence[NodeStatus]
 ) -> Survey:
-    """Add what runs, here and elsewhere, and the faults of the nodes."""
+    """Add who else uses the project's data: its services on another engine, or another cluster."""
     recorded = selection.recorded_engine(project) or engine.name
     # If the other engine does not answer, probably nothing runs, and the journals are locked anyway.
     is_elsewhere = recorded != engine.name and selection.exists_on_engine(recorded, project)
-    stored = read_stored_faults(project, observed)
-    faults = {node.node: node.faults for node in statuses} | stored
-    held = {node for node, rules in faults.items() for rule in rules if rule["kind"] == "hold" and not rule.get("left_ms")}
-    has_election = any(node.get("role") in {"leader", "candidate"} for node in statuses)
-    misplaced = tuple(service.service for service in observed if service.is_misplaced)
-    running = {service.service for service in observed if service.state == "running"}
-    recreations = find_recreations(project, [each for each in observed if each.role != "client"], image_ids={})
-    healthy = [node for node in statuses if node.is_healthy and _reaches_majority(node)]
+    active = [each for each in observed if each.state in ACTIVE_STATES]
     refusing = tuple(node.node for node in statuses if node.get("role") == REFUSING)
-    writers = {each.id for each in observed if each.role == "node" and each.state in ACTIVE_STATES}.difference(refusing)
-    file_in_use = None if project.has_custom_nodes else journals.find_other_writer(project, writers)
+    writers = {each.id for each in active if each.role == "node"}.difference(refusing)
+    file_in_use = journals.find_other_writer(project, writers) if project.node_kind.keeps_journals else None
     return replace(
         survey,
         file_in_use=str(relative_to_cwd(file_in_use)) if file_in_use else "",
         refusing=refusing,
         other_engine=recorded if is_elsewhere else "",
-        other_user=journals.find_other_user(project, {each.service for each in observed if each.state in ACTIVE_STATES}),
+        other_user=journals.find_other_user(project, {each.service for each in active}),
+    )
+
+
+def _survey_services(
+    survey: Survey, project: ComposeProject, observed: Sequence[ServiceState], statuses: Sequence[NodeStatus]
+) -> Survey:
+    """Add which services exist, which are healthy, and which differ from the compose file."""
+    misplaced = tuple(service.service for service in observed if service.is_misplaced)
+    running = {service.service for service in observed if service.state == "running"}
+    recreations = find_recreations(project, [each for each in observed if each.role != "client"], image_ids={})
+    healthy = [node for node in statuses if node.is_healthy and _reaches_majority(node)]
+    return replace(
+        survey,
         has_services=bool(observed),
         healthy=tuple(node.node for node in healthy if node.service not in misplaced),
         available=len({node.id for node in project.nodes} | _find_nodes(observed, {"running"})),
@@ -165,6 +174,19 @@ def _survey_services(
         drifted=tuple((name, each.reason) for name, each in recreations.items() if each.cause is Cause.CHANGED),
         outdated=tuple(name for name, each in recreations.items() if each.is_update and name in running),
         is_standalone=project.source_dir is not None,
+    )
+
+
+def _survey_faults(
+    survey: Survey, project: ComposeProject, observed: Sequence[ServiceState], statuses: Sequence[NodeStatus]
+) -> Survey:
+    """Add the faults of the nodes, also those that stopped nodes have stored."""
+    stored = read_stored_faults(project, observed)
+    faults = {node.node: node.faults for node in statuses} | stored
+    held = {node for node, rules in faults.items() for rule in rules if rule["kind"] == "hold" and not rule.get("left_ms")}
+    has_election = any(node.get("role") in {"leader", "candidate"} for node in statuses)
+    return replace(
+        survey,
         stored_faults=tuple(sorted({rule["kind"] for rules in stored.values() for rule in rules})),
         are_elections_held=len(held) == len(project.nodes) and not has_election,
     )
@@ -210,13 +232,18 @@ def _survey_journals(
             return survey
     # The journal of a node that is writing may look damaged, or newer than the others.
     trusted = set(survey.healthy) if thorough else _find_nodes(observed, ACTIVE_STATES)
+    # Unless thorough, only the nodes that are known not to start count as lost, since the leader repairs damaged journals.
+    suspects = {node.id for node in project.nodes} if thorough else {*survey.lost, *refused}
+    return _count_voters(survey, project, remains, trusted, suspects)
+
+
+def _count_voters(survey: Survey, project: ComposeProject, remains: Remains, trusted: set[int], suspects: set[int]) -> Survey:
+    """Add whether a majority can vote with these journals, and which of the `suspects` cannot. The `trusted` nodes can."""
     able = {*remains.quorum.able_to_vote, *trusted}
     if not remains.has_messages:  # then a node that has never started can still vote
         able |= {node.id for node in project.nodes if journals.is_fresh(node) and node.id not in survey.lost}
     voters = remains.quorum.voters
     quorum = Quorum(voters, tuple(voter for voter in voters if voter in able))
-    # Otherwise only the nodes that are known not to start count as lost, since the leader repairs damaged journals.
-    suspects = {node.id for node in project.nodes} if thorough else {*survey.lost, *refused}
     lost = [node.id for node in project.nodes if node.id in suspects - able and (node.id in voters or not survey.is_resized)]
     return replace(
         survey,
@@ -238,7 +265,7 @@ def _looks_incomplete(survey: Survey, project: ComposeProject) -> bool:
 
 def can_read_journals(engine: Engine, project: ComposeProject) -> bool:
     """Return whether the nodes are votesync's, and their journals are on this machine and belong to this user."""
-    if project.has_custom_nodes or engine.capabilities.has_remote_files:
+    if not project.node_kind.keeps_journals or engine.capabilities.has_remote_files:
         return False
     paths = [node.data_dir for node in project.nodes]
     return all(path is not None and (os.access(path, os.R_OK | os.W_OK) or not os.path.exists(path)) for path in paths)

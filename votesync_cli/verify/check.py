@@ -12,6 +12,7 @@ from typing import Any, BinaryIO
 
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.same_entry import is_same_entry
+from votesync_cli.cluster.project.services import BUILT_IN, NodeKind
 from votesync_cli.verify.findings import EarlierBlockQuery, RuleResult, Violations, locate_block
 from votesync_cli.verify.history import Histories
 from votesync_cli.verify.promises import NEEDS_OF_CUSTOM_NODES, RULES
@@ -40,7 +41,8 @@ class Evidence:
     is_running: bool = False  # the nodes may have been writing while the evidence was collected
     is_original: bool = False  # all nodes write this very file, so it must have everything that they logged as written
     is_project: bool = False  # the file and the journals are those of the project that suggested commands act on
-    has_custom_nodes: bool = False  # their blocks may name the node that wrote them, and not the one that the client asked
+    # Other nodes than votesync's repair nothing, and their blocks may name the writer instead of the node that was asked.
+    node_kind: NodeKind = BUILT_IN
     sections: PrintedSections | None = None  # what custom nodes have printed about their critical sections
 
 
@@ -78,7 +80,7 @@ class _Checker:
         self._sessions = SessionOrderChecker()
         self._histories = None
         if evidence.histories:
-            self._histories = HistoryChecker(evidence.histories, allows_any_node=evidence.has_custom_nodes)
+            self._histories = HistoryChecker(evidence.histories, allows_any_node=not evidence.node_kind.keeps_journals)
         self._votes = VotesChecker(evidence.votes) if evidence.votes else None
 
     def run(
@@ -148,7 +150,7 @@ class _Checker:
         evidence = self._evidence
         results = [self._framing.finish(), self._order.finish()]
         recorded_size = evidence.recorded_size or 0
-        can_repair = not evidence.has_custom_nodes
+        can_repair = evidence.node_kind.keeps_journals
         results.append(self._framing.check_end(end, is_growing=is_growing, recorded_size=recorded_size, can_repair=can_repair))
         if histories := self._histories:
             results += histories.finish()
@@ -190,7 +192,7 @@ class _Checker:
     def _make_verdicts(self, results: Sequence[RuleResult]) -> tuple[Verdict, ...]:
         """Return the verdicts in the order of `RULES`. A rule without a result is NOT CHECKED."""
         verdicts = {}
-        needs = NEEDS_OF_CUSTOM_NODES if self._evidence.has_custom_nodes else {}
+        needs = {} if self._evidence.node_kind.logs_votes else NEEDS_OF_CUSTOM_NODES
         for name, rule in RULES.items():
             if name != "copies":  # that rule is listed only if there are copies
                 verdicts[name] = Verdict(name, Status.NOT_CHECKED, "", needs.get(name, rule.needs))

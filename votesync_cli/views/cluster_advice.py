@@ -5,7 +5,7 @@ A node that knows no leader cannot tell whether it is cut off or the others are 
 
 from __future__ import annotations
 
-from collections.abc import Container, Sequence
+from collections.abc import Container, Iterator, Sequence
 
 from node_runtime.errors import HOLD_ADVICE, HOLD_REASON, QUORUM_ADVICE, RECOVER_HINT
 from node_runtime.protocol.faults import FaultRule
@@ -26,25 +26,33 @@ def advise_on_cluster(nodes: Sequence[NodeStatus]) -> str:
     leader, _ = find_leader(nodes)
     if not nodes or leader is not None or _is_majority([node for node in nodes if node.is_healthy], nodes):
         return ""
-    stopped = [node for node in nodes if node.state in {*EXITED_STATES, "absent"}]
-    paused = [node for node in nodes if node.state == "paused"]
     rules = [FaultRule.parse(row) for node in nodes for row in node.faults]
-    has_faults = any(rule.kind in _BLOCKING_KINDS for rule in rules)
     cuts = {frozenset(link) for rule in rules if rule.kind == "cut" for link in rule.links}
     can_elect = _is_majority([node for node in nodes if _reaches_majority(node, nodes, cuts)], nodes)
-    steps = []
-    if stopped and not can_elect:
-        steps.append(f"Start the nodes with {format_command('up')}.")
-    if paused and not can_elect:
-        steps.append(f"Resume the nodes with {format_command('unpause all')}.")
-    if has_faults:
-        steps.append(f"Heal the faults with {format_command('fault heal')}.")
-    if any(HOLD_ADVICE in str(node.get("why")) for node in nodes):
-        timeout, heal = format_command("fault timeout NODE"), format_command("fault heal hold")
-        steps.append(f"Begin an election with {timeout}, or let the timers run with {heal}.")
-    if steps or can_elect or any(node.is_custom or node.get("leader") is not None for node in nodes):
+    steps = [] if can_elect else list(_advise_on_idle_nodes({node.state for node in nodes}))
+    steps += _advise_on_faults({rule.kind for rule in rules})
+    if steps or can_elect or not _may_need_recovery(nodes):
         return " ".join(steps)
     return add_project_flags(RECOVER_HINT)
+
+
+def _advise_on_idle_nodes(states: set[str]) -> Iterator[str]:
+    if states & {*EXITED_STATES, "absent"}:
+        yield f"Start the nodes with {format_command('up')}."
+    if "paused" in states:
+        yield f"Resume the nodes with {format_command('unpause all')}."
+
+
+def _advise_on_faults(kinds: set[str]) -> Iterator[str]:
+    if kinds & _BLOCKING_KINDS:
+        yield f"Heal the faults with {format_command('fault heal')}."
+    if "hold" in kinds:
+        timeout = format_command("fault timeout NODE")
+        yield f"Begin an election with {timeout}, or let the timers run with {format_command('fault heal hold')}."
+
+
+def _may_need_recovery(nodes: Sequence[NodeStatus]) -> bool:
+    return all(node.kind.keeps_journals and node.get("leader") is None for node in nodes)
 
 
 def _reaches_majority(node: NodeStatus, nodes: Sequence[NodeStatus], cuts: Container[frozenset[int]]) -> bool:

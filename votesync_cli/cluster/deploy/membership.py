@@ -200,7 +200,7 @@ def transfer_leadership(engine: Engine, project: ComposeProject, name: str) -> N
 
     If no node takes over within a second, the others elect a leader after this one has stopped.
     """
-    if project.has_custom_nodes:
+    if not project.node_kind.keeps_journals:
         return
 
     def is_leader() -> bool:

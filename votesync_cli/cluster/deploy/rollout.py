@@ -18,6 +18,7 @@ from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, NodeStatus
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.engines.polling import poll_until
+from votesync_cli.cluster.project.node_kinds import names_runtime
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import parse_node_service_name
 from votesync_cli.errors import CheckFailed, CommandFailed, TimedOut, VotesyncError
@@ -55,7 +56,7 @@ class Rollout:
 
     def query_nodes(self) -> Sequence[NodeStatus]:
         """Return the status of every node, and move the deadline if they have made progress."""
-        nodes = query_node_statuses(self.engine, self.project, 5.0)
+        nodes = query_node_statuses(self.engine, self.project, 5.0, are_starting=True)
         if self._progress.update(nodes):
             self._extend_deadline()
         return nodes
@@ -161,17 +162,18 @@ class Rollout:
 
         Raises: CommandFailed if a node exited, CheckFailed if a majority lost part of their journals, TimedOut.
         """
+        keeps_journals = self.project.node_kind.keeps_journals
         progress = ""
         for _ in self.poll():
             nodes = self.query_nodes()
             unmet = unmet_conditions(nodes)
+            if not keeps_journals or (unmet and unmet[0].condition == "answer"):
+                self.check_alive("node")
             _report_readiness(nodes, unmet)
             if not unmet:
                 report_activity("")
                 return nodes
-            if unmet[0].condition == "answer" or self.project.has_custom_nodes:
-                self.check_alive("node")
-            if not self.project.has_custom_nodes and (damaged := unrepairable_nodes(nodes)):
+            if keeps_journals and (damaged := unrepairable_nodes(nodes)):
                 raise CheckFailed(
                     f"The journals of {', '.join(damaged)} are incomplete, which takes a majority of others to repair."
                     " Perhaps they were copied while the nodes were writing (a backup, `git stash`).",
@@ -183,12 +185,24 @@ class Rollout:
                 progress = str(unmet[0])
                 report_activity(f"Waiting for {progress}", f"Waiting for {progress} …")
         reason = unmet[0].reason_suffix if unmet[0].condition == "answer" else ""
+        hint = prepend_fault_hint(self._advise_on_timeout(nodes, unmet[0]), nodes)
+        raise TimedOut(f"The cluster is not ready: timed out waiting for {progress}{reason}.", hint)
+
+    def _advise_on_timeout(self, nodes: Sequence[NodeStatus], unmet: UnmetCondition) -> str:
         hint = f"Allow more time with --timeout, or run {format_command('up --no-wait')} and see {format_command('status')}."
-        if unmet[0].condition == "health":
+        if not self.project.node_kind.keeps_journals:
+            return f"{hint} {format_command('tail --no-follow')} then shows what the nodes print."
+        silent = self.project.service(unmet.nodes[0].service)
+        if unmet.condition == "answer" and silent.command and not names_runtime(silent.command):
+            return (
+                f"The other nodes or the journals here are votesync's, but {silent.name} has a `command` of your own."
+                f" If that is a node of your own, start it with --node in another directory (docs/guides/your-node.md). {hint}"
+            )
+        if unmet.condition == "health":
             hint += f" If a directory was deleted or replaced under running nodes, run {format_command('restart all')}."
-        if not self.project.has_custom_nodes and all(node.get("leader") is None for node in nodes):
+        if all(node.get("leader") is None for node in nodes):
             hint += f" {add_project_flags(RECOVER_HINT)}"
-        raise TimedOut(f"The cluster is not ready: timed out waiting for {progress}{reason}.", prepend_fault_hint(hint, nodes))
+        return hint
 
     def check_alive(self, role: str) -> None:
         """For the role "client", check that no client has failed. For "node", check that no other service has exited.

@@ -14,7 +14,7 @@ from typing import Any, Literal, Protocol
 from node_runtime.protocol.config import HISTORY_DIR
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.capabilities import Capabilities
-from votesync_cli.cluster.project.services import ComposeProject, Mount, Service
+from votesync_cli.cluster.project.services import BUILT_IN, ComposeProject, Mount, NodeKind, Service
 from votesync_cli.errors import CommandFailed, TimedOut
 
 ACTIVE_STATES = frozenset({"running", "restarting", "paused"})  # states of a service that may hold its files
@@ -92,14 +92,14 @@ class ServiceState:
 
 @dataclass(frozen=True, slots=True)
 class NodeStatus:
-    """The status that a node reports, or why it reports none. `is_custom` is True if it is not votesync's own node."""
+    """The status that a node reports, or why it reports none."""
 
     service: str
     node: int
     state: str
     status: Mapping[str, Any] | None
     problem: str = ""
-    is_custom: bool = False
+    kind: NodeKind = BUILT_IN
 
     @property
     def name(self) -> str:
@@ -160,6 +160,10 @@ class Engine(Protocol):
         """Release connections and locks. Services keep running."""
 
     # --- the project as a whole ---
+
+    def check_start(self, project: ComposeProject) -> None:
+        """Refuse a project whose services the engine could not create. Change nothing."""
+        project.require_startable()
 
     def prepare(self, project: ComposeProject) -> None:
         """Create what all services need, unless it exists: an image and a network, or ports."""
@@ -278,6 +282,10 @@ class Engine(Protocol):
 
         The type is not named, because pure modules import this one.
         """
+
+    def is_listening(self, project: ComposeProject, node: Service) -> bool | None:
+        """Return whether a running node listens on its client port, without connecting to it; None if that cannot be seen."""
+        return None
 
     def admin_request(
         self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0

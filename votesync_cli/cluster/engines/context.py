@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine, ServiceState, no_such_service_error
+from votesync_cli.cluster.engines.log_files import lines_from_chunks
 from votesync_cli.cluster.project.compose import file as files
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, ComposeSources, find_sources
 from votesync_cli.cluster.project.compose.validation import NoNodeService
@@ -151,16 +152,6 @@ def observe_service(engine: Engine, project: ComposeProject, name: str) -> Servi
 def read_log_lines(engine: Engine, project: ComposeProject, name: str) -> Iterator[bytes]:
     """Yield all lines of a service's log. On Docker this is many times faster than `Engine.logs`, which adds timestamps."""
     return lines_from_chunks(engine.raw_log(project, name))
-
-
-def lines_from_chunks(chunks: Iterable[bytes]) -> Iterator[bytes]:
-    """Split a stream of chunks of any size into lines."""
-    rest = b""
-    for chunk in chunks:
-        *lines, rest = (rest + chunk).split(b"\n")
-        yield from lines
-    if rest:
-        yield rest
 
 
 def last_lines(engine: Engine, project: ComposeProject, name: str, count: int = 10) -> list[str]:

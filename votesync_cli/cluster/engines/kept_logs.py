@@ -31,7 +31,7 @@ def find_kept_log(project: ComposeProject, name: str, environment: Mapping[str, 
 
 def _list_loggers(project: ComposeProject) -> list[Service]:
     """Return the services that follow LOGS and have a vote log."""
-    return [service for service in project.services if service.role != "client" and not service.is_custom_node]
+    return [service for service in project.services if service.role != "client" and service.runs_votesync]
 
 
 def may_keep_logs(project: ComposeProject) -> bool:

@@ -203,3 +203,13 @@ def _follow(tails: list[LogTail], start: float, running: Callable[[], bool]) -> 
 
 def _lines_since(start: float, lines: Iterable[_TimedLine]) -> Iterator[LogLine]:
     return (timed.line for timed in lines if timed.sort_time >= start)
+
+
+def lines_from_chunks(chunks: Iterable[bytes]) -> Iterator[bytes]:
+    """Split a stream of chunks of any size into lines."""
+    rest = b""
+    for chunk in chunks:
+        *lines, rest = (rest + chunk).split(b"\n")
+        yield from lines
+    if rest:
+        yield rest

@@ -25,7 +25,7 @@ def probe_status(connect: Connect, timeout: float) -> dict[str, Any]:
     Raises: whatever `connect` raises.
     """
     reply = _ask(connect, b'{"op":"status"}\n', timeout)
-    if reply.get("error") == SPEAKS_TEXT:
+    if reply.get("speaks_text"):
         return {"ok": True, "healthy": False, "why": SPEAKS_TEXT}
     reported = reply if reply.get("ok") is True else {"ok": True}
     if "healthy" in reported:
@@ -34,7 +34,7 @@ def probe_status(connect: Connect, timeout: float) -> dict[str, Any]:
     if isinstance(reply.get("last_seq"), int):
         return {**reported, "healthy": True, "why": ""}
     if reply.get("retry") is True:
-        return {**reported, "healthy": False, "why": REDIRECTS}
+        return {**reported, "healthy": False, "why": REDIRECTS, "redirects": True}
     why = reply.get("error") or f"hello was answered with {json.dumps(reply)[:200]}"
     return {**reported, "healthy": False, "why": str(why)}
 
@@ -49,7 +49,7 @@ def _ask(connect: Connect, request: bytes, timeout: float) -> dict[str, Any]:
             while b"\n" not in received and len(received) < _MAX_REPLY_BYTES and (data := connection.recv(65536)):
                 received += data
                 if received.startswith((COMMITTED, SLEEP)):
-                    return {"error": SPEAKS_TEXT}
+                    return {"error": SPEAKS_TEXT, "speaks_text": True}
         except TimeoutError:
             return {"error": f"it does not answer a client within {timeout:g} s"}
         except OSError as error:

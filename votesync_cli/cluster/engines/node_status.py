@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import time
 from dataclasses import replace
 
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.base import Engine, NodeStatus, ServiceState
-from votesync_cli.cluster.engines.node_probe import REDIRECTS, probe_status
+from votesync_cli.cluster.engines.node_probe import probe_status
 from votesync_cli.cluster.engines.polling import query_in_parallel
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import CommandFailed
+
+_UNSEEN_START_SECONDS = 1.0  # for a node to fail, if it cannot be seen whether it listens
 
 
 def ask_node(
@@ -21,7 +24,7 @@ def ask_node(
     """
     if links := project.links:
         return engine.admin_request(project, links.name, request | {"node": project.service(name).id}, timeout)
-    if project.is_hand_written:
+    if not project.node_kind.answers_status:
         return _ask_unlinked_node(engine, project, project.service(name), request, timeout)
     return engine.admin_request(project, name, request, timeout)
 
@@ -31,13 +34,31 @@ def _ask_unlinked_node(
 ) -> dict[str, object]:
     """Answer a request about a custom node that has no links, and therefore no faults."""
     match request.get("op"):
-        case "status" if project.settings.get("node_protocol") == "text":  # it would write a request into the file
+        case "status" if project.node_protocol == "text":  # it would write a request into the file
             return {"ok": True, "healthy": True, "why": ""}
         case "status":
             return probe_status(lambda: engine.connect_to_node(project, node), timeout)
         case "faults" | "heal":
             return {"ok": True, "faults": [], "healed": []}
     raise no_links_error(project)
+
+
+def ask_if_started(engine: Engine, project: ComposeProject, name: str, timeout: float) -> dict[str, object]:
+    """Return the status of a node that was just started. One whose protocol is not declared is only looked at.
+
+    It might write any request into the file, or accept only one connection. It counts as healthy once it listens.
+
+    Raises: as `ask_node`.
+    """
+    if project.node_protocol:
+        return ask_node(engine, project, name, {"op": "status"}, timeout)
+    node = project.service(name)
+    is_listening = engine.is_listening(project, node) if "PORT" in node.environment else None
+    if is_listening is None:
+        time.sleep(_UNSEEN_START_SECONDS)
+    if is_listening is False:
+        return {"ok": True, "healthy": False, "why": f"it does not listen on its PORT {node.client_port}"}
+    return {"ok": True, "healthy": True, "why": ""}
 
 
 def no_links_error(project: ComposeProject) -> CommandFailed:
@@ -49,19 +70,27 @@ def no_links_error(project: ComposeProject) -> CommandFailed:
     )
 
 
-def query_node_statuses(engine: Engine, project: ComposeProject, timeout: float) -> tuple[NodeStatus, ...]:
+def query_node_statuses(
+    engine: Engine, project: ComposeProject, timeout: float, *, are_starting: bool = False
+) -> tuple[NodeStatus, ...]:
     """Return the status of every node of the project, or why there is none; `timeout` in seconds.
+
+    A node of the user's gets a request from this, so only commands that need its own answer may call it, and those that wait
+    for nodes which `are_starting`. docs/reference/node-contract.md lists them.
 
     Raises: CommandFailed if the project has no nodes on this engine.
     """
 
     def ask(name: str) -> dict[str, object]:
-        answer = ask_node(engine, project, name, {"op": "status"}, timeout)
+        if are_starting:
+            answer = ask_if_started(engine, project, name, timeout)
+        else:
+            answer = ask_node(engine, project, name, {"op": "status"}, timeout)
         if answer.get("ok") is False:  # from the command in its container, which could not reach the node
             raise CommandFailed(f"{name} does not respond: {answer.get('error')}", f"See {format_command('ps')}.")
         return answer
 
-    if project.has_custom_nodes:  # the links would also answer for nodes that are down
+    if not project.node_kind.answers_status:  # the links would also answer for nodes that are down
         observed = observe_nodes(engine, project)
         running = [node.service for node in observed if node.state == "running" and not node.problem]
         statuses, errors = query_in_parallel(running, ask)
@@ -80,17 +109,17 @@ def query_node_statuses(engine: Engine, project: ComposeProject, timeout: float)
             status = statuses.get(node.service)
             if node.service in errors:
                 problem = errors[node.service].message
-        nodes.append(NodeStatus(node.service, node.id, node.state, status, "" if status else problem, project.has_custom_nodes))
-    if any(node.is_healthy for node in nodes):
-        return tuple(map(_accept_redirection, nodes))
-    return tuple(nodes)
+        nodes.append(NodeStatus(node.service, node.id, node.state, status, "" if status else problem, project.node_kind))
+    is_any_healthy = any(node.is_healthy for node in nodes)
+    return tuple(_resolve_redirection(node, is_any_healthy=is_any_healthy) for node in nodes)
 
 
-def _accept_redirection(node: NodeStatus) -> NodeStatus:
-    """Count a node as healthy if it sends its clients on. The caller knows that another node serves them."""
-    if node.status is None or node.get("why") != REDIRECTS:
+def _resolve_redirection(node: NodeStatus, *, is_any_healthy: bool) -> NodeStatus:
+    """Count a node that sends its clients on as healthy if another node serves them."""
+    status = dict(node.status or {})
+    if not status.pop("redirects", False):
         return node
-    return replace(node, status={**node.status, "healthy": True, "why": ""})
+    return replace(node, status=status | {"healthy": True, "why": ""} if is_any_healthy else status)
 
 
 def observe_nodes(engine: Engine, project: ComposeProject) -> list[ServiceState]:

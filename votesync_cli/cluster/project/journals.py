@@ -1,35 +1,24 @@
-"""A project's journals, marker files and outputs: which of them exist, and how they are moved aside or removed.
-
-A fresh start deletes nothing: it moves files aside and says where they went.
-"""
+"""A project's journals, marker files and outputs: which of them exist. `removal` moves and deletes them."""
 
 from __future__ import annotations
 
 import contextlib
 import os
-import shutil
 import time
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 
-from node_runtime import platform
-from node_runtime.file_system import find_relative_path, identify_path, is_deleted_file, is_inside, remove_tree
+from node_runtime.file_system import identify_path, is_deleted_file
 from node_runtime.output_lock import has_other_writer, is_locked
 from node_runtime.protocol.layout import LINKS_HOST_FILE, MARKER_DIR
 from votesync_cli.cluster.project.own_records import has_own_journal
 from votesync_cli.cluster.project.project_files import (
-    HISTORY_DIR,
     MEMBERS_FILE,
     OWNER_FILE,
     file_size,
-    make_directory,
-    translate_os_errors,
     write_file,
 )
-from votesync_cli.cluster.project.recovery import RecoveryDir
 from votesync_cli.cluster.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject, Service
-from votesync_cli.errors import EnvironmentFault
-from votesync_cli.progress import print_progress
 
 REPLACED = (
     b"replaced\n"  # the content of a node's marker file if a new journal may replace the old (docs/internals/decisions/0005)
@@ -40,7 +29,8 @@ LOCK = "lock"  # in the data directory; a running node holds a lock on it
 def find_outputs(project: ComposeProject) -> list[Path]:
     """Return the shared file and the copies that exist, also those of former members, whichever the compose file names."""
     shared = project.shared_dir
-    paths = {shared / OUTPUT_FILE, *shared.glob(f"node_*/{OUTPUT_FILE}"), *project.outputs.values()}
+    copies = () if project.node_kind.is_hand_written else shared.glob(f"node_*/{OUTPUT_FILE}")
+    paths = {shared / OUTPUT_FILE, *copies, *project.outputs.values()}
     return sorted(filter(os.path.isfile, paths))
 
 
@@ -50,7 +40,7 @@ def find_lost_journals(project: ComposeProject) -> tuple[int, ...]:
     Custom nodes write no marker files. All of them count as lost if there is a file, and nothing is left of the cluster that
     wrote it.
     """
-    if project.has_custom_nodes and file_size(project.output) and not _has_custom_cluster(project):
+    if not project.node_kind.keeps_journals and file_size(project.output) and not _has_custom_cluster(project):
         return tuple(node.id for node in project.nodes)
     marked = _marked_nodes(project)
     return tuple(node.id for node in project.nodes if is_fresh(node) and f"node_{node.id}" in marked)
@@ -129,13 +119,6 @@ def has_lost_member_count(project: ComposeProject) -> bool:
     return not _read_member_counts(project.state_dir) and not all(map(is_fresh, project.nodes))
 
 
-def clear_member_count(project: ComposeProject) -> None:
-    """Delete the recorded number of nodes if no node has a journal, so that the next cluster may have any size."""
-    if project.nodes and all(map(is_fresh, project.nodes)):
-        with contextlib.suppress(OSError):
-            (project.state_dir / "data" / MEMBERS_FILE).unlink()
-
-
 def initial_member_count(state_dir: Path) -> int | None:
     """Return how many nodes the cluster of these journals started with, or None if there was no cluster."""
     counts = _read_member_counts(state_dir)
@@ -149,11 +132,9 @@ def is_compacted(state_dir: Path) -> bool:
 
 def stale_outputs(project: ComposeProject) -> list[Path]:
     """Return the files that no node writes since the cluster has switched between one shared file and copies."""
-    shared = project.shared_dir
-    copies = sorted(shared.glob(f"node_*/{OUTPUT_FILE}"))
-    candidates = [shared / OUTPUT_FILE] if project.has_copies else copies
     written = set(map(identify_path, project.outputs.values()))
-    return [path for path in candidates if path.is_file() and identify_path(path) not in written]
+    is_copy = {path: path.parent != project.shared_dir for path in find_outputs(project)}
+    return [path for path in is_copy if is_copy[path] != project.has_copies and identify_path(path) not in written]
 
 
 def timestamp() -> str:
@@ -161,58 +142,7 @@ def timestamp() -> str:
     return time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
 
 
-def move_aside(project: ComposeProject, stamp: str) -> tuple[str, ...]:
-    """Move the shared file, the histories, the marker files and the journals aside. Return a message for each move.
-
-    Raises: EnvironmentFault.
-    """
-    notes = []
-    for old, new in _planned_moves(project, stamp):
-        try:
-            if old.is_file() or (old.is_dir() and _list_entries(old)):
-                make_directory(new.parent)
-                old.rename(new)
-                notes.append(f"Moved {_display_path(old, project)} to {_display_path(new, project)}.")
-        except OSError as error:
-            raise EnvironmentFault(f"Cannot move {old} to {new}: {error.strerror}.", "Move it yourself.") from None
-    return tuple(notes)
-
-
-def remove_journals(project: ComposeProject) -> list[str]:
-    """Remove those data directories of nodes that are inside the project's `.votesync`. Return their paths.
-
-    Raises: EnvironmentFault.
-    """
-    if project.has_custom_nodes and all(map(is_fresh, project.nodes)):
-        return []  # their empty directories show that they can continue the file
-    directories = [*_data_dirs(project).values(), RecoveryDir(project).path]
-    removed = [path for path in directories if path.exists() and is_inside(path.resolve().parent, project.state_dir)]
-    if removed:
-        # A killed node has not synced the file, and without the journals nothing could restore it.
-        for output in filter(Path.is_file, {project.output, *project.outputs.values()}):
-            with translate_os_errors(output):
-                platform.sync_path(output)
-    for path in removed:
-        with translate_os_errors(path):
-            remove_tree(path)
-    return list(map(str, removed))
-
-
-def _planned_moves(project: ComposeProject, stamp: str) -> Iterator[tuple[Path, Path]]:
-    """Yield (source, target) for everything that a fresh start moves aside."""
-    shared = project.shared_dir
-    state = project.state_dir
-    for output in find_outputs(project):
-        yield output, output.with_name(f"output-{stamp}.txt")
-    yield shared / HISTORY_DIR, shared / f"{HISTORY_DIR}-{stamp}"
-    yield _markers_dir(project), state / f"old-{stamp}" / "marks"
-    yield state / "data" / MEMBERS_FILE, state / f"old-{stamp}" / MEMBERS_FILE
-    yield RecoveryDir(project).path, state / f"old-{stamp}" / "recovery"
-    for name, directory in _data_dirs(project).items():
-        yield directory, state / f"old-{stamp}" / name
-
-
-def _data_dirs(project: ComposeProject) -> dict[str, Path]:
+def list_data_dirs(project: ComposeProject) -> dict[str, Path]:
     """Return the data directories of the nodes and the links by service, also those of nodes that are no longer in the file."""
     if not project.nodes:
         return {}
@@ -221,12 +151,13 @@ def _data_dirs(project: ComposeProject) -> dict[str, Path]:
     return unused | {service.name: service.data_dir for service in project.services if service.data_dir is not None}
 
 
-def _markers_dir(project: ComposeProject) -> Path:
+def find_markers_dir(project: ComposeProject) -> Path:
+    """Return the directory in which each node of the cluster names its journal."""
     return project.shared_dir / MARKER_DIR / project.cluster
 
 
 def _marked_nodes(project: ComposeProject) -> set[str]:
-    return _read_marked_nodes(_markers_dir(project))
+    return _read_marked_nodes(find_markers_dir(project))
 
 
 def _read_marked_nodes(directory: Path) -> set[str]:
@@ -245,25 +176,9 @@ def _read_marked_nodes(directory: Path) -> set[str]:
 def is_superseded(project: ComposeProject, node: int, identity: bytes) -> bool:
     """Return whether a node's marker file names another journal than the one with this identity (invariant 28)."""
     try:
-        return (_markers_dir(project) / f"node_{node}").read_bytes().strip() != identity.hex().encode()
+        return (find_markers_dir(project) / f"node_{node}").read_bytes().strip() != identity.hex().encode()
     except FileNotFoundError:
         return False
-
-
-def retire_journal(project: ComposeProject, name: str, node: int) -> None:
-    """Move a former member's journal aside, so that the next node with its id starts with an empty one, and say where to.
-
-    Raises: EnvironmentFault.
-    """
-    journal = project.state_dir / "data" / name
-    old = project.state_dir / f"old-{timestamp()}" / name
-    marker = _markers_dir(project) / f"node_{node}"
-    with translate_os_errors(journal):
-        if journal.exists():
-            make_directory(old.parent)
-            journal.rename(old)
-            print_progress(f"Moved {_display_path(journal, project)} to {_display_path(old, project)}.")
-    write_file(marker, REPLACED.decode())
 
 
 def mark_recovered(project: ComposeProject, identities: Mapping[str, str]) -> None:
@@ -278,7 +193,7 @@ def mark_recovered(project: ComposeProject, identities: Mapping[str, str]) -> No
         if node.name in identities:
             markers[f"node_{node.id}"] = f"{identities[node.name]}\n"
     for name, text in markers.items():
-        write_file(_markers_dir(project) / name, text)
+        write_file(find_markers_dir(project) / name, text)
 
 
 def is_fresh(node: Service) -> bool:
@@ -286,17 +201,17 @@ def is_fresh(node: Service) -> bool:
     if node.data_dir is None:
         return True
     try:
-        names = _list_entries(node.data_dir)
-        if node.is_custom_node:
+        names = list_entries(node.data_dir)
+        if not node.runs_votesync:
             return not names
-        return "state" not in names and not (JOURNAL_DIR in names and _list_entries(node.data_dir / JOURNAL_DIR))
+        return "state" not in names and not (JOURNAL_DIR in names and list_entries(node.data_dir / JOURNAL_DIR))
     except FileNotFoundError:
         return True
     except OSError:
         return False
 
 
-def _list_entries(directory: Path) -> list[str]:
+def list_entries(directory: Path) -> list[str]:
     """Return the names in a directory, without the record of its owner and without deleted files that are still open."""
     return [name for name in os.listdir(directory) if name != OWNER_FILE and not is_deleted_file(name)]
 
@@ -330,16 +245,3 @@ def _read_journals_member_count(state_dir: Path) -> int:
 def _list_journals(state_dir: Path) -> set[str]:
     """Return the services that have a state file."""
     return {path.parent.name for path in state_dir.glob("data/*/state")}
-
-
-def _display_path(path: Path, project: ComposeProject) -> str:
-    return find_relative_path(path, project.directory) or str(path)
-
-
-def remove_markers(project: ComposeProject) -> None:
-    """After the journals were removed, delete the marker files unless there is a shared file for them to protect.
-
-    They would only prevent a new start.
-    """
-    if project.services and not any(map(file_size, find_outputs(project))):
-        shutil.rmtree(_markers_dir(project), ignore_errors=True)

@@ -9,8 +9,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from node_runtime.file_system import remove_tree
-from votesync_cli.cluster.project.project_files import translate_os_errors, write_file
+from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject, Service
 from votesync_cli.result import plural
 
@@ -58,7 +57,7 @@ def record_generation(project: ComposeProject, generation: int) -> None:
 def generation_hint(project: ComposeProject) -> str:
     """Return what to add to a compose file that votesync does not rewrite. Empty if its generation is correct."""
     generation = current_generation(project)
-    if all(generation_of(node) == generation for node in project.nodes if not node.is_custom_node):
+    if all(generation_of(node) == generation for node in project.nodes if node.runs_votesync):
         return ""
     return f'Set GENERATION: "{generation}" in the environment of every node in {project.file.name}.'
 
@@ -76,18 +75,6 @@ def is_installation_begun(project: ComposeProject) -> bool:
         generation = int(json.loads(staging.plan.read_bytes())["generation"])
         return staging.uploads.exists() or generation <= recorded_generation(project.state_dir)
     return True
-
-
-def discard_plan(project: ComposeProject) -> None:
-    """Remove what a recovery has prepared, if its installation has not begun.
-
-    Raises: EnvironmentFault.
-    """
-    staging = RecoveryDir(project)
-    if staging.plan.exists() and not is_installation_begun(project):
-        with translate_os_errors(staging.path):
-            staging.plan.unlink()  # first, so that no plan is left without its files
-            remove_tree(staging.path)
 
 
 def read_recoveries(history: Path) -> list[dict[str, Any]]:

@@ -5,15 +5,17 @@ Times are in seconds, sizes in bytes.
 
 from __future__ import annotations
 
+import copy
 import hashlib
 import json
+import posixpath
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field
-from itertools import pairwise
 from pathlib import Path
-from typing import Any, Literal, get_args
+from typing import Any, Literal
 
+from node_runtime.protocol.config import CLUSTER_NAME
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.cluster.project.path_text import encode_resolved_path
 from votesync_cli.cluster.project.spec import node_service_name
@@ -34,6 +36,30 @@ _NEWER_FIELDS = frozenset(
     {"working_dir", "logging", "userns_mode", "disables_healthcheck", "published_up_to", "dockerfile", "stage", "network"}
     | {"aliases", "extra_hosts", "cap_add", "source_hash"}
 )
+DERIVED_FIELDS = "other_volumes", "runs_votesync", "owns_data_dir"  # what votesync knows of a service; no container has them
+
+
+@dataclass(frozen=True, slots=True)
+class NodeKind:
+    """What is known of a cluster's nodes. A node of the user's may log votes and answer `status` too, but need not.
+
+    `node_kinds` declares the kinds other than `BUILT_IN`, and chooses one.
+    """
+
+    name: str
+    keeps_journals: bool = False  # and with them marker files, a leader, and members that can change
+    logs_votes: bool = False
+    answers_status: bool = False  # on an admin socket
+    has_links: bool = False  # the service `links` carries their messages, and answers for them
+    is_hand_written: bool = False  # the user has written both the nodes and their compose file
+
+    @property
+    def has_admin_socket(self) -> bool:
+        """Whether the nodes or their links have an admin socket, without which there are no faults."""
+        return self.answers_status or self.has_links
+
+
+BUILT_IN = NodeKind("built-in", keeps_journals=True, logs_votes=True, answers_status=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,16 +156,14 @@ class Service:
     extra_hosts: tuple[str, ...] = ()  # name:address
     cap_add: tuple[str, ...] = ()
     source_hash: str = ""  # of the node's source in a standalone project, so that an edit makes the service outdated
+    other_volumes: tuple[str, ...] = ()  # as the file has those that are no directories of this machine
+    runs_votesync: bool = True  # False for a program of the user's, to which votesync's defaults do not apply
+    owns_data_dir: bool = True  # False if what it has at DATA_DIR may be more than its own data
 
     @property
     def display_name(self) -> str:
         """The name in messages, such as `node 4`. Only the engine and `ps` use the service name, `cluster_sync_5`."""
         return self.name if self.role == "links" else f"{self.role} {self.id}"
-
-    @property
-    def is_custom_node(self) -> bool:
-        """Whether it is a custom node, which runs a program other than votesync's."""
-        return self.role == "node" and "node_runtime" not in self.command
 
     @property
     def client_port(self) -> str:
@@ -153,12 +177,13 @@ class Service:
 
     @property
     def config_hash(self) -> str:
-        """A hash of the configuration, without `depends_on`. A service whose hash changes has to be recreated.
+        """A hash of the configuration. A service whose hash changes has to be recreated.
 
         A client's `NODES` and `CLIENTS` are left out too, so that it is not recreated when others are added or removed.
         """
         configuration = asdict(self, dict_factory=_without_empty_newer_fields)
-        del configuration["depends_on"]
+        for name in "depends_on", *DERIVED_FIELDS:
+            del configuration[name]
         if self.role == "client":
             configuration["environment"] = {
                 name: value for name, value in self.environment.items() if name not in ("NODES", "CLIENTS")
@@ -168,11 +193,15 @@ class Service:
 
     def host_path(self, target: str) -> Path | None:
         """Return the directory of the host that this service sees at `target`, or None if nothing is mounted there."""
-        mounts = [mount for mount in self.volumes if _is_within(target, mount.target)]
-        if not mounts:
+        mount = self.find_mount(target)
+        if mount is None:
             return None
-        innermost = max(mounts, key=lambda mount: len(mount.target))
-        return innermost.source / target[len(innermost.target) :].lstrip("/")
+        return mount.source / posixpath.normpath(target)[len(mount.target) :].lstrip("/")
+
+    def find_mount(self, target: str) -> Mount | None:
+        """Return the innermost mount that has a path of the service."""
+        mounts = [mount for mount in self.volumes if _is_within(posixpath.normpath(target), mount.target)]
+        return max(mounts, key=lambda mount: len(mount.target), default=None)
 
     @property
     def shared_dir(self) -> Path | None:
@@ -181,7 +210,12 @@ class Service:
 
     @property
     def data_dir(self) -> Path | None:
-        """Where a node's DATA_DIR is on the host; None for a client."""
+        """The directory of the host in which a node keeps its own data; None for a client, and if none is known."""
+        return self.mounted_data_dir if self.owns_data_dir else None
+
+    @property
+    def mounted_data_dir(self) -> Path | None:
+        """What a node has mounted at DATA_DIR, or else at /data, whatever that contains; None for a client."""
         if self.role == "client":
             return None
         return self.host_path(self.environment.get("DATA_DIR", "/data"))
@@ -199,14 +233,15 @@ class ComposeProject:
     the images that are named beside `pull_policy: never`. With `overrides_images`, an override file sets an `image` or a
     `build`.
 
-    `is_hand_written` is True if the nodes are the user's own and no `links` service is between them. Such a file may say things
-    that only Compose can follow. `start_obstacle` is the first of them; it matters only to commands that create services.
+    A file with nodes of the user's and no `links` may say things that only Compose can follow. `start_obstacle` is the first of
+    them, or a mistake that would keep the nodes from working; it matters only to commands that create services.
     """
 
     name: str
     directory: Path
     file: Path
     services: tuple[Service, ...]
+    node_kind: NodeKind = BUILT_IN
     settings: Mapping[str, Any] = field(default_factory=dict)
     notes: tuple[str, ...] = ()
     overrides: tuple[Path, ...] = ()
@@ -216,7 +251,6 @@ class ComposeProject:
     with_own_image: frozenset[str] = frozenset()
     never_pulled: frozenset[str] = frozenset()
     overrides_images: bool = False
-    is_hand_written: bool = False
     start_obstacle: ComposeFileError | None = field(default=None, compare=False)
 
     def require_startable(self) -> None:
@@ -224,8 +258,16 @@ class ComposeProject:
 
         Raises: ComposeFileError.
         """
-        if self.start_obstacle is not None:
-            raise self.start_obstacle
+        obstacle = self.start_obstacle
+        if obstacle is None:
+            return
+        if obstacle.is_left_to_compose:
+            remedy = obstacle.hint if obstacle.has_own_hint else "Change that line."
+            obstacle = copy.copy(obstacle)
+            obstacle.hint = (
+                f"{remedy} Or start the nodes with `docker compose up --build -d`; votesync's other commands work with them."
+            )
+        raise obstacle
 
     @property
     def files(self) -> tuple[Path, ...]:
@@ -248,14 +290,14 @@ class ComposeProject:
         return next((service for service in self.services if service.role == "links"), None)
 
     @property
-    def has_custom_nodes(self) -> bool:
-        """Whether the nodes run a program other than votesync's. They have no admin socket, journal or vote log to rely on."""
-        return self.is_hand_written or self.links is not None
+    def node_protocol(self) -> str:
+        """What the nodes speak to clients: json or text. Empty if a hand-written file does not say."""
+        return str(self.settings.get("node_protocol") or ("" if self.node_kind.is_hand_written else "json"))
 
     @property
     def leaves_clients_to_compose(self) -> bool:
         """Whether its clients, if it has any, are among the `other_services`, which only Compose starts and observes."""
-        return self.is_hand_written and bool(self.other_services) and not self.clients
+        return self.node_kind.is_hand_written and bool(self.other_services) and not self.clients
 
     def describe_services(self) -> str:
         """Return how many nodes and clients it has, such as "3 nodes and 1 client"."""
@@ -272,12 +314,13 @@ class ComposeProject:
         """The cluster's name, as stored in frames and journals. Without a compose file, the project's name."""
         if not self.nodes:
             return self.name
-        return self.nodes[0].environment.get("CLUSTER", "votesync")
+        name = self.nodes[0].environment.get("CLUSTER", "")
+        return name if CLUSTER_NAME.match(name) else "votesync"  # a node of the user's may mean something else by it
 
     @property
     def is_secured(self) -> bool:
         """Whether the nodes speak TLS."""
-        return all(node.environment.get("TLS_CERT") for node in self.nodes)
+        return all(node.runs_votesync and node.environment.get("TLS_CERT") for node in self.nodes)
 
     @property
     def exposed_service(self) -> Service | None:
@@ -374,12 +417,16 @@ class ComposeProject:
             raise UsageError(f"{name} is neither a node nor a client.", "Use `docker compose` for it.")
         raise UsageError(f"There is no service {name!r} in {self.file.name}.", f"Services: {_abbreviate_names(self.services)}.")
 
+    def name_recorded_nodes(self) -> dict[int, str]:
+        """Return the services of the nodes by id, for the record of a run. Empty for those of a generated file."""
+        return {node.id: node.name for node in self.nodes if self.node_kind.is_hand_written}
+
     def to_evidence_name(self, name: str) -> str:
         """Return the name of a service in the evidence of a run, whose readers take a node's id from its name.
 
         A hand-written file may give its nodes any names. Each is recorded under the one that `generate` would give it.
         """
-        ids = [node.id for node in self.nodes if node.name == name and self.is_hand_written]
+        ids = [node.id for node in self.nodes if node.name == name]
         return node_service_name(ids[0]) if ids else name
 
     def to_service_name(self, text: str) -> str:
@@ -414,11 +461,6 @@ class ComposeProject:
     def _id_range(self) -> str:
         ids = [node.id for node in self.nodes]
         return f"{min(ids, default=0)} to {max(ids, default=0)}"
-
-
-def role_of_command(command: Sequence[str]) -> Role | None:
-    """Which of votesync's own programs a command runs, if any."""
-    return next((role for role in get_args(Role) if ("node_runtime", role) in pairwise(command)), None)
 
 
 def parse_container_name(project: str, text: str) -> str | None:

@@ -138,7 +138,7 @@ class ClusterSpec(Tunables):
         if self.publish is not None:
             check_range("--publish", self.publish, 1, 65_535 - MAX_NODES)
         self._check_access()
-        if self.has_custom_nodes:
+        if self.has_links:
             check_range("--nodes with --node", self.nodes, 1, MAX_CUSTOM_NODES)
             if self.copies:
                 raise UsageError("Nodes of your own cannot have copies of the file.", "Omit --copies: they share one file.")
@@ -177,7 +177,7 @@ class ClusterSpec(Tunables):
             )
         if self.tls and self.insecure:
             raise UsageError("--tls and --insecure contradict each other.", "Leave one of them out.")
-        if self.is_secured and self.has_custom_nodes:
+        if self.is_secured and self.has_links:
             raise UsageError(
                 "Nodes of your own do not support TLS.",
                 "Use --no-tls. To let other machines connect anyway, add --insecure.",
@@ -265,8 +265,8 @@ class ClusterSpec(Tunables):
         return environment
 
     @property
-    def has_custom_nodes(self) -> bool:
-        """Whether the nodes are custom nodes, which run a program other than votesync's."""
+    def has_links(self) -> bool:
+        """Whether the nodes run a program of the user's, and so reach each other through the service `links`."""
         return self.node is not None or self.node_image is not None
 
     @property
@@ -324,7 +324,7 @@ class ClusterSpec(Tunables):
 
     def settings(self) -> dict[str, Any]:
         """Return the content of `x-votesync` in the compose file, which a later `up` starts from."""
-        always = _ALWAYS_STORED | ({"node", "node_image", "node_dir"} if self.has_custom_nodes else set())
+        always = _ALWAYS_STORED | ({"node", "node_image", "node_dir"} if self.has_links else set())
         values = {name: getattr(self, name) for name in SETTINGS}
         return {name: value for name, value in values.items() if name in always or value != SETTINGS[name].default}
 

@@ -72,7 +72,7 @@ class Survey:
     name: str
     nodes: int
     is_saved: bool = True  # False if the compose file is only a draft
-    has_custom_nodes: bool = False
+    keeps_journals: bool = True  # False for nodes of the user's
     has_copies: bool = False
     is_resized: bool = False  # whether its nodes may differ from those that the cluster started with
     generation_hint: str = ""  # what to change in it, if it describes the cluster from before a recovery
@@ -112,7 +112,7 @@ class Survey:
     @property
     def data_name(self) -> str:
         """What messages call the content of the nodes' data directories."""
-        return "nodes' data" if self.has_custom_nodes else "journals"
+        return "journals" if self.keeps_journals else "nodes' data"
 
 
 class ProjectDiagnosis(NamedTuple):
@@ -181,7 +181,7 @@ def decide_state(survey: Survey) -> ProjectDiagnosis:
         _find_service_problems,
         _describe_ordinary_state,
     )
-    if survey.has_custom_nodes:
+    if not survey.keeps_journals:
         rules = (_find_conflicts, _find_custom_data_problems, _find_service_problems, _describe_custom_state)
     first = next(diagnosis for rule in rules for diagnosis in rule(survey, advice))
     return first._replace(is_serving=bool(survey.healthy))
@@ -208,7 +208,7 @@ def _find_conflicts(survey: Survey, advice: _Advice) -> Iterator[ProjectDiagnosi
     if survey.is_recovery_unfinished:
         step = f"Run {format_command('recover --yes')} to finish it."
         yield ProjectDiagnosis(ProjectState.RECOVERY_UNFINISHED, "A recovery was interrupted.", step)
-    if survey.has_custom_nodes and survey.is_written_by_votesync:
+    if not survey.keeps_journals and survey.is_written_by_votesync:
         explanation = "The data in this directory was written by votesync's own nodes, which yours cannot continue."
         yield ProjectDiagnosis(ProjectState.OTHER_IMPLEMENTATION, explanation, f"Use another directory. {advice.start_over}")
 
@@ -329,7 +329,7 @@ def _find_service_problems(survey: Survey, advice: _Advice) -> Iterator[ProjectD
         explanation = f"Stopped nodes start again with their faults: {', '.join(survey.stored_faults)}."
         yield ProjectDiagnosis(ProjectState.FAULTS_STORED, explanation, f"To end them, run {format_command('fault heal')}.")
     if survey.is_hard_linked and survey.healthy:
-        subject = "The nodes' files" if survey.has_custom_nodes else "The journals"
+        subject = "The journals" if survey.keeps_journals else "The nodes' files"
         explanation = f"{subject} have hard links, as after `cp -al`. That copy changes with them, so it is no backup."
         step = f"To separate the two, run {format_command('stop all')}, then {advice.up()}."
         yield ProjectDiagnosis(ProjectState.HARD_LINKED, explanation, step)

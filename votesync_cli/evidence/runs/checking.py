@@ -82,7 +82,7 @@ def _check_once(
         return Report(str(file), size=0, blocks=0, rounds=0, sessions=0, seconds=0.0, verdicts=())
     run_evidence.require_file()
     report = check(file, evidence, run_evidence.size if file.is_file() else None, progress, observers)
-    if evidence.has_custom_nodes and not evidence.votes:
+    if not evidence.node_kind.logs_votes and not evidence.votes:
         return report
     if any(verdict.rule == "majority" for verdict in report.unchecked) and not (report.failed and evidence.votes):
         return replace(report, notes=(*report.notes, *run_evidence.lost_vote_notes))
@@ -160,8 +160,8 @@ def read_for_checker(run_evidence: RunEvidence, *, keep_logs: bool = False) -> E
         is_running=recorded is not None or (isinstance(run_evidence.logs, ClusterLogs) and run_evidence.logs.is_growing),
         is_original=run_evidence.is_original,
         is_project=run_evidence.is_live and not run_evidence.overrides.journals,
-        has_custom_nodes=run_evidence.logs.has_links,
-        sections=read_printed_sections(run_evidence) if run_evidence.logs.has_links else None,
+        node_kind=run_evidence.node_kind,
+        sections=None if run_evidence.node_kind.logs_votes else read_printed_sections(run_evidence),
     )
 
 
@@ -173,7 +173,7 @@ def _read_votes(run_evidence: RunEvidence, notes: list[str], keep_logs: bool) ->
         if cluster and keep_logs:
             cluster.take_snapshot()
         votes = load_votes(_chain_vote_logs(run_evidence))
-        if cluster and cluster.has_links and not votes.event_count:
+        if cluster and not run_evidence.node_kind.logs_votes and not votes.event_count:
             notes.append("These nodes print no vote-log events (docs/reference/vote-log.md), so their votes cannot be checked.")
             return votes
         if not (cluster and cluster.is_growing) or votes.written_size >= run_evidence.size or time.monotonic() > deadline:

@@ -13,12 +13,12 @@ from operator import attrgetter
 from pathlib import PurePath
 
 from node_runtime.protocol.link_records import MAX_CONTENT
+from votesync_cli.cluster.project.node_kinds import PRINTED_FILE
 from votesync_cli.cluster.project.spec import parse_node_service_name
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.evidence import RunEvidence
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.runs.logs import read_file_lines
-from votesync_cli.evidence.runs.printed import PRINTED_FILE
 from votesync_cli.evidence.votelog.activity import ActivityReader, PeerMessage, PrintedLine
 from votesync_cli.evidence.votelog.blocks import parse_file_rounds
 from votesync_cli.evidence.votelog.custom_run import CustomRun
@@ -38,7 +38,7 @@ def read_custom_run(evidence: RunEvidence, index: VoteLogIndex) -> Recording | N
 
     Raises: OSError, VotesyncError.
     """
-    if not evidence.logs.has_links or index.rounds:
+    if evidence.node_kind.logs_votes or index.rounds:
         return None
     recording = index.read_outline()
     # The relay logs only faults. Any other event comes from a node, which therefore does write a vote log.

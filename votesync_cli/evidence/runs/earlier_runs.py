@@ -13,8 +13,7 @@ from math import inf
 from pathlib import Path
 from typing import NamedTuple
 
-from votesync_cli.cluster.engines.context import lines_from_chunks
-from votesync_cli.cluster.engines.log_files import read_chunks
+from votesync_cli.cluster.engines.log_files import lines_from_chunks, read_chunks
 from votesync_cli.cluster.project.recovery import current_generation
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.evidence.runs import store

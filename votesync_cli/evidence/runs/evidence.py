@@ -19,8 +19,9 @@ from votesync_cli.advice import format_command_line, quote_word
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.context import is_remote, open_engine
 from votesync_cli.cluster.engines.kept_logs import list_kept_logs
+from votesync_cli.cluster.project.node_kinds import LINKS_LOG, read_recorded_kind
 from votesync_cli.cluster.project.project_files import HISTORY_DIR, relative_to_cwd
-from votesync_cli.cluster.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject
+from votesync_cli.cluster.project.services import BUILT_IN, JOURNAL_DIR, OUTPUT_FILE, ComposeProject, NodeKind
 from votesync_cli.errors import Inconclusive, UsageError, VotesyncError
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.earlier_runs import (
@@ -31,9 +32,8 @@ from votesync_cli.evidence.runs.earlier_runs import (
     read_vote_logs,
 )
 from votesync_cli.evidence.runs.extent import file_size, files_in, measure_extent
-from votesync_cli.evidence.runs.logs import LINKS_LOG, ClusterLogs, LogFiles, read_file_lines
+from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles, read_file_lines
 from votesync_cli.evidence.runs.lost_votes import explain_lost_votes
-from votesync_cli.evidence.runs.printed import PRINTED_FILE
 from votesync_cli.evidence.runs.sharing import unshare_files
 from votesync_cli.evidence.runs.verdicts import RunVerdict, hash_checked_bytes, read_verdict, write_verdict
 from votesync_cli.evidence.votelog.clocks import Clocks
@@ -129,6 +129,7 @@ class RunEvidence:
     history_sizes: Mapping[Path, int] | None  # what was acknowledged beyond these need not be in the file
     overrides: EvidenceOverrides
     logs: LogFiles | ClusterLogs = field(default_factory=LogFiles)
+    node_kind: NodeKind = BUILT_IN
     data_dirs: Sequence[Path] = ()  # of a project's nodes, if any of them has a journal
     earlier_runs: Sequence[store.Run] = ()  # the runs whose vote logs cover earlier parts of the file
     copies: Mapping[int, Path] = field(default_factory=dict)
@@ -154,7 +155,14 @@ class RunEvidence:
         """Find the evidence of any file: the file itself, and the histories next to it."""
         history = overrides.history or file.parent / HISTORY_DIR
         sizes = {path: file_size(path) for path in files_in(history, "*.jsonl")}
-        return cls(title, file, file_size(file), history, sizes, overrides)
+        found = cls(title, file, file_size(file), history, sizes, overrides)
+        found._read_node_kind("")
+        return found
+
+    def _read_node_kind(self, stored_name: str, *other_files: Path) -> None:
+        """Set the kind of nodes that belong to no project."""
+        assert isinstance(self.logs, LogFiles)
+        self.node_kind = read_recorded_kind(stored_name, {path.name for path in (*self.logs.paths, *other_files)})
 
     @classmethod
     def from_recorded_run(cls, directory: Path, overrides: EvidenceOverrides = NO_OVERRIDES) -> RunEvidence:
@@ -167,10 +175,11 @@ class RunEvidence:
         earlier = find_runs_before(run, file) if run else ()
         history = overrides.history or shared / HISTORY_DIR
         clients = directory / store.CLIENTS
-        logs = LogFiles(LogFiles.from_paths(votes).paths, files_in(clients / LINKS_LOG), (clients / PRINTED_FILE).is_file())
+        logs = LogFiles(LogFiles.from_paths(votes).paths, files_in(clients / LINKS_LOG))
         found = cls(directory.resolve().name, file, file_size(file), history, None, overrides, logs, earlier_runs=earlier)
         found.run = run
         found.directory = directory
+        found._read_node_kind(run.node_kind if run else "", *clients.glob("*"))
         if run:
             if run.size is not None:
                 found.size = min(found.size, run.size)
@@ -202,6 +211,7 @@ class RunEvidence:
             data_dirs = []
         file = file or relative_to_cwd(extent.file)
         found = cls(project.name, file, extent.size, history, extent.histories, overrides, data_dirs=data_dirs, is_live=True)
+        found.node_kind = project.node_kind
         found.run = store.current_run(project)
         found.problems = list(extent.problems)
         found.copies = project.outputs if project.has_copies else {}
@@ -314,7 +324,7 @@ class RunEvidence:
 
     def _vote_lines(self, since: float | None) -> Iterator[str | bytes]:
         try:
-            if since is None and not self.logs.has_links:
+            if since is None and self.node_kind.logs_votes:
                 yield from self.logs.lines_by_node()
             else:
                 yield from (line.line for line in self.logs.lines_by_time(since))

@@ -20,12 +20,13 @@ from node_runtime.file_system import ignore_refusal
 from node_runtime.protocol.block_parser import BLOCK_START, ROUND_END
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.project import project_files, recovery
+from votesync_cli.cluster.project.node_kinds import PRINTED_FILE
 from votesync_cli.cluster.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject
 from votesync_cli.cluster.project.spec import node_service_name
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.extent import measure_extent
-from votesync_cli.evidence.runs.printed import PRINTED_FILE, read_printed_records
+from votesync_cli.evidence.runs.printed import read_printed_records
 from votesync_cli.evidence.runs.store import Run
 from votesync_cli.evidence.votelog.blocks import LineCounter
 
@@ -120,7 +121,8 @@ def gather_evidence(engine: Engine, project: ComposeProject, run: Run, stage: Pa
     return replace(
         run,
         nodes=max(run.nodes, node_count),  # the cluster may have grown since it was opened
-        node_names={node.id: node.name for node in project.nodes if project.is_hand_written},
+        node_names=project.name_recorded_nodes() or run.node_names,
+        node_kind=project.node_kind.name if project.nodes else run.node_kind,
         histories={path.name: length for path, length in histories.items()},
         size=size,
         messages=count.counts[BLOCK_START] if is_copied else None,
@@ -223,8 +225,9 @@ def copy_logs(
     logs: list[tuple[str, Callable[[], Iterator[bytes]], Path]] = [
         (state.service, partial(engine.raw_log, project, state.service), recorded_log_path(stage, state)) for state in services
     ]
-    # Without a log of the links, this file is also what shows that the nodes were the user's.
-    if project.is_hand_written or (project.has_custom_nodes and any(state.container for state in services)):
+    kind = project.node_kind
+    # The links record the lines of local nodes. Without links, versions up to 0.9.0 recognize the nodes by this file.
+    if not kind.has_admin_socket or (kind.has_links and any(state.container for state in services)):
         logs.append(("printed lines", partial(read_printed_records, engine, project), stage / store.CLIENTS / PRINTED_FILE))
     for start in range(0, len(logs), _PARALLEL_LOGS):
         batch = logs[start : start + _PARALLEL_LOGS]

@@ -15,6 +15,7 @@ from votesync_cli.cluster.project.compose.file import authorship, read_project_n
 from votesync_cli.cluster.project.compose.sources import FILE_NAMES, ComposeSources, find_sources
 from votesync_cli.cluster.project.compose.validation import NoNodeService
 from votesync_cli.cluster.project.first_members import load_project
+from votesync_cli.cluster.project.node_source import PACKAGE
 from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.same_entry import is_same_entry
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
@@ -79,7 +80,7 @@ def _is_unrelated_to_votesync(path: Path) -> bool:
         is_generated = authorship(text) != "foreign" or "nodes" in source.settings
     except ComposeFileError:
         return False
-    return not is_generated and "node_runtime" not in text and bool(source.data.get("services") or "include" in source.data)
+    return not is_generated and PACKAGE not in text and bool(source.data.get("services") or "include" in source.data)
 
 
 def _require_shared_dir(project: ComposeProject) -> None:

@@ -7,16 +7,13 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from votesync_cli.cluster.engines.base import Engine, LogLine
-from votesync_cli.cluster.engines.context import lines_from_chunks, read_log_lines
+from votesync_cli.cluster.engines.context import read_log_lines
 from votesync_cli.cluster.engines.kept_logs import read_log_file
-from votesync_cli.cluster.engines.log_files import read_logs
+from votesync_cli.cluster.engines.log_files import lines_from_chunks, read_logs
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.cluster.project.spec import LINKS_SERVICE
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.votelog.events import LogReader, Start
-
-LINKS_LOG = f"{LINKS_SERVICE}.log"  # has the faults of all nodes if they are not votesync's own
 
 
 def read_file_lines(*paths: Path) -> Iterator[bytes]:
@@ -33,24 +30,15 @@ def find_first_event_line(lines: Iterable[bytes]) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class LogFiles:
-    """Vote logs in files. `links` is the log of the links, if it is stored elsewhere.
-
-    `is_custom_run` is True if other files of a recorded run show that its nodes were the user's.
-    """
+    """Vote logs in files. `links` is the log of the links, if it is stored elsewhere."""
 
     paths: Sequence[Path] = ()
     links: Sequence[Path] = ()
-    is_custom_run: bool = False
 
     @classmethod
     def from_paths(cls, *locations: Path) -> LogFiles:
         """Return the logs in these files and directories."""
         return cls([path for location in locations for path in files_in(location, "*.log", "*.jsonl")])
-
-    @property
-    def has_links(self) -> bool:
-        """Whether the nodes are the user's. Most such runs have a log of the links."""
-        return self.is_custom_run or any(path.name == LINKS_LOG for path in (*self.paths, *self.links))
 
     def lines_by_node(self) -> Iterable[bytes]:
         """Return the lines of all nodes, one node after the other."""
@@ -84,7 +72,6 @@ class ClusterLogs:
         self._engine = engine
         self._project = project
         self.nodes = [service for service in engine.observe(project) if service.role == "node"]
-        self.has_links = project.has_custom_nodes
         self.is_growing = any(node.state == "running" for node in self.nodes)
         self._snapshot: list[bytes] | None = None
 
@@ -100,7 +87,7 @@ class ClusterLogs:
         """Return the lines of all logs in the order of time, from `since` (Unix seconds) on."""
         project = self._project
         lines = self._engine.logs(project, project.vote_loggers, follow=False, since=since)
-        if not project.is_hand_written:
+        if not project.node_kind.is_hand_written:
             return lines
         return (LogLine(project.to_evidence_name(line.service), line.line, line.ts) for line in lines)
 

@@ -10,7 +10,6 @@ from node_runtime.protocol.votelog import encode
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.project.services import ComposeProject
 
-PRINTED_FILE = "printed.jsonl"  # beside the log of the links
 MAX_LINES = 5000  # of each node: the last ones
 
 

@@ -77,6 +77,8 @@ def open_run(project: ComposeProject, engine: str, up_options: Mapping[str, Any]
             begins_at=start.size or 0,
             generation=current_generation(project),
             began_empty=start.size == 0 and not has_earlier_rounds,
+            node_names=project.name_recorded_nodes(),
+            node_kind=project.node_kind.name if project.nodes else "",
         )
     )
     if project.file.exists():
@@ -189,7 +191,8 @@ def record_chaos(project: ComposeProject, record: Path) -> None:
 def record_manual_action(project: ComposeProject, command: str, target: str) -> None:
     """Add a manual fault or repair to the open run."""
     if run := store.current_run(project):
-        row = {"ts": round(time.time(), 3), "mono": now_mono(), "verb": command, "what": target, "boot": boot_id()}
+        name = project.to_evidence_name(target)
+        row = {"ts": round(time.time(), 3), "mono": now_mono(), "verb": command, "what": name, "boot": boot_id()}
         path = run.path / store.MANUAL_ACTIONS
         with store.warn_on_failure("this is not recorded"):
             project_files.separate_file(path)

@@ -91,6 +91,7 @@ class Run:
     began_empty: bool = False  # it is known that no round was written before this run
     position: int | None = None  # higher than that of every run before it; versions before 0.7.0 did not record it
     node_names: Mapping[int, str] = field(default_factory=dict)  # the services of a hand-written file, by node id
+    node_kind: str = ""  # the name of a `NodeKind`; versions before 0.10.0 did not record it
 
     @property
     def name(self) -> str:

@@ -171,20 +171,20 @@ def _render_page(engine: Engine, watcher: ClusterWatcher, hub: EventHub) -> str:
     feed = watcher.feed
     lessons = [(name, lesson.summary) for name, lesson in LESSONS.items()]
     data = feed.builder.describe(feed.diagram, project.name) | watcher.describe_axis()
-    live = {"lessons": lessons, "engine": engine.name, "isForeign": project.has_custom_nodes, "cursor": cursor}
-    live |= {"openedAt": time.time(), "timing": _read_timing(project), "offersFaults": not project.is_hand_written}
+    live = {"lessons": lessons, "engine": engine.name, "isForeign": not project.node_kind.answers_status, "cursor": cursor}
+    live |= {"openedAt": time.time(), "timing": _read_timing(project), "offersFaults": project.node_kind.has_admin_socket}
     data |= {
         "path": str(relative_to_cwd(project.output)),
         "rounds": list(feed.rows.values()),
         "proof": None,
-        "live": live | {"hasClients": bool(project.clients), "takesMessages": project.settings.get("node_protocol") != "text"},
+        "live": live | {"hasClients": bool(project.clients), "takesMessages": project.node_protocol != "text"},
     }
     return render_page_data(data)
 
 
 def _read_timing(project: ComposeProject) -> dict[str, float] | None:
     """Return the configured heartbeat interval; None if the nodes may have another."""
-    if project.has_custom_nodes:
+    if not project.node_kind.answers_status:
         return None
     try:
         tunables = read_tunables(project.nodes[0].environment)

@@ -84,7 +84,7 @@ def _recover(global_options: GlobalOptions) -> str:
         with contextlib.suppress(CommandFailed):  # there may be nothing to do
             list(apply_action(global_options, command, ["all"]))
     with open_project(global_options) as (_, project):
-        if project.is_hand_written:  # such a cluster has no faults
+        if not project.node_kind.has_admin_socket:  # such a cluster has no faults
             return "Started all nodes."
     heal_faults(global_options)
     return "Started all nodes, and healed all faults."

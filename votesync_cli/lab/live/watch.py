@@ -59,7 +59,7 @@ class ClusterWatcher(threading.Thread):
         self._hub = hub
         self._observe_at = 0.0
         self._problem = ""
-        self._logs_votes = not project.has_custom_nodes or any(
+        self._logs_votes = project.node_kind.logs_votes or any(
             decode(line) for node in project.nodes for line in last_lines(engine, project, node.name)
         )
         self._start_over()
@@ -190,7 +190,7 @@ class ClusterWatcher(threading.Thread):
         A node is left out if its disk cannot be read here, or if its faults have no ids, as up to 0.6.0.
         """
         listed = {node for fault in self.feed.state.stored_faults for node in fault.nodes}
-        if not listed or self.project.has_custom_nodes:
+        if not listed or not self.project.node_kind.keeps_journals:
             return {}
         observed = self._engine.observe(self.project)
         stopped = {service.service for service in observed if service.state == "exited"}

@@ -90,7 +90,7 @@ class FileMeter(LineCounter):
 
 
 def build_bench_result(
-    project: str, nodes: int, writer: str, report: Mapping[str, Any], *, is_custom: bool = False
+    project: str, nodes: int, writer: str, report: Mapping[str, Any], *, has_writer: bool = True
 ) -> CommandResult:
     """Build the output of `bench` from the `report` of `python -m node_runtime bench`. Custom nodes have no `writer` setting.
 
@@ -103,7 +103,7 @@ def build_bench_result(
         f"{report['rate']:,.0f} messages/s acknowledged: {report['clients']} clients, {in_flight}, {report['size']} bytes, "
         f"{report['seconds']:g} s, {nodes} nodes"
     )
-    head += "." if is_custom else f", writer {writer}."
+    head += f", writer {writer}." if has_writer else "."
     names = (("p50", "p50_us"), ("p90", "p90_us"), ("p99", "p99_us"), ("p99.9", "p999_us"), ("max", "max_us"))
     latencies = "  ".join(f"{name} {format_duration(report[key])}" for name, key in names)
     parts: list[PagePart] = [head, f"latency  {latencies}", "", _histogram_table(rebin_histogram(report["histogram"]))]

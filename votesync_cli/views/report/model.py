@@ -58,7 +58,7 @@ class ReportEvidence(NamedTuple):
     verdict: Report | None
     violations: Sequence[Violation]
     order: Overtaking | None
-    has_links: bool = False
+    logs_votes: bool = True  # False if the nodes are not known to
 
 
 @dataclass(slots=True)
@@ -197,7 +197,7 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
     waits = sorted(client_stats.waits)
     # The links log the faults of custom nodes. Any other event comes from a node.
     node_events = [event for event in recording.events if not isinstance(event, Fault | Heal)]
-    has_votes = not evidence.has_links or bool(stats.rounds) or bool(node_events)
+    has_votes = evidence.logs_votes or bool(stats.rounds) or bool(node_events)
     sources = {"file": verdict, "histories": evidence.clients, "votes": recording.events or not has_votes}
     return RunReport(
         title=title,

@@ -15,12 +15,12 @@ from pathlib import PurePath
 from node_runtime.protocol.fault_tracker import FaultNews
 from votesync_cli.cluster.engines.base import Engine, LogLine
 from votesync_cli.cluster.engines.log_files import read_logs
+from votesync_cli.cluster.project.node_kinds import PRINTED_FILE
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.evidence import RunEvidence
 from votesync_cli.evidence.runs.following import ClusterFollower
 from votesync_cli.evidence.runs.line_order import RECORD_DELAY_S, LineOrder
-from votesync_cli.evidence.runs.printed import PRINTED_FILE
 from votesync_cli.evidence.votelog.events import ClusterEvent, LogReader
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress

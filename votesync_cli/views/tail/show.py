@@ -17,7 +17,7 @@ from votesync_cli.cluster.engines.base import Engine, NodeStatus
 from votesync_cli.cluster.engines.context import last_lines, open_engine
 from votesync_cli.cluster.engines.idle_clients import idle_clients_hint, idle_clients_reason
 from votesync_cli.cluster.engines.kept_logs import list_kept_logs
-from votesync_cli.cluster.engines.node_status import ask_node, query_node_statuses
+from votesync_cli.cluster.engines.node_status import ask_node, observe_nodes, query_node_statuses
 from votesync_cli.cluster.engines.polling import poll_for
 from votesync_cli.cluster.project.node_source import LINE_FORM_FILE, find_source_edits
 from votesync_cli.cluster.project.services import ComposeProject
@@ -95,9 +95,9 @@ def _warn_of_edited_line_form(project: ComposeProject) -> None:
 
 def show_cluster(engine: Engine, project: ComposeProject, display: DisplayOptions) -> int:
     """Print the last rounds of a cluster and, with --follow, new ones as they come. Return the exit code."""
-    nodes = query_node_statuses(engine, project, 1.0)
+    nodes = _look_at_nodes(engine, project)
     global_options = display.global_options
-    if project.has_custom_nodes and not _have_vote_logs(engine, project, nodes):
+    if not project.node_kind.logs_votes and not _have_vote_logs(engine, project, nodes):
         return _show_printed_lines(engine, project, display)
     _warn_of_edited_line_form(project)
     start = _find_start(engine, project, display)
@@ -133,6 +133,15 @@ def show_cluster(engine: Engine, project: ComposeProject, display: DisplayOption
         )
     _explain_end()
     return 0
+
+
+def _look_at_nodes(engine: Engine, project: ComposeProject) -> Sequence[NodeStatus]:
+    """Return the status of votesync's nodes, and only the state of the user's, which must not get a request from `tail`."""
+    if project.node_kind.answers_status:
+        return query_node_statuses(engine, project, 1.0)
+    return [
+        NodeStatus(each.service, each.id, each.state, None, kind=project.node_kind) for each in observe_nodes(engine, project)
+    ]
 
 
 @contextlib.contextmanager
@@ -187,7 +196,7 @@ def _wants_rounds(selection: Selection) -> bool:
 
 def _add_current_voters(voters: VoterHistory, engine: Engine, project: ComposeProject, nodes: Sequence[NodeStatus]) -> None:
     """Ask the node with the longest log who votes, since the part of the logs that is read may not contain that."""
-    if project.has_custom_nodes:  # the members of a cluster of custom nodes never change
+    if not project.node_kind.keeps_journals:  # the members of a cluster of custom nodes never change
         voters.add(0, (node.id for node in project.nodes))
         return
     most_advanced = max(nodes, key=lambda node: int(node.get("decided") or -1))
@@ -242,7 +251,7 @@ def _last_written_round(nodes: Iterable[NodeStatus]) -> int:
 def _wait_for_written_round(engine: Engine, project: ComposeProject, last: int) -> int:
     """Return the last round that the cluster has written. Wait briefly for round `last`, unless no node is running."""
     for _ in poll_for(WRITE_TIMEOUT):
-        nodes = query_node_statuses(engine, project, 1.0)
+        nodes = _look_at_nodes(engine, project)
         if _last_written_round(nodes) >= last or not any(node.status for node in nodes):
             break
     return _last_written_round(nodes)

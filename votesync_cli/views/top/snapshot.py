@@ -271,7 +271,7 @@ def build_snapshot(
         rounds=tuple(meter.rounds),
         idle_hint=idle_hint,
         advice=advise_on_cluster(nodes),
-        has_details=bool(meter.rounds) or any(not node.is_custom or node.get("role") for node in nodes),
+        has_details=bool(meter.rounds) or any(node.kind.answers_status or node.get("role") for node in nodes),
     )
 
 

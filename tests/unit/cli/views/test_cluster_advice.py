@@ -25,7 +25,8 @@ def make_node(number, state):
         status["why"] = f"no leader known; {HOLD_ADVICE}"
     if state in ("leader", "follower"):
         status |= {"role": state, "healthy": True, "why": "", "leader": 0}
-    return NodeStatus(f"n{number}", number, "running", status | {"faults": [CUT] if state == "cut off" else []})
+    faults = {"cut off": [CUT], "held": [{"kind": "hold", "nodes": [number]}]}
+    return NodeStatus(f"n{number}", number, "running", status | {"faults": faults.get(state, [])})
 
 
 def list_advised_commands(*states):

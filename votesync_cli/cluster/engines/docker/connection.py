@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 from docker.api.client import APIClient
 from docker.auth import load_config
 from docker.errors import DockerException
-from docker.utils import kwargs_from_env
+from docker.utils import kwargs_from_env, parse_host
 from docker.utils.config import find_config_file
 
 from node_runtime import platform
@@ -42,12 +42,15 @@ def open_api(timeout: float) -> tuple[APIClient, Mapping[str, Any]]:
     """
     _check_config_file()
     endpoint = find_endpoint()
+    if not endpoint.address.startswith("ssh://"):
+        with translate_sdk_errors("answer"):
+            parse_host(endpoint.address, is_win32=not platform.IS_POSIX)
     try:
         with translate_sdk_errors("answer", address=endpoint.address or _DEFAULT_ADDRESS):
             api = _connect(endpoint, timeout)
             info = api.info()
     except EnvironmentFault as error:
-        if os.environ.get("DOCKER_HOST") and "DOCKER_HOST" not in error.message:
+        if os.environ.get("DOCKER_HOST"):
             raise EnvironmentFault(error.message, f"{error.hint} DOCKER_HOST points there.") from None
         raise
     tolerate_failing_helpers(api)

@@ -19,6 +19,7 @@ from votesync_cli.cluster.engines.docker.image_identity import identify_containe
 from votesync_cli.cluster.project.services import Mount
 
 _MAX_LINKS = 40  # in one path, as in Linux
+_LISTEN = "0A"  # the state of a socket in /proc/net/tcp
 
 
 def read_container_facts(
@@ -84,6 +85,19 @@ def is_mounted(source: Path, inspected: Mapping[str, Any], target: str) -> bool 
         return source.exists() and os.path.samestat(seen, source.stat())
     except OSError:
         return None
+
+
+def read_listening_ports(inspected: Mapping[str, Any]) -> set[int] | None:
+    """Return the TCP ports on which a container on this machine listens, or None if its process cannot be seen from here."""
+    process = Path("/proc", str(inspected["State"].get("Pid")))
+    try:
+        # Inside of another container, the number may be that of any process. Only this one has mounts named after its ID.
+        if inspected["Id"].encode() not in (process / "mountinfo").read_bytes():
+            return None
+        rows = [line.split() for table in process.glob("net/tcp*") for line in table.read_text("ascii").splitlines()[1:]]
+    except OSError:
+        return None
+    return {int(address.rpartition(":")[2], 16) for _, address, _, state, *_ in rows if state == _LISTEN}
 
 
 def resolve_in_root(root: str, path: str) -> str:

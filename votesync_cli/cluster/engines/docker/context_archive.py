@@ -45,7 +45,7 @@ def _list_data_patterns(project: ComposeProject, context: Path) -> Iterator[str]
         yield from (f"{state_dir}/*", f"!{state_dir}/image", f"!{state_dir}/tls")
     if shared_dir := find_relative_path(project.shared_dir, context):
         yield from ((Path(shared_dir) / name).as_posix() for name in _SHARED_FILES)
-    for node in () if project.has_custom_nodes else project.nodes:
+    for node in project.nodes if project.node_kind.keeps_journals else ():
         if node.data_dir and (data_dir := _find_inner_path(node.data_dir, context)):
             yield f"{data_dir}/*"
 

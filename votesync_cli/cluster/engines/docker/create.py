@@ -18,6 +18,7 @@ from votesync_cli.cluster.engines.cluster_id import cluster_id_variables
 from votesync_cli.cluster.engines.docker import labels
 from votesync_cli.cluster.engines.docker.container_facts import is_mounted
 from votesync_cli.cluster.engines.docker.security import security_config
+from votesync_cli.cluster.project.node_kinds import role_of_command
 from votesync_cli.cluster.project.path_text import decode_path, encode_path
 from votesync_cli.cluster.project.services import (
     LOG_DRIVER,
@@ -27,7 +28,6 @@ from votesync_cli.cluster.project.services import (
     Logging,
     Port,
     Service,
-    role_of_command,
 )
 from votesync_cli.cluster.project.spec import CLIENT_PORT, LOOPBACK
 
@@ -275,7 +275,7 @@ def _client_address(project: ComposeProject, inspected: Mapping[str, Any], port:
         return f"{host}:{binding['HostPort']}"
     endpoints = network.get("Networks") or {}
     endpoint = endpoints.get(labels.network_name(project))
-    if endpoint is None and project.is_hand_written:  # it may have networks of its own
+    if endpoint is None and not project.node_kind.has_admin_socket:  # it may have networks of its own
         endpoint = next(iter(endpoints.values()), None)
     address = (endpoint or {}).get("IPAddress")
     return f"{address}:{port}" if reachable and address else None

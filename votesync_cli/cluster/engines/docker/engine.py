@@ -26,7 +26,7 @@ from votesync_cli.cluster.engines.base import (
 from votesync_cli.cluster.engines.docker import CAPABILITIES, labels
 from votesync_cli.cluster.engines.docker.config_hash import ComposeHashes
 from votesync_cli.cluster.engines.docker.connection import has_feature, open_api, remote_engine_address
-from votesync_cli.cluster.engines.docker.container_facts import read_container_facts
+from votesync_cli.cluster.engines.docker.container_facts import read_container_facts, read_listening_ports
 from votesync_cli.cluster.engines.docker.containers import ContainerFinder, Summary, get_container_name
 from votesync_cli.cluster.engines.docker.create import (
     Isolation,
@@ -285,11 +285,18 @@ class DockerEngine(Engine):
 
     def connect_to_node(self, project: ComposeProject, node: Service) -> socket.socket:
         summary = self._containers.find(project, node.name)
-        if not project.has_custom_nodes:
+        if project.node_kind.answers_status:
             return connect_through_exec(self._api, str(summary["Id"]), node, node.client_address)
         links = self._containers.list_ours(project, [project.links.name]) if project.links else []
         running_links = next((str(each["Id"]) for each in links if each.get("State") == "running"), None)
         return self._custom_nodes.connect(project, node, summary, running_links)
+
+    def is_listening(self, project: ComposeProject, node: Service) -> bool | None:
+        if not self._shares_kernel:
+            return None
+        with translate_sdk_errors(f"inspect {node.name}"):
+            ports = read_listening_ports(self._api.inspect_container(self._container_id(project, node.name)))
+        return None if ports is None else int(node.client_port) in ports
 
     def admin_request(
         self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from node_runtime.file_system import is_same_path
+from votesync_cli.cluster.project.node_kinds import names_runtime
 from votesync_cli.cluster.project.path_text import decode_path, encode_path
 from votesync_cli.cluster.project.services import ComposeProject, Service
 
@@ -98,7 +99,7 @@ def is_ours(project: ComposeProject, summary: Mapping[str, Any]) -> bool:
     if labels.get(SERVICE) in project.other_services:
         return ROLE in labels  # votesync started it while the service was still a node or a client
     is_in_file = labels.get(SERVICE) in {service.name for service in project.services}
-    return ROLE in labels or is_in_file or "node_runtime" in str(summary.get("Command", "")).split()
+    return ROLE in labels or is_in_file or names_runtime([str(summary.get("Command", ""))])
 
 
 def is_orphan(project: ComposeProject, summary: Mapping[str, Any]) -> bool:

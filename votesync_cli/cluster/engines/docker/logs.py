@@ -28,9 +28,8 @@ from requests import HTTPError, Response
 from requests.exceptions import ChunkedEncodingError
 
 from votesync_cli.cluster.engines.base import LineFilter, LogLine
-from votesync_cli.cluster.engines.context import lines_from_chunks
 from votesync_cli.cluster.engines.docker.sdk_errors import GONE_STATUSES, translate_sdk_errors
-from votesync_cli.cluster.engines.log_files import read_logs
+from votesync_cli.cluster.engines.log_files import lines_from_chunks, read_logs
 from votesync_cli.cluster.project.project_files import file_error
 from votesync_cli.errors import VotesyncError
 

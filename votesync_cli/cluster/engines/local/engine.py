@@ -41,6 +41,7 @@ from votesync_cli.cluster.engines.kept_logs import find_kept_log, read_log_file
 from votesync_cli.cluster.engines.local import CAPABILITIES, services
 from votesync_cli.cluster.engines.local.lifecycle import Lifecycle, as_user
 from votesync_cli.cluster.engines.local.links import separate_links
+from votesync_cli.cluster.engines.local.listening import list_listening_ports
 from votesync_cli.cluster.engines.local.ports import PortReservations, address_rewriter, check_open_file_limit
 from votesync_cli.cluster.engines.local.state import (
     DamagedStateFile,
@@ -50,6 +51,7 @@ from votesync_cli.cluster.engines.local.state import (
     load_state,
     save_state,
 )
+from votesync_cli.cluster.project.node_kinds import names_runtime
 from votesync_cli.cluster.project.project_files import hold_lock, make_directory, service_user
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import LOOPBACK
@@ -73,16 +75,19 @@ class LocalEngine(Engine):
         """Release the reserved ports; running services keep theirs."""
         self._reservations.release()
 
-    def prepare(self, project: ComposeProject) -> None:
-        """Choose the ports.
-
-        Raises: EnvironmentFault if a published port is taken.
-        """
+    def check_start(self, project: ComposeProject) -> None:
         project.require_startable()
         if any(not service.command for service in project.services):
             raise EnvironmentFault(
                 "An image runs only on Docker.", 'Use --engine docker, or --node "COMMAND" to run a program.'
             )
+
+    def prepare(self, project: ComposeProject) -> None:
+        """Choose the ports.
+
+        Raises: EnvironmentFault if a published port is taken.
+        """
+        self.check_start(project)
         if project.exposed_service is not None:
             print_progress(
                 f"The local engine listens on {LOOPBACK} only, so other machines cannot connect. Use --engine docker for that."
@@ -102,7 +107,7 @@ class LocalEngine(Engine):
             if any(node.name not in lifecycle.state.ports for node in project.nodes):
                 lifecycle.state.ports = self._assign_ports(project, lifecycle.state.ports)
             directory = service.host_path(service.working_dir) if service.working_dir else None
-            if directory is None and project.is_hand_written:  # the files that its image would have
+            if directory is None and not project.node_kind.has_admin_socket:  # the files that its image would have
                 directory = service.build.context if service.build else project.directory
             record = ServiceRecord(
                 service=service.name,
@@ -111,7 +116,7 @@ class LocalEngine(Engine):
                 config_hash=service.config_hash,
                 environment=services.local_environment(project, separate_links(project, service), lifecycle.state.ports),
                 command=services.local_command(
-                    service.command, address_rewriter(lifecycle.state.ports), is_custom_node=service.is_custom_node
+                    service.command, address_rewriter(lifecycle.state.ports), needs_votesync=names_runtime(service.command)
                 ),
                 directory=str(directory or ""),
                 spawn=os.urandom(8).hex(),
@@ -119,7 +124,7 @@ class LocalEngine(Engine):
                 start_period=service.healthcheck.start_period if service.healthcheck else None,
                 user=service_user(service),
             )
-            if service.data_dir is not None:
+            if service.runs_votesync and service.data_dir is not None:
                 for fault_file in service.data_dir.glob(f"{FAULTS_FILE}*"):  # left by a service that was removed
                     fault_file.unlink(missing_ok=True)
             lifecycle.start(record, self._reserve_ports(project, lifecycle.state, service.name))
@@ -260,6 +265,12 @@ class LocalEngine(Engine):
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return connection
 
+    def is_listening(self, project: ComposeProject, node: Service) -> bool | None:
+        lifecycle = self._load_lifecycle(project, strict=True)
+        main = lifecycle.inspect(node.name).main
+        ports = list_listening_ports(main.pid) if main else set()
+        return None if ports is None else int(lifecycle.get_record(node.name).environment["PORT"]) in ports
+
     def admin_request(
         self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0
     ) -> dict[str, object]:
@@ -279,7 +290,9 @@ class LocalEngine(Engine):
             ) from None
 
     def _assign_ports(self, project: ComposeProject, previous: PortMap) -> PortMap:
-        take = partial(self._reservations.choose, str(_engine_dir(project)), avoid_time_wait=project.has_custom_nodes)
+        take = partial(
+            self._reservations.choose, str(_engine_dir(project)), avoid_time_wait=not project.node_kind.keeps_journals
+        )
         return services.assign_ports([separate_links(project, service) for service in project.services], previous, take)
 
     def _reserve_ports(self, project: ComposeProject, recorded: LocalState, name: str) -> list[int]:

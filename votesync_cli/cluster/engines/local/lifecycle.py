@@ -43,6 +43,7 @@ from votesync_cli.cluster.engines.local.processes import (
 from votesync_cli.cluster.engines.local.state import LocalState, ServiceRecord, save_state
 from votesync_cli.cluster.engines.local.strays import list_session
 from votesync_cli.cluster.engines.polling import poll_for, wait_until
+from votesync_cli.cluster.project.node_kinds import is_runtime_command, names_runtime
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 
 _GRACE = 5.0  # seconds between SIGTERM and SIGKILL, by default
@@ -179,7 +180,7 @@ class Lifecycle:
     def _find_children(self, name: str) -> list[psutil.Process]:
         """Return the other processes of a service's program. votesync's own programs start none."""
         record = self.state.records.get(name)
-        if record is not None and "node_runtime" in record.command:
+        if record is not None and is_runtime_command(record.command):
             return []
         marker = make_marker(self.state.directory, name, record.spawn if record is not None else "")
         current = self.inspect(name)
@@ -245,8 +246,7 @@ class Lifecycle:
 
     def _log_variables(self, record: ServiceRecord) -> dict[str, str]:
         """Return the variables that say which logs a service limits in size: its own, or for the relay (`links`) all."""
-        is_custom_node = "node_runtime" not in record.command
-        if record.role == "client" or is_custom_node:
+        if record.role == "client" or not names_runtime(record.command):
             return {}
         pattern = "*.log" if record.role == "links" else f"{record.service}.log"
         return {"LOG_DIR": str(self._log_directory), "LOG_PATTERN": pattern}

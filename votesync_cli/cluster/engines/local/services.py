@@ -20,6 +20,7 @@ from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.cluster_id import cluster_id_variables
 from votesync_cli.cluster.engines.local.ports import LAST_PORT, address_rewriter
 from votesync_cli.cluster.engines.local.state import PortMap, ServiceRecord
+from votesync_cli.cluster.project.node_kinds import is_runtime_command
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import LOOPBACK
 from votesync_cli.errors import EnvironmentFault, advise_on_taken_port
@@ -112,7 +113,7 @@ def local_environment(project: ComposeProject, service: Service, ports: Mapping[
         variables |= cluster_id_variables(project)
     if service.role == "node" and project.members_changed:
         variables["ADDRESSES"] = _format_peer_addresses(project, ports)
-    mounted = {"SHARED_DIR": service.shared_dir, "DATA_DIR": service.data_dir}
+    mounted = {"SHARED_DIR": service.shared_dir, "DATA_DIR": service.mounted_data_dir}
     if marks := service.environment.get("MARKS_DIR"):
         mounted["MARKS_DIR"] = service.host_path(marks)
     for name in _SECRET_PATH_VARIABLES:
@@ -125,7 +126,7 @@ def local_environment(project: ComposeProject, service: Service, ports: Mapping[
         variables["TMPDIR"] = tempfile.gettempdir()
     variables |= {variable: str(path) for variable, path in mounted.items() if path is not None}
     variables["PYTHONUNBUFFERED"] = "1"
-    if not service.is_custom_node:
+    if service.runs_votesync:
         variables["PYTHONPATH"] = str(project.source_dir) if project.source_dir else platform.python_path()
     return variables
 
@@ -140,13 +141,13 @@ def _format_peer_addresses(project: ComposeProject, ports: Mapping[str, Mapping[
     return "" if has_gaps else format_peers(addresses)
 
 
-def local_command(words: Sequence[str], rewrite: Callable[[str], str], *, is_custom_node: bool = False) -> tuple[str, ...]:
+def local_command(words: Sequence[str], rewrite: Callable[[str], str], *, needs_votesync: bool = True) -> tuple[str, ...]:
     """Return the command with this interpreter instead of the image's, and with addresses on loopback.
 
-    A custom node gets the user's own interpreter, which has the packages that it needs.
+    A program of the user's gets the user's own interpreter, which has the packages that it needs.
     """
     program, *arguments = words
-    if program in {"python", "python3"} and not (is_custom_node and shutil.which(program)):
+    if program in {"python", "python3"} and (needs_votesync or not shutil.which(program)):
         program = sys.executable
     return (program, *map(rewrite, arguments))
 
@@ -154,7 +155,7 @@ def local_command(words: Sequence[str], rewrite: Callable[[str], str], *, is_cus
 def replace_missing_votesync(record: ServiceRecord) -> ServiceRecord:
     """Return the record with this Python and this votesync if those that started the service are gone, or else as it is."""
     python, *arguments = record.command
-    if arguments[:2] != ["-m", "node_runtime"]:
+    if not is_runtime_command(record.command):
         return record
     environment = {**record.environment, "PYTHONPATH": platform.python_path()}
     if (python, record.environment) == (sys.executable, environment) or _has_votesync(python, record.environment):

@@ -44,6 +44,7 @@ from votesync_cli.cluster.engines.swarm.preflight import check_swarm_project
 from votesync_cli.cluster.engines.swarm.supervisors import Supervisors, local_directory
 from votesync_cli.cluster.engines.tunnels import start_tunnel
 from votesync_cli.cluster.project.certificates import authority_of
+from votesync_cli.cluster.project.node_kinds import is_runtime_command
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import CommandFailed, EnvironmentFault, VotesyncError
 
@@ -257,7 +258,7 @@ class SwarmEngine(Engine):
         self, project: ComposeProject, name: str, command: Sequence[str], stdin: bytes = b"", timeout: float = 10.0
     ) -> ExecResult:
         """Run one of votesync's own programs in the container of the service."""
-        if list(command[1:3]) != ["-m", "node_runtime"]:
+        if not is_runtime_command(command):
             raise CommandFailed("On other hosts, only votesync's own programs can be run.", "Use `docker exec` on the host.")
         with self.supervisors.connect(project, name) as link:
             header, output = link.ask("run", stdin, timeout, command=command[3:])

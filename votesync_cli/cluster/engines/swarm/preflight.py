@@ -13,7 +13,7 @@ from votesync_cli.errors import EnvironmentFault
 
 def check_swarm_project(manager: SwarmManager, supervisors: Supervisors, project: ComposeProject) -> None:
     """Raise EnvironmentFault unless the compose file suits several hosts, and no other project has the same name."""
-    if any(service.role == "links" or service.is_custom_node for service in project.services):
+    if not project.node_kind.keeps_journals or not all(service.runs_votesync for service in project.services):
         raise EnvironmentFault(
             "Only votesync's own nodes run on several hosts.", "Use --engine docker or --engine local for this cluster."
         )

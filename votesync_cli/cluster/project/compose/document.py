@@ -34,7 +34,6 @@ from votesync_cli.cluster.project.compose.yaml_nodes import (
 from votesync_cli.cluster.project.old_versions import remove_version_guard
 from votesync_cli.errors import ComposeFileError
 
-FIX_LINE_HINT = "Fix that line."  # for an error that has no better hint
 FLATTEN_HINT = "Write everything into one file: `docker compose config > all.yml`, then add `--file all.yml`."
 
 _NO_COMPOSE_FILE = "this is not a compose file: it has no `services:`."
@@ -60,7 +59,7 @@ class ComposeDocument:
         for name, text in files:
             self._parts += _read_documents(name, text, environment)
             if not self._parts:  # only override files may be empty
-                raise ComposeFileError(name, 1, _NO_COMPOSE_FILE, FIX_LINE_HINT)
+                raise ComposeFileError(name, 1, _NO_COMPOSE_FILE, "")
         self.data: dict[str, Any] = self.merge(_OUTLINE)
 
     def merge(self, selection: Selection) -> Any:
@@ -120,7 +119,7 @@ class ComposeDocument:
 
     def fail(self, path: KeyPath, problem: str, hint: str = "") -> NoReturn:
         """Raise ComposeFileError for the value at `path`."""
-        raise ComposeFileError(*self.locate(path), problem, hint or FIX_LINE_HINT)
+        raise ComposeFileError(*self.locate(path), problem, hint)
 
 
 def _service_at(path: KeyPath) -> str | None:
@@ -133,7 +132,7 @@ def _read_documents(name: str, text: str, environment: Mapping[str, str] | None)
     try:
         roots = parse_documents(text)
     except YamlError as error:
-        raise ComposeFileError(name, error.line, error.problem, error.hint or FIX_LINE_HINT) from None
+        raise ComposeFileError(name, error.line, error.problem, error.hint) from None
     parts = []
     characters = 0
     for root in roots:
@@ -141,7 +140,7 @@ def _read_documents(name: str, text: str, environment: Mapping[str, str] | None)
             parts.append(_YamlDocument(root, name, environment, characters))
             characters = parts[-1].characters
         elif root.value != "":
-            raise ComposeFileError(name, root.start_mark.line + 1, _NO_COMPOSE_FILE, FIX_LINE_HINT)
+            raise ComposeFileError(name, root.start_mark.line + 1, _NO_COMPOSE_FILE, "")
     return parts
 
 
@@ -189,7 +188,7 @@ class _YamlDocument:
         return len(path), entry
 
     def _fail(self, line: int, problem: str, hint: str = "") -> NoReturn:
-        raise ComposeFileError(self.name, line, problem, hint or FIX_LINE_HINT)
+        raise ComposeFileError(self.name, line, problem, hint)
 
     def _convert(self, node: yaml.Node, path: KeyPath) -> Any:
         """Convert a YAML node to Python data, and substitute its variables."""

@@ -16,8 +16,8 @@ from typing import Literal, get_args
 
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.advice import format_command
-from votesync_cli.cluster.project.compose.document import FIX_LINE_HINT, FLATTEN_HINT, ComposeDocument
-from votesync_cli.cluster.project.compose.hand_written import find_start_obstacle, has_unlinked_custom_nodes
+from votesync_cli.cluster.project.compose.document import FLATTEN_HINT, ComposeDocument
+from votesync_cli.cluster.project.compose.hand_written import find_start_obstacle, mark_custom_nodes
 from votesync_cli.cluster.project.compose.ignored_keys import notes_on_service
 from votesync_cli.cluster.project.compose.images import mark_images
 from votesync_cli.cluster.project.compose.parser import is_active, read_service
@@ -25,6 +25,7 @@ from votesync_cli.cluster.project.compose.regeneration import advise_on_invalid_
 from votesync_cli.cluster.project.compose.sources import UTF16_BOMS, ComposeSources, normalize_newlines, read_bytes
 from votesync_cli.cluster.project.compose.validation import check_nodes, check_services, unknown_variables
 from votesync_cli.cluster.project.compose.variables import UnsetVariable, substitute_variables
+from votesync_cli.cluster.project.node_kinds import decide_node_kind
 from votesync_cli.cluster.project.node_source import hash_files, read_source
 from votesync_cli.cluster.project.old_versions import add_version_guard
 from votesync_cli.cluster.project.services import (
@@ -111,7 +112,7 @@ def render(spec: ClusterSpec, *, is_exposed: bool = False, is_compacted: bool = 
     if is_compacted or spec.keep == "recent" or spec.generation > 0:
         settings = add_version_guard(settings)
     per_node = ["ID", "PORT", "CLUSTER_PORT"]  # the variables that differ from node to node
-    if spec.has_custom_nodes:
+    if spec.has_links:
         environments = [spec.custom_node_environment(node) for node in range(spec.nodes)]
     else:
         environments = [spec.node_environment(node) for node in range(spec.nodes)]
@@ -132,7 +133,7 @@ def render(spec: ClusterSpec, *, is_exposed: bool = False, is_compacted: bool = 
         node_command=spec.node_command,
         node_environment={name: value for name, value in environments[0].items() if name not in per_node},
         client_environment={name: value for name, value in spec.client_environment(0).items() if name != "ID"},
-        links=spec.links_environment() if spec.has_custom_nodes else None,
+        links=spec.links_environment() if spec.has_links else None,
         nodes=[(node_service_name(node), {name: env[name] for name in per_node}) for node, env in enumerate(environments)],
         clients=[(client_service_name(client), node_service_name(client % spec.nodes), str(client)) for client in clients],
     )
@@ -176,7 +177,7 @@ def load(sources: ComposeSources, project: str | None = None, text: str | None =
         built = mark_images(source, _build_project(source, sources, name, environment))
         return _add_source_hash(_disable_faults_if_exposed(built))
     except ComposeFileError as error:
-        if error.hint == FIX_LINE_HINT and error.file == sources.main.name:  # `generate` rewrites only the first file
+        if not error.has_own_hint and error.file == sources.main.name:  # `generate` rewrites only the first file
             error.hint = advise_on_invalid_line(sources.main, texts[0])
         raise
 
@@ -249,16 +250,18 @@ def _build_project(
     by_name = {service: read_service(source, service, sources.directory, environment, obstacles) for service in active}
     services = [service for service in by_name.values() if service is not None]
     others = tuple(service for service in active if by_name[service] is None)
-    is_hand_written = has_unlinked_custom_nodes(services, source.settings)
-    if obstacles and not is_hand_written:
+    kind = decide_node_kind(services, source.settings, sources.directory / STATE_DIR_NAME)
+    services = mark_custom_nodes(services, kind, sources.directory)
+    is_ours_to_start = kind.has_admin_socket  # the others are checked only when they are started
+    if obstacles and is_ours_to_start:
         raise obstacles[0]
     check_nodes(source, services)
-    if not is_hand_written:
+    if is_ours_to_start:
         check_services(source, services, others)
     notes = [sources.note, *_notes_on_services(source, services, others, sources.directory)]
     notes += _notes_on_file(source, name, others)
     notes.append(describe_other_services(others))
-    start_obstacle = find_start_obstacle(source, services, others, obstacles) if is_hand_written else None
+    start_obstacle = None if is_ours_to_start else find_start_obstacle(source, services, others, obstacles)
     if start_obstacle is not None:  # the notes are about a start, and would bury the reason why there is none
         notes = [sources.note]
     services.sort(key=lambda service: (_ROLES.index(service.role), service.id))
@@ -273,7 +276,7 @@ def _build_project(
         inactive_services=tuple(service for service in source.data["services"] if service not in by_name),
         overrides=sources.files[1:],
         converts_windows_paths=environment.get("COMPOSE_CONVERT_WINDOWS_PATHS", "").lower() in _TRUE,
-        is_hand_written=is_hand_written,
+        node_kind=kind,
         start_obstacle=start_obstacle,
     )
 

@@ -1,55 +1,71 @@
-"""Recognizes a compose file whose nodes are the user's and have no `links` service, and finds what only Compose can start."""
+"""Finds out what of a compose file is the user's: which programs, which directories, and what only Compose can start."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from pathlib import Path
 
-from votesync_cli.cluster.project.compose.document import FIX_LINE_HINT, ComposeDocument
+from node_runtime.file_system import is_inside
+from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.parser import CLUSTER_SERVICE, collect_error
-from votesync_cli.cluster.project.compose.validation import COMPOSE_HINT, check_hand_written_services
-from votesync_cli.cluster.project.own_records import has_run_own_node
-from votesync_cli.cluster.project.services import IMAGE_REPOSITORY, Service
+from votesync_cli.cluster.project.compose.validation import find_hand_written_problems
+from votesync_cli.cluster.project.node_kinds import names_runtime
+from votesync_cli.cluster.project.services import NodeKind, Service
 from votesync_cli.errors import ComposeFileError
 
 # Without these keys, a node would run another program, or have other names, neighbors or files.
 KEYS_FOR_COMPOSE = ("entrypoint", "network_mode", "networks", "links", "volumes_from")
 
 
-def has_unlinked_custom_nodes(services: Sequence[Service], settings: Mapping[str, Any]) -> bool:
-    """Return whether the nodes are the user's own, and connect to each other directly. `settings` is `x-votesync`."""
-    if any(service.role == "links" for service in services):
+def mark_custom_nodes(services: Sequence[Service], kind: NodeKind, directory: Path) -> list[Service]:
+    """Return the services of the project in `directory`, with what is known of the nodes that run a program of the user's."""
+    marked = []
+    for service in services:
+        if service.role == "node" and not kind.keeps_journals and not names_runtime(service.command):
+            marked.append(replace(service, runs_votesync=False, owns_data_dir=_owns_data_dir(service, services, directory)))
+        else:
+            marked.append(service)
+    return marked
+
+
+def _owns_data_dir(node: Service, services: Sequence[Service], directory: Path) -> bool:
+    """Return whether a node declares a DATA_DIR that it can write, and that has nothing else which the file names."""
+    mount = node.find_mount(node.environment.get("DATA_DIR", ""))
+    data_dir = node.mounted_data_dir
+    if mount is None or mount.read_only or data_dir is None or data_dir.is_file():
         return False
-    if "nodes" in settings:  # votesync has generated the file, and has recorded for which program
-        return bool(settings.get("node") or settings.get("node_image"))
-    nodes = [service for service in services if service.role == "node"]
-    return bool(nodes) and not any(map(_runs_votesync, nodes))
+    other_paths = [directory, *(each.source for each in node.volumes if each is not mount)]
+    other_paths += [path for service in services for path in _list_named_paths(service, is_node_itself=service is node)]
+    return not any(is_inside(path, data_dir) for path in other_paths)
+
+
+def _list_named_paths(service: Service, *, is_node_itself: bool) -> Iterator[Path]:
+    if service.build is not None:
+        yield service.build.context
+    if service.shared_dir is not None:
+        yield service.shared_dir
+    if not is_node_itself and service.mounted_data_dir is not None:
+        yield service.mounted_data_dir
 
 
 def find_start_obstacle(
     source: ComposeDocument, services: Sequence[Service], others: Sequence[str], unread: Sequence[ComposeFileError]
 ) -> ComposeFileError | None:
-    """Return why `up` cannot start these services as Compose would, or None. `unread` is what the parser has left out."""
-    only_for_compose = list(unread)
-    # If all nodes have a data directory, every release starts them, with a note about the keys that it ignores.
-    if any(service.role == "node" and service.data_dir is None for service in services):
+    """Return why votesync itself cannot start these services as Compose would, or None.
+
+    `unread` is what the parser has left out.
+    """
+    limits = list(unread)
+    # If all nodes have a mount at /data, every release starts them, with a note about the keys that it ignores.
+    if any(service.role == "node" and service.mounted_data_dir is None for service in services):
         for service in services:
-            with collect_error(only_for_compose):
+            with collect_error(limits):
                 _check_supported_keys(source, service)
-    if only_for_compose:
-        first = only_for_compose[0]
-        first.hint = f"{'Change that line.' if first.hint == FIX_LINE_HINT else first.hint} {COMPOSE_HINT}"
-        return first
-    try:
-        check_hand_written_services(source, services, others)
-    except ComposeFileError as error:
-        return error
-    return None
-
-
-def is_left_to_compose(obstacle: ComposeFileError) -> bool:
-    """Return whether a start obstacle is a limit of `up`, and no mistake in the file."""
-    return obstacle.hint.endswith(COMPOSE_HINT)
+    for limit in limits:
+        limit.is_left_to_compose = True
+    # What was not read may be the reason for the other problems, so it comes first.
+    return next(iter(limits or find_hand_written_problems(source, services, others)), None)
 
 
 def _check_supported_keys(source: ComposeDocument, service: Service) -> None:
@@ -58,13 +74,3 @@ def _check_supported_keys(source: ComposeDocument, service: Service) -> None:
     for key in KEYS_FOR_COMPOSE:
         if key in raw and (key != "networks" or any(name != "default" for name in raw[key] or ())):
             source.fail(("services", service.name, key), f"{service.name}: votesync ignores `{key}`, so it cannot start it.")
-
-
-def _runs_votesync(node: Service) -> bool:
-    """Return whether the file says that a node is votesync's, or the node has recorded that it is."""
-    if any("node_runtime" in word for word in node.command):
-        return True
-    if not node.command and node.image.startswith(f"{IMAGE_REPOSITORY}:"):
-        return True
-    has_own_feature = "TLS_CERT" in node.environment or node.environment.get("FILE") == "copies"  # the contract has neither
-    return has_own_feature or has_run_own_node(node)

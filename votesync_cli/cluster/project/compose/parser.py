@@ -21,7 +21,8 @@ from votesync_cli.cluster.project.compose.limits import MAX_PORTS
 from votesync_cli.cluster.project.compose.ports import parse_ports
 from votesync_cli.cluster.project.compose.scalars import format_scalar
 from votesync_cli.cluster.project.compose.sources import read_env_file
-from votesync_cli.cluster.project.services import Build, Healthcheck, Logging, Mount, Port, Role, Service, role_of_command
+from votesync_cli.cluster.project.node_kinds import role_of_command
+from votesync_cli.cluster.project.services import Build, Healthcheck, Logging, Mount, Port, Role, Service
 from votesync_cli.durations import parse_duration
 from votesync_cli.errors import ComposeFileError, VotesyncError
 
@@ -271,7 +272,7 @@ def read_service(
             fields.fail("votesync does not read `extends`", "extends", hint=FLATTEN_HINT)
         build = _read_build(fields, directory, environment)
     simple["image"] = simple["image"] or f"{environment['COMPOSE_PROJECT_NAME']}-{name}"
-    mounts = _read_mounts(fields, directory, environment, obstacles)
+    mounts, other_volumes = _read_mounts(fields, directory, environment, obstacles)
     variables = _read_environment(fields, directory, environment)
     command = simple.pop("command") or ()
     return Service(
@@ -282,6 +283,7 @@ def read_service(
         environment=variables,
         build=build,
         volumes=tuple({mount.target: mount for mount in mounts}.values()),
+        other_volumes=tuple(other_volumes),
         ports=_read_ports(fields),
         labels={key: value or "" for key, value in fields.pairs("labels").items()},
         healthcheck=_read_healthcheck(fields.inner("healthcheck")),
@@ -343,8 +345,11 @@ def _env_files(fields: _Fields, directory: Path, environment: Mapping[str, str])
 
 def _read_role(fields: _Fields, directory: Path, environment: Mapping[str, str]) -> Role | None:
     """Return the role of votesync's program that a service runs, "node" for any program with ID and PEERS, or else None."""
-    names_votesync = "node_runtime" in str(fields.raw.get("command"))  # the syntax of other commands is not checked
-    if names_votesync and (role := role_of_command(fields.get("command", _parse_command) or ())):
+    try:
+        command = fields.get("command", _parse_command) or ()
+    except ComposeFileError:  # reported later, if the service is one of the cluster's
+        command = tuple(re.findall(r"\w+", str(fields.raw["command"])))
+    if role := role_of_command(command):
         return role
     variables = set(fields.pairs("environment"))
     with contextlib.suppress(VotesyncError):  # reported later, if the service is a node
@@ -448,13 +453,17 @@ def _read_depends_on(fields: _Fields, environment: Mapping[str, str]) -> dict[st
 
 def _read_mounts(
     fields: _Fields, directory: Path, environment: Mapping[str, str], obstacles: list[ComposeFileError]
-) -> list[Mount]:
-    """Return the directories of this machine that a service mounts. Any other volume adds an error to `obstacles`."""
+) -> tuple[list[Mount], list[str]]:
+    """Return the directories of this machine that a service mounts, and its other volumes, which are `obstacles`."""
     mounts = []
+    others = []
     for index, item in enumerate(fields.items("volumes", lambda item: item)):
-        with collect_error(obstacles):
+        try:
             mounts.append(fields.convert(lambda value: _parse_mount(value, directory, environment), item, "volumes", index))
-    return mounts
+        except ComposeFileError as error:
+            obstacles.append(error)
+            others.append(str(item.get("source") or item.get("target")) if isinstance(item, dict) else str(item))
+    return mounts, others
 
 
 def _parse_mount(value: Any, directory: Path, environment: Mapping[str, str]) -> Mount:

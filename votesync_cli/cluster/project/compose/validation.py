@@ -13,6 +13,7 @@ from node_runtime.errors import ConfigError
 from node_runtime.file_system import identify_path
 from node_runtime.protocol.config import TUNABLES, Address, LinksConfig, LoadConfig, NodeConfig, format_peers, parse_peers
 from votesync_cli.cluster.project.compose.document import ComposeDocument
+from votesync_cli.cluster.project.compose.parser import collect_error
 from votesync_cli.cluster.project.services import Service
 from votesync_cli.cluster.project.spec import CLIENT_VARIABLES
 from votesync_cli.errors import ComposeFileError
@@ -27,13 +28,11 @@ _OTHER_CLIENT_VARIABLES = (
     " ANSWER_TIMEOUT"
 )
 _LINKS_VARIABLES = "NODES PEERS LINKS DATA_DIR FAULTS PROBE LOGS"
-_VARIABLES = {
+VARIABLES = {
     "node": {*_OTHER_NODE_VARIABLES.split(), *TUNABLES},
     "client": {*_OTHER_CLIENT_VARIABLES.split(), *CLIENT_VARIABLES.values()},
     "links": {*_LINKS_VARIABLES.split()},
 }
-
-COMPOSE_HINT = "Or start the nodes with `docker compose up --build -d`; votesync's other commands work with them."
 
 LinkAddresses = Mapping[tuple[int, int], Address]  # (from, to) -> the address that the link listens on
 T = TypeVar("T", NodeConfig, LoadConfig, LinksConfig)
@@ -54,26 +53,38 @@ def check_nodes(source: ComposeDocument, services: Sequence[Service]) -> None:
         raise NoNodeService(*source.locate(("services",)), "the file has no node service.", hint)
     _check_unique(source, nodes, "ID")
     for node in nodes:
-        if node.is_custom_node and not (node.client_port.isdecimal() and 0 < int(node.client_port) < 1 << 16):
+        if not node.runs_votesync and not (node.client_port.isdecimal() and 0 < int(node.client_port) < 1 << 16):
             _fail(source, node, "PORT", f"PORT cannot be {node.client_port!r}", "It must be a whole number from 1 to 65535.")
 
 
-def check_hand_written_services(source: ComposeDocument, services: Sequence[Service], others: Sequence[str]) -> None:
-    """Check that nodes of the user's would find each other and one shared file. Their other variables are their own.
-
-    Raises: ComposeFileError for the first problem.
-    """
+def find_hand_written_problems(
+    source: ComposeDocument, services: Sequence[Service], others: Sequence[str]
+) -> list[ComposeFileError]:
+    """Return why nodes of the user's may not find each other or one shared file. Their other variables are their own."""
     nodes = [service for service in services if service.role == "node"]
+    mistakes: list[ComposeFileError] = []
+    limits: list[ComposeFileError] = []
     for node in nodes:
-        _check_own_peers(source, node, nodes)
-        if node.shared_dir is None:
-            _fail_without_mount(source, node, "SHARED_DIR", node.environment.get("SHARED_DIR", "/shared"))
-        _check_same_shared_dir(source, node, nodes[0])
-    _check_dependencies(source, services, others)
+        with collect_error(mistakes):
+            _check_own_peers(source, node, nodes, limits)
+        if node.shared_dir is None:  # it may be a named volume, or come from `extends`
+            with collect_error(limits):
+                _fail_without_mount(source, node, "SHARED_DIR", node.environment.get("SHARED_DIR", "/shared"))
+        elif nodes[0].shared_dir is not None:
+            with collect_error(mistakes):
+                _check_same_shared_dir(source, node, nodes[0])
+    with collect_error(limits):  # the service may come from `include`
+        _check_dependencies(source, services, others)
+    for limit in limits:
+        limit.is_left_to_compose = True
+    return mistakes + limits
 
 
-def _check_own_peers(source: ComposeDocument, node: Service, nodes: Sequence[Service]) -> None:
-    """Check that each entry of PEERS leads to the node with that ID. A PEERS in another syntax is the node's own business."""
+def _check_own_peers(source: ComposeDocument, node: Service, nodes: Sequence[Service], limits: list[ComposeFileError]) -> None:
+    """Check that each entry of PEERS leads to the node with that ID. A PEERS in another syntax is the node's own business.
+
+    A name that is not the service's may be a `container_name` or an alias, which only Compose gives. It is added to `limits`.
+    """
     try:
         peers = parse_peers("PEERS", node.environment.get("PEERS", ""))
     except ConfigError:
@@ -86,9 +97,10 @@ def _check_own_peers(source: ComposeDocument, node: Service, nodes: Sequence[Ser
         port = other.environment.get("CLUSTER_PORT") or str(address.port)
         has_name = other is node or address.host in (other.name, *other.aliases)
         problem = f"PEERS says that node {peer} is at {address}, but it is at {other.name}:{port}"
-        if not has_name:  # it may be a `container_name` or a `hostname`, which only Compose gives to a container
-            _fail(source, node, "PEERS", problem, f"Use the name of the service. {COMPOSE_HINT}")
-        if port != str(address.port):
+        if not has_name:
+            with collect_error(limits):
+                _fail(source, node, "PEERS", problem, "Use the name of the service.")
+        elif port != str(address.port):
             _fail(source, node, "PEERS", problem)
 
 
@@ -124,9 +136,9 @@ def _check_dependencies(source: ComposeDocument, services: Sequence[Service], ot
 
 def unknown_variables(service: Service) -> list[str]:
     """Return the variables of a service that have no effect."""
-    if service.is_custom_node:
+    if not service.runs_votesync:
         return []
-    return [name for name in service.environment if name not in _VARIABLES[service.role]]
+    return [name for name in service.environment if name not in VARIABLES[service.role]]
 
 
 def _fail(source: ComposeDocument, service: Service, variable: str, problem: str, hint: str = "") -> NoReturn:

@@ -17,7 +17,7 @@ REFUSAL = b'{"ok":false}\n'
         ([b'{"ok":true,"role":"voter"}\n', b'{"ok":true,"last_seq":0}\n'], {"role": "voter", "healthy": True, "why": ""}),
         ([REFUSAL, b'{"ok": true, "last_seq": 0}\r\n'], {"healthy": True, "why": ""}),
         ([None, b'{"ok":true,"last_seq":0}\n'], {"healthy": True, "why": ""}),
-        ([REFUSAL, b'{"ok":false,"retry":true}\n'], {"healthy": False, "why": REDIRECTS}),
+        ([REFUSAL, b'{"ok":false,"retry":true}\n'], {"healthy": False, "why": REDIRECTS, "redirects": True}),
         ([b"committed"], {"healthy": False, "why": SPEAKS_TEXT}),
         ([REFUSAL, b"[1]\n"], {"healthy": False, "why": "its reply to a client is not a JSON object"}),
         ([None, None], {"healthy": False, "why": "it closes a client's connection without an answer"}),

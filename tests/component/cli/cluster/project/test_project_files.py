@@ -19,7 +19,7 @@ from tests.support.projects import generated
 from tests.support.stopped_cluster import OUTPUT, has_run
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.docker.build_context import find_shared_name
-from votesync_cli.cluster.project import journals, project_files, services
+from votesync_cli.cluster.project import journals, project_files, removal, services
 from votesync_cli.cluster.project.state import Intent, ProjectState
 from votesync_cli.commands.options import ClusterOptions
 from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
@@ -135,21 +135,48 @@ def test_a_minority_does_not_wait_for_a_majority_that_nobody_starts(tmp_path):
 
 def test_without_journals_a_cluster_starts_with_any_number_of_nodes(tmp_path):
     journals.record_member_count(draft(tmp_path, 5))
-    journals.clear_member_count(draft(tmp_path, 5))
+    removal.clear_member_count(draft(tmp_path, 5))
     assert "first" not in draft(tmp_path, 2).settings
 
 
-def test_a_fresh_start_moves_everything_and_deletes_nothing(project):
+def start_fresh(project):
+    removal.start_fresh(project, removal.plan_fresh_start(project))
+
+
+def test_a_fresh_start_moves_everything_and_deletes_nothing(project, capsys):
     has_run(project)
     (project.shared_dir / "history").mkdir()
     (project.shared_dir / "history" / "client_1.jsonl").write_bytes(b"{}")
     before = sorted(path.read_bytes() for path in find_files(project.directory, "**/*") if path.is_file())
-    notes = journals.move_aside(project, "20260101T000000Z")
-    assert "Moved shared_data/output.txt to shared_data/output-20260101T000000Z.txt." in notes
+    start_fresh(project)
+    (moved,) = re.findall(r"Moved shared_data/output.txt to (shared_data/output-\w+.txt)\.", capsys.readouterr().err)
     after = sorted(path.read_bytes() for path in project.directory.rglob("*") if path.is_file())
     assert after == before
-    assert (project.shared_dir / "output-20260101T000000Z.txt").read_bytes() == OUTPUT
+    assert (project.directory / moved).read_bytes() == OUTPUT
     assert diagnose(project).state is diagnose(generated(project.directory, 5)).state is ProjectState.NEW
+
+
+def test_a_fresh_start_that_cannot_move_everything_moves_nothing(project):
+    has_run(project)
+    moves = removal.plan_fresh_start(project)
+    _, last_target = moves[-1]
+    (last_target / "taken").mkdir(parents=True)
+    with pytest.raises(EnvironmentFault, match="Cannot move"):
+        removal.start_fresh(project, moves)
+    assert all(source.exists() for source, _ in moves)
+
+
+@pytest.mark.parametrize("name", ["src", "shared_data/notes.txt", "shared_data", ".votesync", ".votesync/../src", "."])
+def test_nothing_but_the_data_of_the_cluster_is_moved_or_deleted(project, name):
+    has_run(project)
+    (project.directory / "src").mkdir()
+    (project.shared_dir / "notes.txt").write_text("mine")
+    path = project.directory / name
+    with pytest.raises(CheckFailed, match="more than the cluster's data"):
+        removal.delete_data(project, path)
+    with pytest.raises(CheckFailed, match="more than the cluster's data"):
+        removal.move_data(project, path, project.directory.parent / "moved")
+    assert path.exists()
 
 
 def test_a_fresh_start_with_fewer_nodes_leaves_nothing_of_the_others(tmp_path):
@@ -157,19 +184,19 @@ def test_a_fresh_start_with_fewer_nodes_leaves_nothing_of_the_others(tmp_path):
     copy = tmp_path / "shared_data" / "node_4" / OUTPUT_NAME
     copy.parent.mkdir()
     copy.write_bytes(b"a copy from before")
-    journals.move_aside(generated(tmp_path, 3), "20260101T000000Z")
+    start_fresh(generated(tmp_path, 3))
     assert list((tmp_path / ".votesync" / "data").iterdir()) == [], "a node that joins later starts with an empty journal"
     assert not copy.exists()
 
 
 def test_the_journals_of_nodes_that_are_not_in_the_file_any_more_are_removed_too(tmp_path):
     has_run(generated(tmp_path, 5))
-    assert len(journals.remove_journals(generated(tmp_path, 3))) == 5
+    assert len(removal.remove_journals(generated(tmp_path, 3))) == 5
 
 
 def test_another_journal_may_take_the_place_of_a_retired_one_though_somebody_removed_the_marks(project):
     """Without a mark, the new node would take itself for a first member, and could not be invited."""
-    journals.retire_journal(project, "node_2", 2)
+    removal.retire_journal(project, "node_2", 2)
     assert (project.shared_dir / MARKER_DIR / project.cluster / "node_2").read_bytes() == REPLACED_MARKER
 
 
@@ -197,7 +224,7 @@ def test_another_cluster_on_the_same_journals_is_reported(project):
 def test_a_fresh_start_without_files_is_silent(project):
     for node in project.nodes:
         node.data_dir.mkdir(parents=True, exist_ok=True)  # as `generate` makes them
-    assert journals.move_aside(project, "20260101T000000Z") == ()
+    assert removal.plan_fresh_start(project) == []
 
 
 def test_git_leaves_the_keys_and_journals_alone(tmp_path):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from votesync_cli.cluster.engines.context import lines_from_chunks
+from votesync_cli.cluster.engines.log_files import lines_from_chunks
 
 
 @pytest.mark.parametrize("end", [b"", b"\n"])

@@ -20,8 +20,8 @@ CHOICES = [
         {"other_engine": "docker"},
         {"other_user": ""},
         {"is_recovery_unfinished": True},
-        {"has_custom_nodes": True},
-        {"has_custom_nodes": True, "is_written_by_votesync": True},
+        {"keeps_journals": False},
+        {"keeps_journals": False, "is_written_by_votesync": True},
     ],
     [{}, {"is_saved": False}, {"generation_hint": "Set GENERATION."}],
     [{}, {"has_services": True}, {"has_services": True, "healthy": (0,)}],
@@ -69,7 +69,7 @@ def test_a_lesser_problem_never_hides_a_greater_one(decisions):
         is_shared = survey.foreign_data or survey.broken_link or survey.file_in_use
         if survey.other_engine or survey.other_user is not None or is_shared:
             assert diagnosis.prevents(Intent.DISCARD), survey
-        if survey.has_custom_nodes:
+        if not survey.keeps_journals:
             assert diagnosis.prevents(Intent.START) or not survey.is_written_by_votesync, survey
             continue
         would_fork = not survey.has_majority or survey.newer or (survey.file_size and not survey.has_journals)
@@ -83,7 +83,7 @@ def test_a_lesser_problem_never_hides_a_greater_one(decisions):
 def test_invariant_112_only_a_cluster_that_cannot_continue_is_recovered(decisions):
     for survey, diagnosis in decisions:
         if diagnosis.state in RECOVERABLE_STATES:
-            assert not survey.has_custom_nodes, survey
+            assert survey.keeps_journals, survey
             assert not survey.has_majority or survey.newer or not survey.has_journals, survey
             assert survey.file_size >= survey.compacted_bytes, survey
             assert survey.file_size or survey.has_journals, survey
@@ -91,7 +91,7 @@ def test_invariant_112_only_a_cluster_that_cannot_continue_is_recovered(decision
 
 def test_a_project_without_any_problem_is_not_refused(decisions):
     for survey, diagnosis in decisions:
-        is_sound = survey.has_majority and survey.has_journals and survey.members == 3 and not survey.has_custom_nodes
+        is_sound = survey.has_majority and survey.has_journals and survey.members == 3 and survey.keeps_journals
         findings = (survey.other_engine, survey.is_recovery_unfinished, survey.generation_hint, survey.newer, survey.lost)
         if is_sound and not any(findings) and survey.other_user is None and not survey.is_compacted:
             assert not diagnosis.prevents(Intent.APPLY), survey
@@ -121,5 +121,5 @@ def test_every_refusal_offers_a_way_on_that_keeps_the_data(diagnoses):
 
 def test_custom_nodes_are_told_nothing_of_journals_leaders_or_recovery(decisions):
     for survey, diagnosis in decisions:
-        if survey.has_custom_nodes:
+        if not survey.keeps_journals:
             assert not re.search("journal|leader|majority|recover", str(diagnosis)), survey

@@ -12,6 +12,7 @@ from tests.compose.real import ANSWERS, project_directory
 from tests.support.posix import needs_posix_paths, needs_symlinks
 from votesync_cli.cluster.project.compose.file import load
 from votesync_cli.cluster.project.compose.sources import find_sources
+from votesync_cli.cluster.project.services import DERIVED_FIELDS
 from votesync_cli.durations import parse_duration
 from votesync_cli.errors import ComposeFileError, VotesyncError
 
@@ -49,7 +50,8 @@ def test_a_file_means_what_compose_makes_of_it(tmp_path, name):
     else:
         project = read(directory, environment)
         (service,) = project.services
-        as_json = json.dumps({"project": project.name, **asdict(service)}, default=Path.as_posix)
+        fields = {name: value for name, value in asdict(service).items() if name not in DERIVED_FIELDS}
+        as_json = json.dumps({"project": project.name, **fields}, default=Path.as_posix)
         portable = as_json.replace(tmp_path.as_posix(), "/cases").replace(f'"{tmp_path.drive}/', '"/')
         assert json.loads(portable) == expected_service(answer)
         assert [case.note in note for note in project.notes] == ([True] if case.note else []), project.notes
@@ -159,7 +161,7 @@ def test_a_directory_keeps_the_name_that_it_was_reached_by_and_its_containers(tm
         with contextlib.chdir(place):
             projects[place] = load(find_sources(None, {"PWD": str(place)}))
     assert [project.name for project in projects.values()] == ["real", "link"]
-    assert [project.nodes[0].data_dir for project in projects.values()] == [real / "data", link / "data"]
+    assert [project.nodes[0].mounted_data_dir for project in projects.values()] == [real / "data", link / "data"]
     hashes = {project.nodes[0].config_hash for project in projects.values()}
     assert len(hashes) == 1, "nothing is recreated because somebody came another way"
 

@@ -352,7 +352,7 @@ def test_nodes_that_are_not_votesync_s_own_reach_each_other_through_links(node):
     assert project.links.aliases == ("node-0", "node-1", "node-2")
     assert project.nodes[1].extra_hosts == ("node-1:0.0.0.0",)
     assert project.nodes[1].command == (("python", "my_node.py", "--text", "a $b") if "node" in node else ())
-    assert all(service.is_custom_node for service in project.nodes)
+    assert not any(service.runs_votesync for service in project.nodes)
 
 
 def test_an_emoji_is_written_as_compose_reads_it_and_read_as_released_versions_wrote_it():

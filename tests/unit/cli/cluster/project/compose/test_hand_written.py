@@ -5,6 +5,8 @@ import yaml
 
 from votesync_cli.cluster.project.compose.file import load
 from votesync_cli.cluster.project.compose.sources import find_sources
+from votesync_cli.cluster.project.node_kinds import HAND_WRITTEN
+from votesync_cli.cluster.project.services import BUILT_IN
 from votesync_cli.errors import ComposeFileError
 
 SHARED = "./shared_data:/shared"
@@ -29,12 +31,15 @@ def read(directory, *, variables=None, volumes=(SHARED,), first_id=0, **keys):
         {"variables": {"PEERS": "alpha,beta", "LOGS": "verbose", "FILE": "out.txt", "CLUSTER": "My Cluster"}},
         {"variables": {"PEERS": "1=alpha:6000,2=beta:6000"}, "first_id": 1},
         {"networks": ["default"]},
+        {"variables": {"TLS_CERT": "/shared/mine.pem", "CLUSTER": "/etc"}},
+        {"command": "python3 /app/node_runtime/main.py"},
     ],
 )
 def test_nodes_of_the_user_need_no_data_directory_and_their_variables_are_their_own(tmp_path, changes):
     project = read(tmp_path, **changes)
     project.require_startable()
-    assert project.has_custom_nodes
+    assert project.node_kind is HAND_WRITTEN
+    assert project.cluster == "votesync"
     assert [node.name for node in project.nodes] == ["alpha", "beta"]
     assert project.other_services == ("writer",)
     assert project.output == tmp_path / "shared_data" / "output.txt"
@@ -51,7 +56,7 @@ def test_nodes_of_the_user_need_no_data_directory_and_their_variables_are_their_
         ({"build": "https://example.org/node.git"}, "only from a directory", True),
         ({"variables": {"PEERS": "0=node-a:6000,1=node-b:6000"}}, "at node-b:6000, but it is at beta:6000", True),
         ({"variables": {"CLUSTER_PORT": 7000}}, "but it is at alpha:7000", False),
-        ({"volumes": ()}, "no volume is mounted", False),
+        ({"volumes": ()}, "no volume is mounted", True),
         ({"volumes": ("./shared{id}:/shared",)}, "shared directory differs", False),
     ],
 )
@@ -73,7 +78,7 @@ def test_nodes_that_the_releases_started_despite_an_ignored_key_still_start(tmp_
     "keys", [{"command": "python -m node_runtime node"}, {"command": "sh -c 'python -m node_runtime node'"}]
 )
 def test_a_hand_written_file_may_run_the_built_in_node(tmp_path, keys):
-    assert not read(tmp_path, volumes=(SHARED, DATA), **keys).has_custom_nodes
+    assert read(tmp_path, volumes=(SHARED, DATA), **keys).node_kind is BUILT_IN
     with pytest.raises(ComposeFileError, match="DATA_DIR"):
         read(tmp_path, **keys)
 
@@ -97,4 +102,24 @@ def test_only_its_own_records_show_that_an_unknown_image_runs_the_built_in_node(
     for name, content in files.items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_bytes(content)
-    assert read(tmp_path, volumes=volumes).has_custom_nodes != is_built_in
+    assert read(tmp_path, volumes=volumes).node_kind is (BUILT_IN if is_built_in else HAND_WRITTEN)
+
+
+@pytest.mark.parametrize(
+    ("data_dir", "volume", "expected"),
+    [
+        ("/data", DATA, "data0"),
+        ("/data/", DATA, "data0"),
+        ("/data/raft", DATA, "data0/raft"),
+        (None, DATA, None),  # not declared
+        ("/data", f"{DATA}:ro", None),
+        ("/data", "./src:/data", None),  # both nodes have it
+        ("/data", ".:/data", None),
+        ("/data/..", DATA, None),
+        ("..", DATA, None),
+        ("/shared", DATA, None),
+    ],
+)
+def test_a_node_has_a_data_directory_only_if_it_declares_one_of_its_own(tmp_path, data_dir, volume, expected):
+    project = read(tmp_path, volumes=(SHARED, volume), variables={"DATA_DIR": data_dir} if data_dir else {})
+    assert project.nodes[0].data_dir == (expected and tmp_path / expected)

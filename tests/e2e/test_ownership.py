@@ -1,0 +1,186 @@
+"""Three laws for a compose project that was written by hand, whatever it mounts and whichever variables it sets.
+
+1. No command changes, moves or deletes a file of the user's.
+2. A command that refuses changes nothing at all.
+3. A command that only reads, starts or stops sends a node nothing, and does not even connect to it.
+"""
+
+import json
+import os
+import random
+import subprocess
+import sys
+
+import pytest
+
+from tests.e2e.docker.docker_cluster import wipe
+from tests.support.cli import ROOT, votesync
+from tests.support.waiting import LIMIT, until
+from votesync_cli.cluster.project.compose.validation import VARIABLES
+from votesync_cli.commands.app import COMMANDS
+
+# It records each connection and each byte, and answers as a node of the assignment's text protocol does.
+NODE = """\
+import os, socket, sys
+server = socket.create_server((os.environ["BIND"], int(os.environ["PORT"])))
+print("listening", flush=True)
+while True:
+    with server.accept()[0] as client, open(os.environ["RECORD"], "ab", 0) as record:
+        record.write(b"connection\\n")
+        try:
+            while data := client.recv(1024):
+                record.write(data)
+                client.sendall(b"committed")
+        except OSError as error:
+            print(error, file=sys.stderr)
+"""
+OUTPUT = f"Container 0 \nMensagem: client 0 time: 368186 - message: 1\n{'#' * 56}\n"
+DECOYS = (
+    "src/faults.json",
+    "src/state",
+    "src/journal/00000001.seg",
+    "conf/peers.json",
+    "single.txt",
+    "shared_data/notes.txt",
+    "shared_data/history/notes.md",
+    "shared_data/node_0/output.txt",
+    "../outside/output.txt",
+)
+DATA_MOUNTS = ("./src:/data", "./src:/data:ro", ".:/data", "../outside:/data", "./single.txt:/data", "./conf:/elsewhere")
+NEEDED_VARIABLES = {"ID", "PEERS", "BIND", "PORT", "CLUSTER_PORT", "SHARED_DIR"}
+
+SILENT_COMMANDS = (
+    "ps",
+    "tail --no-follow",
+    "tail --no-follow --event round",
+    "verify",
+    "file",
+    "access",
+    "explain 1",
+    "timeline",
+    "report --json",
+    "runs",
+    "runs keep",
+    "doctor",
+    "completion bash",
+    "demo",
+    "wait --timeout 1",
+    "up --dry-run",
+    "pause 0",
+    "unpause 0",
+    "stop 0",
+    "start 0",
+    "kill 1",
+    "restart 1",
+    "up",
+    "up --fresh",
+    "up --nodes 4",
+    "generate",
+    "fault delay 0 5ms",
+    "fault heal",
+    "chaos --for 1s --kinds delay",
+    "replace 0",
+    "recover --yes",
+    "grade",
+    "compare",
+)
+ASKING_COMMANDS = (
+    "status --timeout 1",
+    "top --once",
+    "who --timeout 1",
+    "kill leader",
+    "send --timeout 1 hello",
+    "bench --nodes 9",
+)
+WITHOUT_CLUSTER = ("down", "verify", "tail", "up --fresh", "down -v", "recover --yes", "runs prune --keep 0", "down -v")
+CHANGING = ("up", "down", "generate", "replace", "recover", "start", "restart", "fault", "chaos")
+
+
+class Project:
+    """A project with two nodes, which a seed determines. Every fifth has a network of its own, so that `up` may refuse it."""
+
+    def __init__(self, root, seed, engine, image):
+        self.root = root
+        self.directory = root / "project"
+        self.record = root.parent / "record" / "received"
+        self.environment = {"COMPOSE_PROJECT_NAME": f"vst{os.getpid()}-own{seed}"}
+        self.engine = "--engine", engine
+        self.record.parent.mkdir()
+        for name in DECOYS:
+            (self.directory / name).parent.mkdir(parents=True, exist_ok=True)
+            (self.directory / name).write_text(f"the user's {name}\n", "utf-8")
+        (self.directory / "node.py").write_text(NODE, "utf-8")
+        services = self._generate_services(random.Random(seed), seed, image)
+        (self.directory / "compose.yml").write_text(json.dumps({"services": services, "networks": {"lab": {}}}), "utf-8")
+        self.users_files = self.read_files()
+        (self.directory / "shared_data" / "output.txt").write_text(OUTPUT, "utf-8")
+
+    def _generate_services(self, generator, seed, image):
+        foreign_values = (str(self.root / "outside"), "..", "../../conf", "/data", "/data/..", "/")
+        names = sorted(VARIABLES["node"] - NEEDED_VARIABLES - ({"DATA_DIR"} if seed % 2 else set()))
+        variables = {name: generator.choice(foreign_values) for name in names}
+        variables |= {"BIND": "0.0.0.0", "PORT": "5000", "CLUSTER_PORT": "6000", "PEERS": "0=a:6000,1=b:6000"}
+        variables["RECORD"] = str(self.record)
+        volumes = ["./shared_data:/shared", "./node.py:/app/node.py:ro", DATA_MOUNTS[seed % len(DATA_MOUNTS)]]
+        volumes += [f"{self.root / 'outside'}:{self.root / 'outside'}", f"{self.record.parent}:{self.record.parent}"]
+        node = {"image": image, "init": True, "working_dir": "/app", "command": "python3 node.py", "volumes": volumes}
+        if seed % 5 == 0:
+            node["networks"] = ["lab"]
+        return {name: {**node, "environment": {**variables, "ID": number}} for number, name in enumerate("ab")}
+
+    def read_files(self):
+        """Return the content of each file and None for each directory, but for the logs that running nodes write."""
+        paths = [path for path in self.root.rglob("*") if "local" not in path.relative_to(self.root).parts]
+        return {path: path.read_bytes() if path.is_file() else None for path in paths}
+
+    def run(self, line, *, may_ask=False):
+        before = self.read_files()
+        self.record.write_bytes(b"")
+        done = votesync(self.directory, *self.engine, *line.split(), code=None, **self.environment)
+        after = self.read_files()
+        said = f"votesync {line}: {done.stdout}{done.stderr}"
+        assert self.users_files.items() <= after.items(), said
+        assert after == before or done.returncode == 0 or not line.startswith(CHANGING), said
+        assert may_ask or self.record.read_bytes() == b"", said
+        return done
+
+    def open_live_page(self):
+        command = [sys.executable, "-m", "votesync_cli", "live", "--no-open", *self.engine]
+        environment = {**os.environ, **self.environment, "PYTHONPATH": str(ROOT)}
+        self.record.write_bytes(b"")
+        with (self.record.parent / "live").open("w+") as log:
+            process = subprocess.Popen(command, cwd=self.directory, env=environment, stdout=log, stderr=log)
+            until(lambda: log.seek(0) or "http://" in log.read() or process.poll() is not None, "the page is served")
+            process.terminate()
+            process.wait(LIMIT)
+        assert self.record.read_bytes() == b""
+
+
+def test_every_command_is_tried():
+    tried = {line.split()[0] for line in (*SILENT_COMMANDS, *ASKING_COMMANDS, *WITHOUT_CLUSTER, "live")}
+    assert tried == COMMANDS.keys()
+
+
+@pytest.mark.parametrize(("engine", "seed"), [*(("local", seed) for seed in range(12)), ("docker", 6), ("docker", 7)])
+def test_the_files_and_the_nodes_of_the_user_are_left_alone(request, tmp_path, engine, seed):
+    image = request.getfixturevalue("base_image") if engine == "docker" else "python:3.12-slim"
+    project = Project(tmp_path / "home", seed, engine, image)
+    try:
+        project.run("down -v")
+        has_started = project.run("up").returncode == 0
+        assert has_started or seed % 5 == 0
+        for line in SILENT_COMMANDS:
+            project.run(line)
+        if has_started:
+            project.open_live_page()
+            project.run("status --timeout 1", may_ask=True)
+            assert project.record.read_bytes(), "the node records what it receives"
+        for line in ASKING_COMMANDS:
+            project.run(line, may_ask=True)
+        for line in WITHOUT_CLUSTER:
+            project.run(line)
+        assert not has_started or not (project.directory / "shared_data" / "output.txt").exists(), "--fresh has moved it"
+    finally:
+        votesync(project.directory, "down", "--no-keep", *project.engine, code=None, **project.environment)
+        if engine == "docker":
+            wipe(project.environment["COMPOSE_PROJECT_NAME"])
