@@ -31,13 +31,18 @@ that the user hears of it.
 
 Reading is separate, and has the same form: `read_machine` decides without I/O, and `read_blocking` and `read_async` drive it.
 `read_cursor` notices a log that was replaced, `read_file` reads without nodes, and `entries` turns the bytes into entries.
+
+`own_runtime` keeps all of this from importing the `node_runtime` of a standalone project.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from votesync.own_runtime import resolve_module_name
 
+TYPE_CHECKING = False  # not from `typing`, because the command line imports this before it can handle Ctrl-C
 if TYPE_CHECKING:
+    from typing import Any
+
     from node_runtime.client.calls import Closed
     from node_runtime.client.credentials import AccessError
     from node_runtime.client.places import NoClusterError
@@ -83,7 +88,7 @@ def __getattr__(name: str) -> Any:
         raise AttributeError(f"module 'votesync' has no attribute {name!r}")
     from importlib import import_module
 
-    module = import_module(_MODULES.get(name, "votesync.log"))
+    module = import_module(resolve_module_name(_MODULES.get(name, "votesync.log")))
     value = getattr(module, name)
     globals()[name] = value
     return value

@@ -19,6 +19,8 @@ The modules beside the folders are the words that all of them use: `errors`, `re
 
 from __future__ import annotations
 
+import votesync.own_runtime  # noqa: F401 - it has to be in place before any module imports `node_runtime`
+
 TYPE_CHECKING = False  # not from `typing`: Ctrl-C during that import would come before `__main__` can handle it
 if TYPE_CHECKING:
     from typing import Any

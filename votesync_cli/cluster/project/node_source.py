@@ -8,7 +8,8 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-import node_runtime
+from node_runtime import __file__ as _PACKAGE_FILE
+from node_runtime import __version__
 from votesync_cli.errors import EnvironmentFault
 
 DOCKERFILE = "Dockerfile"
@@ -61,7 +62,7 @@ def read_source(directory: Path) -> dict[str, bytes]:
 
 def read_installed_source() -> dict[str, bytes]:
     """Return the files of the installed `node_runtime`, by path."""
-    package = Path(node_runtime.__file__).parent
+    package = Path(_PACKAGE_FILE).parent
     return read_files(package.parent, package.rglob("[!.]*.py"))
 
 
@@ -75,7 +76,7 @@ def find_source_edits(directory: Path | None) -> SourceEdits:
     own = {path: data.splitlines() for path, data in read_source(directory).items()}
     files = tuple(path for path, data in read_installed_source().items() if own.get(path) != data.splitlines())
     version = _VERSION.search(b"\n".join(own.get(f"{PACKAGE}/__init__.py", ())))
-    return SourceEdits(files, is_other_version=version is not None and version[1] != node_runtime.__version__.encode())
+    return SourceEdits(files, is_other_version=version is not None and version[1] != __version__.encode())
 
 
 def hash_files(files: Mapping[str, bytes]) -> str:
