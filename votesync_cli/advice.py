@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from node_runtime import platform
+from votesync_cli.programs import find_compose
 
 # A suggested command in a text: in backticks, or from a colon or an indentation to the end of the line or a wide gap.
 COMMAND_PATTERN = re.compile(r"`votesync [^`]+`|(?:(?<=: )|(?<=  ))votesync(?: \S+)+")
@@ -77,6 +78,19 @@ def format_command_list(steps: Sequence[tuple[str, str]], flags: ProjectFlags | 
     commands = [format_command_line(words, flags) for words, _ in steps]
     width = max(map(len, commands))
     return [f"  {command:<{width}}  {effect}" for command, (_, effect) in zip(commands, steps, strict=True)]
+
+
+def name_compose() -> str:
+    """Return how Compose is called on this machine."""
+    command, _ = find_compose()
+    return " ".join(command) or "docker compose"
+
+
+def format_compose_command(words: str) -> str:
+    """Return a command of Compose in backticks, with the options that select the project."""
+    flags = get_project_flags()
+    options = [f"{name} {quote_word(value)}" for name, value in (("-p", flags.project), ("-f", flags.file)) if value]
+    return f"`{' '.join([name_compose(), *options, words])}`"
 
 
 def add_project_flags(text: str) -> str:

@@ -25,6 +25,7 @@ x-node-environment: &node-environment
 x-client: &client
   <<: *service
   command: ["python3", "client.py"]
+  x-votesync: {role: client}  # lets `votesync up` start it; Compose ignores this line
 
 services:
   cluster_sync_1:

@@ -13,14 +13,14 @@ from node_runtime import platform
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines import selection
-from votesync_cli.cluster.engines.context import compose_file_path, read_project
+from votesync_cli.cluster.engines.context import compose_file_path, find_base_image, read_project
 from votesync_cli.cluster.engines.local.ports import has_wildcard_server, is_port_free
 from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.needed_calls import find_refused_call
-from votesync_cli.cluster.project.spec import CLIENT_PORT, DEFAULT_BASE_IMAGE, PEER_PORT
+from votesync_cli.cluster.project.spec import CLIENT_PORT, PEER_PORT
 from votesync_cli.errors import VotesyncError, importing
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.programs import command_output
+from votesync_cli.programs import find_compose
 from votesync_cli.result import CommandResult, Table, plural
 
 MIN_FREE_BYTES = 512 * 1024 * 1024  # enough for an image, five journals and some reserve
@@ -67,7 +67,7 @@ def doctor(global_options: GlobalOptions) -> CommandResult:
         _check_compose_file(global_options),
     ]
     if global_options.engine == "swarm":
-        checks += _check_hosts()
+        checks += _check_hosts(find_base_image(global_options))
     return summarize_checks(checks)
 
 
@@ -109,9 +109,9 @@ def _check_docker(global_options: GlobalOptions) -> Check:
 
 
 def _check_compose() -> Check:
-    for command in ("docker compose", "docker-compose"):
-        if version := command_output([*command.split(), "version", "--short"], 10):
-            return Check("compose", True, f"{command} {version}", needed=False)
+    command, version = find_compose()
+    if command:
+        return Check("compose", True, f"{' '.join(command)} {version}", needed=False)
     if platform.system_name() in {"Linux", "WSL"}:
         install = "sudo apt install docker-compose-plugin (or docker-compose)"
     else:
@@ -153,12 +153,11 @@ def _check_ports() -> Check:
     return Check("ports", True, detail, needed=False)
 
 
-def _check_hosts() -> list[Check]:
+def _check_hosts(image: str) -> list[Check]:
     """Check for each host of the swarm that the other hosts and this machine can reach its ports."""
     with importing():
         from votesync_cli.cluster.engines.swarm.network_check import check_hosts
 
-    image = os.environ.get("VOTESYNC_BASE_IMAGE") or DEFAULT_BASE_IMAGE
     fix = "Open the port in the firewalls between these hosts: docs/guides/hosts.md lists all that are needed."
     try:
         hosts = check_hosts(image)
@@ -184,5 +183,5 @@ def _check_compose_file(global_options: GlobalOptions) -> Check:
         clients = plural(len(project.other_services), "other service")
     detail = f"{path.name}: {plural(len(project.nodes), 'node')}, {clients}"
     if obstacle is not None:
-        detail += f"; start them with `docker compose up --build -d` ({obstacle.message.rstrip('.')})"
+        detail += f"; only Compose can start them ({obstacle.message.rstrip('.')})"
     return Check("compose file", True, detail)

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import shutil
 from typing import Annotated
 
 import typer
 
-from votesync_cli.advice import format_command_line, quote_word
+from votesync_cli.advice import format_command_line, name_compose, quote_word
 from votesync_cli.cluster.engines.context import in_current_directory
 from votesync_cli.cluster.engines.selection import recorded_engine
 from votesync_cli.cluster.project.compose.sources import FILE_NAMES
@@ -18,7 +17,6 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.draft import draft_compose_file, save_draft, write_compose_file
 from votesync_cli.operations.standalone import check_portable, write_standalone_files
 from votesync_cli.operations.survey import warn_of_unfit_journals
-from votesync_cli.programs import command_output
 from votesync_cli.progress import print_progress
 from votesync_cli.result import Said, plural, shorten_path
 
@@ -75,8 +73,7 @@ def _suggest_next_steps(global_options: GlobalOptions, project: ComposeProject) 
 
 def _format_compose_up(global_options: GlobalOptions, project: ComposeProject) -> str:
     """Return the Compose command that starts this project, in the spelling that this machine has."""
-    has_only_hyphenated = shutil.which("docker-compose") and not command_output(["docker", "compose", "version"])
-    words = ["docker-compose" if has_only_hyphenated else "docker compose"]
+    words = [name_compose()]
     if global_options.project:
         words.append(f"-p {global_options.project}")
     has_several_files = sum((project.directory / name).exists() for name in FILE_NAMES) > 1

@@ -18,7 +18,7 @@ from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, ServiceStat
 from votesync_cli.cluster.engines.context import last_lines, open_project
 from votesync_cli.cluster.engines.node_status import not_working_reason
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL, poll_for, query_in_parallel
-from votesync_cli.cluster.project.services import ComposeProject, Service, describe_other_services
+from votesync_cli.cluster.project.services import DECLARE_CLIENT_HINT, ComposeProject, Service, describe_other_services
 from votesync_cli.commands.options import parse_timeout
 from votesync_cli.errors import Inconclusive, TimedOut
 from votesync_cli.global_options import GlobalOptions
@@ -46,9 +46,8 @@ def wait(global_options: GlobalOptions, timeout: TimeoutOption = None) -> Comman
     with open_project(global_options) as (engine, project):
         if not project.clients and project.other_services:
             raise Inconclusive(
-                f"{project.file.name} has none of votesync's clients to wait for."
-                f" {describe_other_services(project.other_services)}",
-                f"Look at those with `docker compose ps`, or send messages with {format_command('send')}.",
+                f"{project.file.name} has no clients to wait for. {describe_other_services(project.other_services)}",
+                f"{DECLARE_CLIENT_HINT} Or send messages with {format_command('send')}.",
             )
         if not project.clients:
             raise Inconclusive(
@@ -58,12 +57,12 @@ def wait(global_options: GlobalOptions, timeout: TimeoutOption = None) -> Comman
         ended = await_clients(engine, project, deadline)
         failed = [client.service for client in ended if client.exit_code != 0]
         last_output = {name: add_project_flags("".join(last_lines(engine, project, name, 1))) for name in failed}
-        if not project.node_kind.keeps_journals and (resent := sum(map(_count_resent_messages, project.clients))):
+        if not project.node_kind.keeps_journals and (resent := sum(map(_count_resent_messages, project.own_clients))):
             print_progress(
                 f"note: The clients got no answer to {plural(resent, 'message')}, which they sent again, perhaps to another"
                 " node. If your nodes are only slow, raise ANSWER_TIMEOUT in the clients' environment (default: 3 seconds)."
             )
-        return client_summary(ended, last_output)
+        return client_summary(ended, last_output, are_ours=project.own_clients == project.clients)
 
 
 def _count_resent_messages(client: Service) -> int:
@@ -91,7 +90,7 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> l
     reported: set[str] = set()
     has_looked_again = False
     stopped_nodes = StoppedNodes(engine, project)
-    slow = {client.name for client in project.clients if has_default_rate(client.environment)}
+    slow = {client.name for client in project.own_clients if has_default_rate(client.environment)}
     # Each poll inspects every service. Longer pauses in a large cluster leave the processors to its nodes.
     interval = POLL_INTERVAL * max(1, len(project.services) / 10)
     for _ in poll_for(deadline - time.monotonic(), interval):
@@ -141,11 +140,14 @@ def request_full_speed(engine: Engine, project: ComposeProject, names: Sequence[
             print_progress(f"{service.service} continues at its default rate: {problems[service.service]}")
 
 
-def client_summary(clients: Sequence[ServiceState], last_output: Mapping[str, str]) -> CommandResult:
-    """Return a summary, and a line for each client that failed. `last_output` has the last line that each of those wrote."""
+def client_summary(clients: Sequence[ServiceState], last_output: Mapping[str, str], *, are_ours: bool = True) -> CommandResult:
+    """Return a summary, and a line for each client that failed. `last_output` has the last line that each of those wrote.
+
+    Only of votesync's own clients is it known that they exit with 0 when all messages are acknowledged.
+    """
     failed = [client for client in clients if client.exit_code != 0]
     done = len(clients) - len(failed)
-    head = f"{done} of {len(clients)} clients finished{', all their messages acknowledged' if done else ''}."
+    head = f"{done} of {len(clients)} clients finished{', all their messages acknowledged' if done and are_ours else ''}."
     failures = [_describe_failure(client, last_output.get(client.service, "")) for client in failed]
     rows = [{"service": client.service, "exit_code": client.exit_code, "ok": client.exit_code == 0} for client in clients]
     return CommandResult((head, *failures), rows, exit_code=1 if failed else 0)

@@ -22,6 +22,7 @@ from votesync_cli.cluster.project.compose.file import Authorship, authorship, re
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, FILE_NAMES, ComposeSources
 from votesync_cli.cluster.project.first_members import load_project
 from votesync_cli.cluster.project.journals import find_marked_cluster, initial_member_count, is_compacted
+from votesync_cli.cluster.project.old_images import describe_different_images
 from votesync_cli.cluster.project.ownership import record_owner, require_own_data
 from votesync_cli.cluster.project.project_files import (
     chown_to_invoking_user,
@@ -34,13 +35,21 @@ from votesync_cli.cluster.project.project_files import (
     write_file,
 )
 from votesync_cli.cluster.project.recovery import recorded_generation
-from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
-from votesync_cli.cluster.project.spec import MAX_CLUSTER_NAME, OPTIONS, SETTINGS, ClusterSpec, build_spec, flag_of
+from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject, describe_other_services
+from votesync_cli.cluster.project.spec import (
+    BASE_IMAGE_VARIABLE,
+    MAX_CLUSTER_NAME,
+    OPTIONS,
+    SETTINGS,
+    ClusterSpec,
+    build_spec,
+    flag_of,
+)
 from votesync_cli.cluster.project.unmet_options import find_unmet_options
 from votesync_cli.errors import ComposeFileError, EnvironmentFault, UsageError
 from votesync_cli.evidence.runs import store
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations.rendering import render_project, warn_of_different_images
+from votesync_cli.operations.rendering import render_project
 from votesync_cli.operations.standalone import require_source, warn_if_clone_cannot_start
 from votesync_cli.progress import Step, print_progress, report_step
 from votesync_cli.result import plural
@@ -140,8 +149,8 @@ def _comment_on_new_text(
     """Print the notes and warnings for a rendered file. `is_first` is True if the project had none."""
     _print_notes(project)
     _warn_of_overridden_options(project, spec, requested)
-    if is_first:
-        warn_of_different_images(project)
+    if is_first and (warning := describe_different_images(project)):
+        print_progress(warning)
     if spec.first not in (None, spec.nodes) and has_changed:
         warn_if_clone_cannot_start(project)
 
@@ -163,7 +172,7 @@ def _read_unchanged(
     _print_notes(project)
     if not requested:
         return project
-    sizes = {"nodes": len(project.nodes), "clients": len(project.clients)}
+    sizes = {"nodes": len(project.nodes), "clients": len(project.own_clients)}
     spec = _build_spec(global_options, {**stored, **sizes}, requested, invoking_user())
     unmet = _find_unmet_options(project, spec, requested)
     unmet_in_file = unmet
@@ -224,7 +233,7 @@ def _warn_of_unmet_options(project: ComposeProject, names: Collection[str], caus
 def _warn_of_overridden_options(project: ComposeProject, spec: ClusterSpec, requested: Mapping[str, Any]) -> None:
     causes = [file.name for file in project.overrides]
     if spec.standalone and "base_image" in requested:
-        causes.append("VOTESYNC_BASE_IMAGE")
+        causes.append(BASE_IMAGE_VARIABLE)
     if causes and requested:
         _warn_of_unmet_options(project, _find_unmet_options(project, spec, requested), causes)
 
@@ -405,7 +414,7 @@ def _build_spec(
     global_options: GlobalOptions, settings: Mapping[str, Any], requested: Mapping[str, Any], user: tuple[int, int]
 ) -> ClusterSpec:
     """Merge the requested options into the stored settings."""
-    base = os.environ.get("VOTESYNC_BASE_IMAGE")
+    base = compose_sources(global_options).environment.get(BASE_IMAGE_VARIABLE)
     cluster = settings.get("cluster")
     name = cluster if isinstance(cluster, str) else resolve_project_name(global_options)[:MAX_CLUSTER_NAME]
     if base and not (settings.get("standalone") or requested.get("standalone")):  # a standalone file reads the variable itself
@@ -427,4 +436,7 @@ def _working_directory_from(directory: Path) -> str:
 
 def _print_notes(project: ComposeProject) -> None:
     for note in project.notes:
-        print_progress(f"note: {note}")
+        if note not in project.start_notes:
+            print_progress(f"note: {note}")
+    if project.other_services:
+        print_progress(f"note: {describe_other_services(project.other_services)}")

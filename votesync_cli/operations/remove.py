@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from votesync_cli.cluster.engines import selection
@@ -15,6 +15,7 @@ from votesync_cli.cluster.project import journals, removal
 from votesync_cli.cluster.project.ownership import require_own_data
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.state import Intent
+from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.hard_links import separate_runs
@@ -54,6 +55,11 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
     services = sorted(engine.observe(project), key=lambda observed: (observed.role == "node", -observed.id))
     has_nodes = any(service.role == "node" for service in services)
     _report(services, "waiting", "pending")
+    delegate = engine.find_delegate(project) if services else None
+    names = [each.name for each in reversed(project.services) if any(each.name == service.service for service in services)]
+    if delegate is not None and names:
+        _report(services, "stopping", "busy")
+        _try_delegate(delegate.stop, names)
     stop_all(engine, project, services)
     run = None
     if record and has_nodes:
@@ -64,6 +70,8 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
     if volumes:
         for line in engine.discard_remote_data(project):
             print_progress(line)
+    if delegate is not None and names:
+        _try_delegate(delegate.remove, names)
     change_in_parallel(
         services,
         lambda service: engine.remove(project, service.service),
@@ -79,6 +87,14 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
     if has_nodes:
         recorder.drop_run(project, engine.name)
     return RemovalResult([service.service for service in services], others, run)
+
+
+def _try_delegate(action: Callable[[Sequence[str]], None], names: Sequence[str]) -> None:
+    """Let Compose act on services. The engine does whatever is left, so a file that Compose refuses cannot prevent `down`."""
+    try:
+        action(names)
+    except VotesyncError as error:
+        print_progress(f"note: {error.message} Continuing without it.")
 
 
 def _release_journals(engine: Engine, project: ComposeProject) -> None:

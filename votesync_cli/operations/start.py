@@ -107,7 +107,8 @@ def start_cluster(
             removal.discard_recovery_plan(project)
             separate_hard_links(engine, project, before)
         warn_of_other_version(engine, project)
-        steps = plan(project, before, image_ids=_prepare_images(rollout, rollback=rollback) if before else None)
+        image_ids = _prepare_images(rollout, rollback=rollback) if before else None
+        steps = plan(project, before, image_ids=image_ids, outdated=_ask_delegate_for_outdated(engine, project, before))
         rollout.is_upgrade = _changes_version(previous, project, steps) and previous.is_secured == project.is_secured
         recorded_options = {**options, "fresh": True} if fresh else options
         heal_before_update(engine, previous, steps, before)
@@ -130,7 +131,18 @@ def plan_start(engine: Engine, global_options: GlobalOptions, draft: ComposeDraf
     observed = observe_draft(engine, draft, previous_project(global_options, project))
     warn_of_other_version(engine, project)
     image_ids = engine.prepare_images(project, dry_run=True) if observed else None
-    return plan(project, observed, engine.describe_placement(project), image_ids)
+    outdated = _ask_delegate_for_outdated(engine, project, observed)
+    return plan(project, observed, engine.describe_placement(project), image_ids, outdated)
+
+
+def _ask_delegate_for_outdated(engine: Engine, project: ComposeProject, observed: Sequence[ServiceState]) -> set[str]:
+    """Return the services that Compose would recreate, and those which votesync has created without some of their keys."""
+    delegate = engine.find_delegate(project)
+    if delegate is None:
+        return set()
+    incomplete = {service.name for service in project.services if service.has_ignored_keys}
+    incomplete &= {each.service for each in observed if not each.container_facts.is_from_compose}
+    return incomplete.union(delegate.find_outdated([each.service for each in observed]))
 
 
 def observe_draft(engine: Engine, draft: ComposeDraft, previous: ComposeProject) -> Sequence[ServiceState]:

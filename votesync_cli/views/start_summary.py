@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from votesync_cli.advice import format_command, format_command_list, get_project_flags, quote_word
+from votesync_cli.advice import format_command, format_command_list, format_compose_command, get_project_flags, quote_word
 from votesync_cli.cluster.deploy.plan import Operation, effective_operations
 from votesync_cli.cluster.deploy.readiness import agreed_leader
 from votesync_cli.cluster.engines.base import NodeStatus
-from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
+from votesync_cli.cluster.project.services import DECLARE_CLIENT_HINT, OUTPUT_FILE, ComposeProject
 from votesync_cli.operations.start import StartResult
 from votesync_cli.result import CommandResult, Said, Table, plural
 
@@ -61,21 +61,13 @@ def summarize_start(started: StartResult) -> Said:
     if project.insecure_warning:
         lines.append(project.insecure_warning)
     if started.changes and project.leaves_clients_to_compose:
-        lines.append(f"To start the other services too, run `{_format_compose_up(project)}`.")
+        lines.append(DECLARE_CLIENT_HINT)
+        if started.engine == "docker":  # containers could not reach the nodes of another engine
+            names = " ".join(map(quote_word, project.other_services))
+            lines.append(f"To start the other services too, run {format_compose_command(f'up --build -d --no-deps {names}')}.")
     if started.is_new:
         lines += ["Next:", *_format_next_steps(project)]
     return Said("up", "\n".join(lines), facts)
-
-
-def _format_compose_up(project: ComposeProject) -> str:
-    """Return the command with which Compose starts the services that votesync leaves to it, and does not touch the nodes."""
-    flags = get_project_flags()
-    words = ["docker", "compose"]
-    if flags.project is not None:
-        words += ["-p", project.name]
-    if flags.file is not None:
-        words += ["-f", str(flags.file)]
-    return " ".join(map(quote_word, [*words, "up", "--build", "-d", "--no-deps", *project.other_services]))
 
 
 def _format_next_steps(project: ComposeProject) -> list[str]:
@@ -96,7 +88,7 @@ def _format_next_steps(project: ComposeProject) -> list[str]:
 def _describe_duration(project: ComposeProject) -> str:
     """Return a clause that says how long the clients will send, or "" if they have no rate."""
     seconds = 0.0
-    for client in project.clients:
+    for client in project.own_clients:
         try:
             messages = int(client.environment["MESSAGES"])
             rate = float(client.environment.get("RATE") or 0)

@@ -6,7 +6,7 @@ nothing to do, because a client that finished and exited with 0 is left alone.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import groupby
 from typing import Literal
@@ -47,10 +47,12 @@ def plan(
     observed: Iterable[ServiceState],
     placement: Mapping[str, str] | None = None,
     image_ids: Mapping[str, str] | None = None,
+    outdated: Collection[str] = (),
 ) -> tuple[Operation, ...]:
     """Return the operations that turn the observed services into the project's.
 
-    `placement` is from the engine's `describe_placement`, and `image_ids` from its `prepare_images`.
+    `placement` is from the engine's `describe_placement`, and `image_ids` from its `prepare_images`. The `outdated`
+    services are recreated even if votesync itself finds no difference.
     """
     by_name = {existing.service: existing for existing in observed}
     wanted = {service.name for service in project.services}
@@ -66,8 +68,21 @@ def plan(
     image_ids = image_ids or {}
     for service in project.services:
         host = placement.get(service.name, "")
-        operations.append(_plan_service(service, by_name.get(service.name), host, image_ids.get(service.image, "")))
+        existing = by_name.get(service.name)
+        step = _plan_service(service, existing, host, image_ids.get(service.image, ""))
+        if step.kind != "recreate" and service.name in outdated:
+            step = plan_recreation(service, Recreation(Cause.SETTINGS, "Compose would create it differently now"))
+        elif step.kind == "nothing" and _loses_its_node(service, existing, operations):
+            step = plan_recreation(service, Recreation(Cause.CHANGED, "nodes are recreated, which ends its connection"))
+        operations.append(step)
     return tuple(operations)
+
+
+def _loses_its_node(service: Service, existing: ServiceState | None, earlier: Iterable[Operation]) -> bool:
+    """Return whether a running client of the user's, which need not know how to connect again, sees a node being recreated."""
+    if service.role != "client" or service.runs_votesync or existing is None or existing.state != "running":
+        return False
+    return any((step.role, step.kind) == ("node", "recreate") for step in earlier)
 
 
 def plan_recreation(service: Service, recreation: Recreation) -> Operation:
@@ -101,14 +116,15 @@ def _plan_service(service: Service, existing: ServiceState | None, placement: st
     return step("start", f"exited with code {existing.exit_code}")
 
 
-def plan_rollback(done: Sequence[Operation]) -> tuple[Operation, ...]:
+def plan_rollback(done: Sequence[Operation], *, keeps_recreated: bool = False) -> tuple[Operation, ...]:
     """Return the steps that undo exactly `done`, in reverse order.
 
-    Recreated services are removed, since the old ones are gone.
+    Recreated services are removed, since the old ones are gone. With `keeps_recreated`, they are only stopped, because the
+    next service gets its volumes from them.
     """
     opposite: dict[OperationKind, OperationKind] = {
         "create": "remove",
-        "recreate": "remove",
+        "recreate": "stop" if keeps_recreated else "remove",
         "start": "stop",
         "unpause": "pause",
     }

@@ -14,7 +14,7 @@ from votesync_cli.cluster.deploy.fault_hints import prepend_fault_hint
 from votesync_cli.cluster.deploy.membership import transfer_leadership
 from votesync_cli.cluster.deploy.plan import Operation, group_operations, plan_rollback
 from votesync_cli.cluster.deploy.readiness import ClusterProgress, UnmetCondition, unmet_conditions, unrepairable_nodes
-from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, NodeStatus
+from votesync_cli.cluster.engines.base import EXITED_STATES, Delegate, Engine, NodeStatus
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.engines.polling import poll_until
@@ -84,13 +84,24 @@ class Rollout:
         Raises: VotesyncError.
         """
         limit = self.engine.parallel_limit
+        delegate = self.engine.find_delegate(self.project)
         for group in group_operations(steps):
+            own = [step for step in group if delegate is None or step.kind not in {"create", "recreate"}]
             if limit == 1:
-                change_in_parallel(group, self._execute_step, limit, before=self._begin_step, after=self._end_step)
-                continue
-            # All are created before the first one starts, so that no node runs long without its peers.
-            change_in_parallel(group, self._prepare_step, limit, before=self._begin_step, after=self._note_progress)
-            change_in_parallel(group, self._complete_step, limit, before=self._check_deadline, after=self._end_step)
+                change_in_parallel(own, self._execute_step, limit, before=self._begin_step, after=self._end_step)
+            else:  # All are created before the first one starts, so that no node runs long without its peers.
+                change_in_parallel(own, self._prepare_step, limit, before=self._begin_step, after=self._note_progress)
+                change_in_parallel(own, self._complete_step, limit, before=self._check_deadline, after=self._end_step)
+            if delegate is not None and own != group:
+                self._delegate_steps(delegate, [step for step in group if step not in own])
+
+    def _delegate_steps(self, delegate: Delegate, steps: Sequence[Operation]) -> None:
+        for step in steps:
+            self._begin_step(step)
+        self.done += steps  # recorded first, because a failure can leave something to undo
+        delegate.create([step.service for step in steps])
+        for step in steps:
+            self._end_step(step)
 
     def _check_deadline(self, step: Operation) -> None:
         if time.monotonic() > self.deadline:
@@ -119,8 +130,10 @@ class Rollout:
 
     def _prepare_step(self, step: Operation) -> None:
         """Do the part of a step that starts nothing: remove the old service and, if the engine can, create the new one."""
-        if step.kind in {"remove", "recreate"}:
+        if step.kind == "remove":
             self.engine.remove(self.project, step.service)
+        elif step.kind == "recreate":
+            self.engine.remove_for_recreation(self.project, step.service)
         if step.kind in {"remove", "recreate", "create"}:
             self.done.append(step)  # recorded first, because a failed create can leave something to remove
         if step.kind in {"recreate", "create"} and self.engine.parallel_limit > 1:
@@ -220,7 +233,7 @@ class Rollout:
 
     def roll_back(self, *, is_new_project: bool) -> None:
         """Undo this run in reverse order. With `is_new_project`, nothing existed before, so the network is removed too."""
-        steps = plan_rollback(self.done)
+        steps = plan_rollback(self.done, keeps_recreated=self.project.node_kind.is_hand_written)
         restores_services = all(step.kind not in {"recreate", "remove"} for step in self.done)
         if steps:
             print_progress(f"Rolling back {plural(len(steps), 'service')} (--no-rollback keeps them)")

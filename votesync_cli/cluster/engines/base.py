@@ -16,6 +16,7 @@ from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.capabilities import Capabilities
 from votesync_cli.cluster.project.services import BUILT_IN, ComposeProject, Mount, NodeKind, Service
 from votesync_cli.errors import CommandFailed, TimedOut
+from votesync_cli.progress import print_progress
 
 ACTIVE_STATES = frozenset({"running", "restarting", "paused"})  # states of a service that may hold its files
 EXITED_STATES = frozenset({"exited", "dead"})  # states of a service that no longer runs
@@ -145,6 +146,22 @@ class ExecResult:
 LineFilter = Callable[[bytes], bytes]
 
 
+class Delegate(Protocol):
+    """Another program that creates and removes the services of one project in place of the engine. `names` are services."""
+
+    def find_outdated(self, names: Collection[str]) -> Collection[str]:
+        """Return those of these existing services that it would recreate."""
+
+    def create(self, names: Sequence[str]) -> None:
+        """Create and start these services. One that exists is replaced, and keeps its volumes."""
+
+    def remove(self, names: Sequence[str]) -> None:
+        """Remove these services, but not their volumes."""
+
+    def stop(self, names: Sequence[str]) -> None:
+        """Stop these services."""
+
+
 class Engine(Protocol):
     """Runs services. Methods raise only the errors of `votesync_cli.errors`.
 
@@ -164,6 +181,12 @@ class Engine(Protocol):
     def check_start(self, project: ComposeProject) -> None:
         """Refuse a project whose services the engine could not create. Change nothing."""
         project.require_startable()
+        for note in project.start_notes:
+            print_progress(f"note: {note}")
+
+    def find_delegate(self, project: ComposeProject) -> Delegate | None:
+        """Return the program that creates and removes the project's services, if that is not the engine itself."""
+        return None
 
     def prepare(self, project: ComposeProject) -> None:
         """Create what all services need, unless it exists: an image and a network, or ports."""
@@ -248,6 +271,10 @@ class Engine(Protocol):
 
     def remove(self, project: ComposeProject, name: str) -> None:
         """Remove a service and its log, whether it is running or not. Do nothing if it does not exist."""
+
+    def remove_for_recreation(self, project: ComposeProject, name: str) -> None:
+        """Remove a service that is about to be created again, and then has to find its data."""
+        self.remove(project, name)
 
     # --- logs and requests ---
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
-from votesync_cli.advice import format_command
+from votesync_cli.advice import format_command, name_compose
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine, ServiceState, no_such_service_error
 from votesync_cli.cluster.engines.log_files import lines_from_chunks
@@ -18,6 +18,7 @@ from votesync_cli.cluster.project.compose.validation import NoNodeService
 from votesync_cli.cluster.project.first_members import load_project
 from votesync_cli.cluster.project.ownership import require_own_state
 from votesync_cli.cluster.project.services import ComposeProject, Service
+from votesync_cli.cluster.project.spec import BASE_IMAGE_VARIABLE, DEFAULT_BASE_IMAGE
 from votesync_cli.errors import CommandFailed, UsageError, VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
@@ -61,6 +62,15 @@ def warn_of_project_above(global_options: GlobalOptions) -> None:
         print_progress(f"note: Using the project in {sources.directory}, above this directory.")
 
 
+def find_base_image(global_options: GlobalOptions) -> str:
+    """Return the image that VOTESYNC_BASE_IMAGE names, in the environment or in `.env`, or else the default one."""
+    try:
+        environment = compose_sources(global_options).environment
+    except VotesyncError:  # reported by whatever reads the project
+        environment = os.environ
+    return environment.get(BASE_IMAGE_VARIABLE) or DEFAULT_BASE_IMAGE
+
+
 def resolve_project_name(global_options: GlobalOptions) -> str:
     """Return the project's name.
 
@@ -84,7 +94,7 @@ def read_project_or_empty(global_options: GlobalOptions) -> ComposeProject:
     except UsageError as error:
         file = compose_file_path(global_options)
         if isinstance(error, NoNodeService):
-            print_progress(f"note: No service of {file.name} has ID and PEERS, so all of them are left to `docker compose`.")
+            print_progress(f"note: No service of {file.name} has ID and PEERS, so all of them are left to `{name_compose()}`.")
         elif file.exists():
             print_progress(f"{error.message} Continuing without the file.")
         return ComposeProject(name=resolve_project_name(global_options), directory=file.parent, file=file, services=())

@@ -17,8 +17,9 @@ from typing import Any, Literal
 
 from node_runtime.protocol.config import CLUSTER_NAME
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
+from votesync_cli.advice import format_compose_command, name_compose
 from votesync_cli.cluster.project.path_text import encode_resolved_path
-from votesync_cli.cluster.project.spec import node_service_name
+from votesync_cli.cluster.project.spec import DEFAULT_BASE_IMAGE, node_service_name
 from votesync_cli.errors import ComposeFileError, UsageError
 from votesync_cli.result import plural
 
@@ -26,6 +27,7 @@ Role = Literal["links", "node", "client"]
 OUTPUT_FILE = "output.txt"
 JOURNAL_DIR = "journal"  # in a node's data directory
 IMAGE_REPOSITORY = "votesync-node"  # of all images that votesync names
+DECLARE_CLIENT_HINT = "To include a client in `up`, `wait` and `down`, give its service the line `x-votesync: {role: client}`."
 
 # How Docker keeps the vote log of a service. Other drivers drop lines under load, or cannot be read back.
 LOG_DRIVER = "json-file"
@@ -36,7 +38,7 @@ _NEWER_FIELDS = frozenset(
     {"working_dir", "logging", "userns_mode", "disables_healthcheck", "published_up_to", "dockerfile", "stage", "network"}
     | {"aliases", "extra_hosts", "cap_add", "source_hash"}
 )
-DERIVED_FIELDS = "other_volumes", "runs_votesync", "owns_data_dir"  # what votesync knows of a service; no container has them
+DERIVED_FIELDS = "other_volumes", "runs_votesync", "owns_data_dir", "has_ignored_keys"  # no container has these
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,6 +115,11 @@ class Build:
     stage: str = ""
     network: str = ""
 
+    @property
+    def dockerfile_path(self) -> Path:
+        """Where its Dockerfile is."""
+        return self.context / (self.dockerfile or "Dockerfile")
+
 
 @dataclass(frozen=True, slots=True)
 class Logging:
@@ -159,6 +166,7 @@ class Service:
     other_volumes: tuple[str, ...] = ()  # as the file has those that are no directories of this machine
     runs_votesync: bool = True  # False for a program of the user's, to which votesync's defaults do not apply
     owns_data_dir: bool = True  # False if what it has at DATA_DIR may be more than its own data
+    has_ignored_keys: bool = False  # then a container that votesync creates differs from one of Compose
 
     @property
     def display_name(self) -> str:
@@ -184,7 +192,7 @@ class Service:
         configuration = asdict(self, dict_factory=_without_empty_newer_fields)
         for name in "depends_on", *DERIVED_FIELDS:
             del configuration[name]
-        if self.role == "client":
+        if self.role == "client" and self.runs_votesync:
             configuration["environment"] = {
                 name: value for name, value in self.environment.items() if name not in ("NODES", "CLIENTS")
             }
@@ -244,8 +252,10 @@ class ComposeProject:
     node_kind: NodeKind = BUILT_IN
     settings: Mapping[str, Any] = field(default_factory=dict)
     notes: tuple[str, ...] = ()
+    start_notes: tuple[str, ...] = ()  # those of the notes that do not apply if Compose creates the services
     overrides: tuple[Path, ...] = ()
     converts_windows_paths: bool = False  # COMPOSE_CONVERT_WINDOWS_PATHS, from the shell or from `.env`
+    python_image: str = DEFAULT_BASE_IMAGE  # VOTESYNC_BASE_IMAGE, from the same places
     other_services: tuple[str, ...] = ()
     inactive_services: tuple[str, ...] = ()
     with_own_image: frozenset[str] = frozenset()
@@ -263,10 +273,9 @@ class ComposeProject:
             return
         if obstacle.is_left_to_compose:
             remedy = obstacle.hint if obstacle.has_own_hint else "Change that line."
+            command = format_compose_command("up --build -d")
             obstacle = copy.copy(obstacle)
-            obstacle.hint = (
-                f"{remedy} Or start the nodes with `docker compose up --build -d`; votesync's other commands work with them."
-            )
+            obstacle.hint = f"{remedy} Or start the nodes with {command}; votesync's other commands work with them."
         raise obstacle
 
     @property
@@ -283,6 +292,11 @@ class ComposeProject:
     def clients(self) -> tuple[Service, ...]:
         """The client services, by id."""
         return tuple(service for service in self.services if service.role == "client")
+
+    @property
+    def own_clients(self) -> tuple[Service, ...]:
+        """The clients that run votesync's program, without those that the user has declared as clients."""
+        return tuple(client for client in self.clients if client.runs_votesync)
 
     @property
     def links(self) -> Service | None:
@@ -414,7 +428,7 @@ class ComposeProject:
             if service.name == name:
                 return service
         if name in self.other_services:
-            raise UsageError(f"{name} is neither a node nor a client.", "Use `docker compose` for it.")
+            raise UsageError(f"{name} is neither a node nor a client.", f"Use `{name_compose()}` for it.")
         raise UsageError(f"There is no service {name!r} in {self.file.name}.", f"Services: {_abbreviate_names(self.services)}.")
 
     def name_recorded_nodes(self) -> dict[int, str]:
@@ -476,7 +490,7 @@ def describe_other_services(names: Sequence[str]) -> str:
     """Return the sentence with which `up`, `ps` and `down` say that they leave these services alone; empty for none."""
     if not names:
         return ""
-    return f"Left to `docker compose`, as neither node nor client: {', '.join(names)}."
+    return f"Left to `{name_compose()}`, as neither node nor client: {', '.join(names)}."
 
 
 def _without_empty_newer_fields(fields: list[tuple[str, Any]]) -> dict[str, Any]:

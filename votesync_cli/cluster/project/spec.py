@@ -26,6 +26,7 @@ TLS_DIR = "/tls"  # where services see their certificates
 LINKS_SERVICE = "links"  # the name of the service
 MAX_CUSTOM_NODES = 16  # lower than MAX_NODES, because the proxy has a link for each pair of nodes
 MAX_CLUSTER_NAME = 63  # characters
+BASE_IMAGE_VARIABLE = "VOTESYNC_BASE_IMAGE"
 DEFAULT_BASE_IMAGE = "python:3.12-slim"
 WATCH_RATE = 1.0  # messages per second and client: slow enough to watch
 # A standalone project is watched in Compose's logs. The window lets the messages that clients send together share a round.

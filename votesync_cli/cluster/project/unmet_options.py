@@ -35,7 +35,7 @@ def _read_from_nodes(variable: str) -> _Reader:
 
 
 def _read_from_clients(variable: str, default: object = "") -> _Reader:
-    return lambda project: (_read_variable(client, variable, default) for client in project.clients)
+    return lambda project: (_read_variable(client, variable, default) for client in project.own_clients)
 
 
 def _read_first_ports(project: ComposeProject) -> Iterable[int | None]:
@@ -52,7 +52,7 @@ def _read_commands(project: ComposeProject) -> Iterable[Hashable]:
 # For each option, what it determines in the services.
 _READERS: dict[str, _Reader] = {
     "nodes": lambda project: [len(project.nodes)],
-    "clients": lambda project: [len(project.clients)],
+    "clients": lambda project: [len(project.own_clients)],
     "rate": _read_from_clients("RATE"),
     "base_image": lambda project: [project.base_image],
     "copies": lambda project: [project.has_copies],

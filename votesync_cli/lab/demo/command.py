@@ -17,9 +17,9 @@ import typer
 
 from node_runtime import platform
 from node_runtime.protocol.layout import SHARED_DIR_NAME
+from votesync_cli.cluster.engines.context import find_base_image
 from votesync_cli.cluster.engines.selection import connect_docker
 from votesync_cli.cluster.project.services import OUTPUT_FILE
-from votesync_cli.cluster.project.spec import DEFAULT_BASE_IMAGE
 from votesync_cli.commands import completions
 from votesync_cli.commands.options import check_known
 from votesync_cli.errors import CommandFailed, Interrupted, VotesyncError
@@ -116,7 +116,7 @@ def _choose_engine(global_options: GlobalOptions) -> str:
         return "docker"
     if global_options.engine != "auto":
         return global_options.engine or "local"
-    base = os.environ.get("VOTESYNC_BASE_IMAGE") or DEFAULT_BASE_IMAGE
+    base = find_base_image(global_options)
     try:
         with contextlib.closing(connect_docker()) as engine:
             if engine.has_image(base):

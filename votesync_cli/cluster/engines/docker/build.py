@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
@@ -16,11 +15,9 @@ from votesync_cli.cluster.engines.docker.context_archive import pack_context
 from votesync_cli.cluster.engines.docker.pull import read_event_error
 from votesync_cli.cluster.engines.docker.registry_auth import without_logins
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
+from votesync_cli.cluster.engines.docker.tool_output import CONTROL_CODES, print_last_lines
 from votesync_cli.cluster.project.services import Build, ComposeProject
-from votesync_cli.progress import Step, print_progress, report_step
-
-_CONTROL_CODES = re.compile(r"\x1b\[[\d;]*m|[\x00-\x08\x0b-\x1f\x7f-\x9f]")
-_FAILED_BUILD_LINES = 20  # how much of the output of a failed build is shown
+from votesync_cli.progress import Step, report_step
 
 
 def build_image(api: APIClient, project: ComposeProject, name: str, build: Build, labels: Mapping[str, str]) -> list[BuildStep]:
@@ -46,16 +43,16 @@ def build_image(api: APIClient, project: ComposeProject, name: str, build: Build
     output = ""
     with archive, translate_sdk_errors("build the image"), logins:
         for event in _build_events(api, options):
-            text = _CONTROL_CODES.sub("", str(event.get("stream", "")))
+            text = CONTROL_CODES.sub("", str(event.get("stream", "")))
             output += text
             for step in split_steps(text):
                 line = f"Step {step.number}/{step.total}: {step.short_instruction}"
                 report_step(Step("image", name, "building", detail=f"step {step.number} of {step.total}"), line)
-            if reason := _CONTROL_CODES.sub("", read_event_error(event)):
+            if reason := CONTROL_CODES.sub("", read_event_error(event)):
                 steps = split_steps(output)
                 failed_step = steps[-1] if steps else None
                 _remove_partial_layers(api, steps[:-1])
-                _print_build_output(failed_step.output if failed_step else output)
+                print_last_lines("build", failed_step.output if failed_step else output)
                 raise explain_failed_build(reason, failed_step, name, build, is_ours=is_ours)
     return split_steps(output)
 
@@ -66,11 +63,6 @@ def _build_events(api: APIClient, options: Mapping[str, Any]) -> Iterator[Mappin
         yield from api.build(**options, rm=True, forcerm=True, decode=True)
     except APIError as error:
         yield {"errorDetail": {"message": error.explanation or str(error)}}
-
-
-def _print_build_output(output: str) -> None:
-    for line in output.splitlines()[-_FAILED_BUILD_LINES:]:
-        print_progress(f"  build | {line}")
 
 
 def _remove_partial_layers(api: APIClient, steps: Sequence[BuildStep]) -> None:

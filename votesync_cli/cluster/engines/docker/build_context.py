@@ -15,6 +15,7 @@ from node_runtime.file_system import ignore_refusal
 from node_runtime.standalone import PROJECT_DIR, SETUP_DIR, SOURCE_DIR
 from votesync_cli.cluster.project.journals import timestamp
 from votesync_cli.cluster.project.node_source import DOCKERFILE, hash_files, is_source_file, read_files, read_installed_source
+from votesync_cli.cluster.project.old_images import is_old_standalone_dockerfile
 from votesync_cli.cluster.project.project_files import (
     chown_to_invoking_user,
     make_directory,
@@ -73,12 +74,11 @@ ENV VOTESYNC_STANDALONE=1
 ENTRYPOINT ["python", "-P", "-m", "node_runtime.standalone"]
 CMD ["python", "-m", "node_runtime", "node"]
 """
-_RELEASED_STANDALONE_HASH = "a69becca0692"  # of the Dockerfile that 0.7.0 and 0.8.0 write into a standalone project
 
 
 def is_standalone_dockerfile(data: bytes) -> bool:
     """Return whether this is the unedited Dockerfile that some version of votesync writes into a standalone project."""
-    return data == STANDALONE_DOCKERFILE.encode() or hash_files({DOCKERFILE: data}) == _RELEASED_STANDALONE_HASH
+    return data == STANDALONE_DOCKERFILE.encode() or is_old_standalone_dockerfile(data)
 
 
 def context_files() -> dict[str, bytes]:

@@ -8,8 +8,8 @@ from typing import NamedTuple
 
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.cluster.engines.docker.build_context import NO_PYTHON_EXIT_CODE
+from votesync_cli.cluster.engines.docker.buildkit import NeedsBuildKit
 from votesync_cli.cluster.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT, known_error
-from votesync_cli.cluster.project.node_source import DOCKERFILE
 from votesync_cli.cluster.project.services import Build
 from votesync_cli.errors import EnvironmentFault, VotesyncError
 
@@ -27,7 +27,6 @@ _DUMPED_STEP = re.compile(r" &imagebuilder\.Step\{.*")  # Podman's record of an 
 # How the engine's classic builder, the only one that the SDK can use, fails on the newer syntax of Dockerfiles.
 _BUILDKIT_ERROR = re.compile(r"requires BuildKit|unknown flag: |failed to parse platform", re.IGNORECASE)
 _PARSE_ERROR = re.compile(r"parse error|failed to parse Dockerfile", re.IGNORECASE)
-_HERE_DOCUMENT = re.compile(r"""^\s*(?:RUN|COPY|ADD)\b.*\s<<-?["']?[A-Za-z_]""", re.IGNORECASE | re.MULTILINE)
 
 
 class BuildStep(NamedTuple):
@@ -77,24 +76,20 @@ def explain_failed_build(error: str, step: BuildStep | None, name: str, build: B
     """
     # Without the instruction that the engine quotes, whose words could be taken for those of the engine.
     reason = " ".join(_DUMPED_STEP.sub("", _QUOTED_STEP.sub("", error)).split()).rstrip(".")
-    dockerfile = build.dockerfile or DOCKERFILE
     if step and (unsuitable := _explain_unsuitable_base(reason, step, build)):
         return unsuitable
     if step and (exit_code := _EXIT_CODE.search(reason)):
         return _fail_at(step, f"its command ended with exit code {exit_code[1]}", "See the output of that command above.")
     if known := known_error(reason, "build the image"):
         return known
-    if _needs_buildkit(reason, build):
-        return EnvironmentFault(
-            f"The Dockerfile of {name} needs BuildKit, which votesync cannot use: {reason}.",
-            "Run `docker compose build`, then remove `build` from the compose file and keep `image`.",
-        )
-    hint = f"Check {build.context / dockerfile}, and `build` in the compose file."
+    if _BUILDKIT_ERROR.search(reason):
+        return NeedsBuildKit(build, [name], reason)
+    hint = f"Check {build.dockerfile_path}, and `build` in the compose file."
     if is_ours and not build.network:
         hint = f"Check the engine (docker info) and its log, {WITHOUT_DOCKER_HINT}."
     if step is None:
         if _PARSE_ERROR.search(reason):
-            hint = f"Fix {build.context / dockerfile}."
+            hint = f"Fix {build.dockerfile_path}."
         return EnvironmentFault(f"Docker could not build the image: {reason}.", hint)
     if missing := _explain_missing_file(reason, step, build):
         reason, hint = missing
@@ -133,10 +128,3 @@ def _explain_missing_file(reason: str, step: BuildStep, build: Build) -> tuple[s
     if (build.context / ".dockerignore").is_file():
         return f".dockerignore excludes {path}", hint
     return None
-
-
-def _needs_buildkit(reason: str, build: Build) -> bool:
-    if _BUILDKIT_ERROR.search(reason):
-        return True
-    dockerfile = (build.context / (build.dockerfile or DOCKERFILE)).read_text("utf-8", "replace")
-    return bool(_PARSE_ERROR.search(reason) and _HERE_DOCUMENT.search(dockerfile))

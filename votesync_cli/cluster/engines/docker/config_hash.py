@@ -9,10 +9,10 @@ from __future__ import annotations
 import threading
 from collections.abc import Iterator
 
+from votesync_cli.cluster.engines.docker.compose_tool import list_project_options
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.programs import command_output
+from votesync_cli.programs import COMPOSE_COMMANDS, command_output
 
-COMPOSE_COMMANDS = (("docker", "compose"), ("docker-compose",))
 _TIMEOUT = 30.0  # seconds; compose v1 takes about one
 
 
@@ -29,9 +29,7 @@ class ComposeHashes:
 
     def find(self, name: str) -> Iterator[str]:
         """Yield a service's hash from each Compose that understands the file, v2 first. The versions compute different ones."""
-        project = self.project
-        files = [word for file in project.files for word in ("-f", str(file))]
-        options = ("-p", project.name, *files, "--project-directory", str(project.directory))
+        options = list_project_options(self.project)
         for compose in COMPOSE_COMMANDS:
             with self._lock:
                 if compose not in self._answers:

@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping, Sequence
+from pathlib import Path
 from typing import Any
 
 from votesync_cli.cluster.engines.base import no_such_service_error
 from votesync_cli.cluster.engines.docker import labels
-from votesync_cli.cluster.engines.docker.image import find_image
+from votesync_cli.cluster.engines.docker.image_identity import find_image
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
+from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.jsonlines import parse_json_object
 
 Summary = Mapping[str, Any]
+_RECORD_FORMAT = 1
 
 
 class ContainerFinder:
@@ -25,7 +30,24 @@ class ContainerFinder:
         """Return every container that was created for a project of this name, including those that are not ours."""
         with translate_sdk_errors("list the containers"):
             summaries = self._api.containers(all=True, filters=labels.compose_filter(project, *more_labels))
+        recorded = _read_recorded_labels(project)
+        for summary in summaries:
+            summary["Labels"] = {**(summary.get("Labels") or {}), **recorded.get(summary["Id"], {})}
         return [summary for summary in summaries if labels.has_own_labels(summary, self._read_image_labels(summary))]
+
+    def record_started(self, project: ComposeProject, names: Sequence[str]) -> None:
+        """Record the containers that Compose has created for votesync, so that they are found without the compose file too.
+
+        Labels of votesync's own would make Compose recreate them at its next `up`.
+        """
+        recorded = _read_recorded_labels(project)
+        kept: dict[str, Mapping[str, str]] = {}
+        for summary in self.list_ours(project):
+            if (name := labels.labelled_service(summary)) in names:
+                kept[summary["Id"]] = {labels.ROLE: project.service(name).role, labels.ID: str(project.service(name).id)}
+            elif summary["Id"] in recorded:
+                kept[summary["Id"]] = recorded[summary["Id"]]
+        write_file(find_record_file(project), json.dumps({"format": _RECORD_FORMAT, "containers": kept}) + "\n")
 
     def list_ours(self, project: ComposeProject, names: Sequence[str] | None = None) -> list[Summary]:
         """Return our containers for these services (default: all)."""
@@ -76,6 +98,20 @@ class ContainerFinder:
             image = find_image(self._api, image_id) or {}
             self._image_labels[image_id] = (image.get("Config") or {}).get("Labels") or {}
         return self._image_labels[image_id]
+
+
+def find_record_file(project: ComposeProject) -> Path:
+    """Return the file that lists the containers which Compose has created for votesync."""
+    return project.state_dir / f"containers-{project.name}.json"
+
+
+def _read_recorded_labels(project: ComposeProject) -> Mapping[str, Mapping[str, str]]:
+    """Return the labels that votesync would have given the containers in the record, by their IDs."""
+    try:
+        record = parse_json_object(find_record_file(project).read_bytes())
+    except OSError:  # most projects have none; without it, the compose file says which containers are the cluster's
+        return {}
+    return record.get("containers", {}) if record.get("format") == _RECORD_FORMAT else {}
 
 
 def get_container_name(summary: Summary) -> str:

@@ -1,28 +1,65 @@
-"""Packs the context of a build for the engine, without the files that votesync writes while the cluster runs.
+"""Says which files of a build's context are left out, and packs the others for the engine's classic builder.
 
-With `COPY . .`, those files would change the image at every `up`, and so recreate every container.
+Beside what the user excludes, that is the data which votesync writes while the cluster runs. With `COPY . .`, it would change
+the image at every `up`, and so recreate every container.
 """
 
 from __future__ import annotations
 
+import glob
+import io
+import os
+import re
+import tarfile
+import tempfile
 from collections.abc import Iterator
 from pathlib import Path
-from typing import IO, Any
+from typing import IO
 
-from docker.utils.build import tar
+from docker.utils.build import Pattern, PatternMatcher
+from docker.utils.fnmatch import fnmatchcase
 
+from node_runtime import platform
 from node_runtime.file_system import find_relative_path
 from node_runtime.protocol.blocks import KEPT_PREFIX
 from node_runtime.protocol.layout import MARKER_DIR
-from votesync_cli.cluster.project.node_source import DOCKERFILE
-from votesync_cli.cluster.project.project_files import HISTORY_DIR, translate_os_errors
+from votesync_cli.cluster.project.project_files import HISTORY_DIR, OWNER_FILE, translate_os_errors
 from votesync_cli.cluster.project.services import OUTPUT_FILE, Build, ComposeProject
+from votesync_cli.progress import print_progress
 
 # The name in the archive of a Dockerfile that is outside of the context. The SDK would choose a new one for every build.
 _OUTSIDE_DOCKERFILE = ".votesync.Dockerfile"
 # In the shared directory: the file and what repairs have kept of it, the markers, the copies, the histories and older runs.
 _NODE_FILES = OUTPUT_FILE, f"{KEPT_PREFIX}*", MARKER_DIR
-_SHARED_FILES = *_NODE_FILES, *(f"node_*/{name}" for name in _NODE_FILES), HISTORY_DIR, "old-????????T??????Z"
+_SHARED_FILES = *_NODE_FILES, *(f"node_*/{name}" for name in _NODE_FILES), HISTORY_DIR, "old-????????T??????Z", OWNER_FILE
+_COPYABLE_STATE = "image", "tls"  # what a Dockerfile may want of `.votesync`
+# The SDK does not know escapes and negated classes, and does not look for an exception below a directory with a wildcard.
+_MISREAD_PATTERN = re.compile(r"\\|\[[!^]|^!.*[*?\[].*/")
+
+
+def list_data_patterns(project: ComposeProject, context: Path) -> Iterator[str]:
+    """Yield the patterns that exclude votesync's own data from a context. Any other file in those directories is the user's.
+
+    None of them is an exception, which could bring back a file that the user excludes.
+    """
+    if state_dir := glob.escape(_find_inner_path(project.state_dir, context)):
+        names = sorted(path.name for path in project.state_dir.glob("*"))
+        data = [name for name in names if name not in _COPYABLE_STATE]
+        yield from [state_dir] if data == names else (f"{state_dir}/{glob.escape(name)}" for name in data)
+    if shared_dir := find_relative_path(project.shared_dir, context):
+        yield from (Path(glob.escape(shared_dir), name).as_posix() for name in _SHARED_FILES)
+    for node in project.nodes if project.node_kind.keeps_journals else ():
+        if node.data_dir and (data_dir := _find_inner_path(node.data_dir, context)):
+            yield f"{glob.escape(data_dir)}/*"
+
+
+def read_ignore_file(build: Build) -> str:
+    """Return the user's patterns: those beside the Dockerfile if there are any, as BuildKit reads them.
+
+    Raises: OSError.
+    """
+    paths = Path(f"{build.dockerfile_path}.dockerignore"), build.context / ".dockerignore"
+    return next((path.read_text("utf-8-sig", "replace") for path in paths if path.is_file()), "")
 
 
 def pack_context(project: ComposeProject, build: Build) -> tuple[IO[bytes], str]:
@@ -30,33 +67,75 @@ def pack_context(project: ComposeProject, build: Build) -> tuple[IO[bytes], str]
 
     Raises: EnvironmentFault.
     """
-    dockerfile = build.context / (build.dockerfile or DOCKERFILE)
-    inner_path = _find_inner_path(dockerfile, build.context)
+    inner_path = _find_inner_path(build.dockerfile_path, build.context)
     with translate_os_errors(build.context):
-        patterns = [*_list_data_patterns(project, build.context), *_read_ignore_file(build.context)]  # the last match counts
-        entry: Any = (inner_path, None) if inner_path else (_OUTSIDE_DOCKERFILE, dockerfile.read_text("utf-8", "replace"))
-        archive: Any = tar(build.context, exclude=patterns, dockerfile=entry)
-    return archive, entry[0]
+        lines = [line for line in map(str.strip, read_ignore_file(build).splitlines()) if line and not line.startswith("#")]
+        patterns = [*list_data_patterns(project, build.context), *lines]  # the last match counts
+        paths = _list_included_paths(build.context, [*patterns, f"!{inner_path or _OUTSIDE_DOCKERFILE}"])
+        if misread := [line for line in lines if _MISREAD_PATTERN.search(line)]:
+            print_progress(
+                f"warning: Without buildx, the pattern {misread[0]!r} of .dockerignore may select other files than it does for"
+                " Docker. Install docker-buildx, or list the files themselves."
+            )
+        added = {}
+        if not inner_path:
+            added[_OUTSIDE_DOCKERFILE] = build.dockerfile_path.read_bytes()
+            added[".dockerignore"] = "\n".join([*(lines or [".dockerignore"]), _OUTSIDE_DOCKERFILE]).encode()
+        archive = _write_archive(build.context, [path for path in paths if path not in added], added)
+    return archive, inner_path or _OUTSIDE_DOCKERFILE
 
 
-def _list_data_patterns(project: ComposeProject, context: Path) -> Iterator[str]:
-    """Yield the patterns that exclude votesync's own data from a context. Any other file in those directories is the user's."""
-    if state_dir := _find_inner_path(project.state_dir, context):
-        yield from (f"{state_dir}/*", f"!{state_dir}/image", f"!{state_dir}/tls")
-    if shared_dir := find_relative_path(project.shared_dir, context):
-        yield from ((Path(shared_dir) / name).as_posix() for name in _SHARED_FILES)
-    for node in project.nodes if project.node_kind.keeps_journals else ():
-        if node.data_dir and (data_dir := _find_inner_path(node.data_dir, context)):
-            yield f"{data_dir}/*"
+class _CaseSensitivePattern(Pattern):
+    """A pattern that tells capitals from small letters, as those of Docker's client do."""
+
+    def match(self, filepath: str) -> bool:
+        return fnmatchcase(Path(filepath).as_posix(), self.cleaned_pattern)
+
+
+def _list_included_paths(context: Path, patterns: list[str]) -> list[str]:
+    matcher = PatternMatcher([])
+    matcher.patterns[:0] = [pattern for pattern in map(_CaseSensitivePattern, patterns) if pattern.dirs]
+    return sorted(matcher.walk(str(context)))
+
+
+def _write_archive(context: Path, paths: list[str], added: dict[str, bytes]) -> IO[bytes]:
+    file = tempfile.TemporaryFile()  # noqa: SIM115 - the caller closes it
+    with tarfile.open(mode="w", fileobj=file) as archive:
+        for path in paths:
+            archive.add(context / path, path, recursive=False, filter=_normalize_entry)
+        for name, data in added.items():
+            entry = tarfile.TarInfo(name)
+            entry.size = len(data)
+            archive.addfile(entry, io.BytesIO(data))
+    file.seek(0)
+    return file
+
+
+def _normalize_entry(entry: tarfile.TarInfo) -> tarfile.TarInfo:
+    """Give a file to root, as Docker's client does: an engine with a user namespace cannot map every ID."""
+    entry.uid = entry.gid = 0
+    entry.uname = entry.gname = ""
+    entry.mtime = int(entry.mtime)
+    if not platform.IS_POSIX:  # Windows has no modes
+        entry.mode = entry.mode & 0o755 | 0o111
+    return entry
+
+
+def has_changed_since(project: ComposeProject, build: Build, moment: float) -> bool:
+    """Return whether a file that a build could read was changed or added after `moment`, in Unix seconds.
+
+    The cluster's own directories do not count. Raises: EnvironmentFault.
+    """
+    skipped = {project.state_dir, project.shared_dir}
+    paths = [build.dockerfile_path, *project.files]
+    for directory, subdirectories, names in os.walk(build.context):
+        subdirectories[:] = [name for name in subdirectories if Path(directory, name) not in skipped]
+        paths += [Path(directory, name) for name in (*subdirectories, *names)]
+    with translate_os_errors(build.context):
+        return any(max(status.st_mtime, status.st_ctime) > moment for status in map(Path.lstat, paths))
 
 
 def _find_inner_path(path: Path, context: Path) -> str:
     """Return a path relative to the context, or "" unless it is below the context."""
     relative = find_relative_path(path, context)
     return "" if relative in {None, "."} else Path(str(relative)).as_posix()
-
-
-def _read_ignore_file(context: Path) -> list[str]:
-    path = context / ".dockerignore"
-    lines = path.read_text("utf-8-sig", "replace").splitlines() if path.is_file() else []
-    return [line for line in map(str.strip, lines) if line and not line.startswith("#")]

@@ -17,7 +17,7 @@ from votesync_cli.cluster.engines.base import EXITED_STATES, ContainerFacts, Ser
 from votesync_cli.cluster.engines.cluster_id import cluster_id_variables
 from votesync_cli.cluster.engines.docker import labels
 from votesync_cli.cluster.engines.docker.container_facts import is_mounted
-from votesync_cli.cluster.engines.docker.security import security_config
+from votesync_cli.cluster.engines.docker.security import has_security_option, security_config
 from votesync_cli.cluster.project.node_kinds import role_of_command
 from votesync_cli.cluster.project.path_text import decode_path, encode_path
 from votesync_cli.cluster.project.services import (
@@ -32,6 +32,7 @@ from votesync_cli.cluster.project.services import (
 from votesync_cli.cluster.project.spec import CLIENT_PORT, LOOPBACK
 
 HOST_USER_NAMESPACE = "host"  # the `userns_mode` in which a container has the user ids of this machine
+ROOT_USERS = {"", "0", "0:0", "root", "root:root"}
 SECOND = 1_000_000_000  # nanoseconds
 _SIGKILL_EXIT_CODE = 137  # the exit code of SIGKILL
 
@@ -56,9 +57,15 @@ class Isolation:
 
 
 def create_request(
-    project: ComposeProject, service: Service, isolation: Isolation, *, image_id: str, compose_hash: str
+    project: ComposeProject,
+    service: Service,
+    isolation: Isolation,
+    *,
+    image_id: str,
+    compose_hash: str,
+    volumes: Mapping[str, str] | None = None,
 ) -> dict[str, Any]:
-    """Return the body of `POST /containers/create`.
+    """Return the body of `POST /containers/create`. `volumes` has the names of existing volumes, by their targets.
 
     Raises: UsageError.
     """
@@ -73,6 +80,9 @@ def create_request(
         "HostConfig": _host_config(project, service, isolation),
         "NetworkingConfig": {"EndpointsConfig": {labels.network_name(project): {"Aliases": [service.name, *service.aliases]}}},
     }
+    for target, volume in (volumes or {}).items():
+        if target not in {*(mount.target for mount in service.volumes), *request["HostConfig"]["Tmpfs"]}:
+            request["HostConfig"]["Mounts"].append({"Type": "volume", "Source": volume, "Target": target})
     if service.command:
         request["Cmd"] = list(service.command)
     if service.working_dir:
@@ -82,6 +92,22 @@ def create_request(
     elif service.healthcheck is not None:
         request["Healthcheck"] = _healthcheck_config(service.healthcheck)
     return request
+
+
+def needs_adaptation(project: ComposeProject, isolation: Isolation) -> bool:
+    """Return whether the containers that votesync creates on this engine can do something that Compose's cannot.
+
+    That is writing to the project's directories. It is also being reached from this machine, unless votesync would have to
+    ignore a key of the file for that.
+    """
+    services = project.services
+    cannot_write = (
+        (isolation.rootless and any(service.user not in ROOT_USERS for service in services))
+        or (isolation.selinux and not all(has_security_option(service, "label") for service in services))
+        or (isolation.remaps_users and not all(service.userns_mode for service in services))
+    )
+    cannot_be_reached = any(_published_ports(service, isolation) != service.ports for service in services)
+    return cannot_write or (cannot_be_reached and not any(service.has_ignored_keys for service in services))
 
 
 def engine_path(project: ComposeProject, path: PurePath) -> str:
@@ -180,12 +206,7 @@ def parse_container_state(
     container_labels = config.get("Labels") or {}
     service = next((service for service in project.services if service.name == container_labels.get(labels.SERVICE)), None)
     environment = container_environment(inspected)
-    role = container_labels.get(labels.ROLE) or role_of_command(config.get("Cmd") or ())
-    if not role and service is not None:
-        role = service.role
-    if not role and "PEERS" in environment:  # a custom node that Compose has created, and that the file no longer names
-        role = "node"
-    service_id = container_labels.get(labels.ID) or environment.get("ID", "0" if role == "links" else "")
+    role, service_id = _identify_container(config, environment, service)
     if not role or not service_id.isdigit():
         return None
     config_hash = container_labels.get(labels.HASH, "")
@@ -218,6 +239,19 @@ def parse_container_state(
         cluster_id=environment.get("CLUSTER_ID"),
         container_facts=facts,
     )
+
+
+def _identify_container(config: Mapping[str, Any], environment: Mapping[str, str], service: Service | None) -> tuple[str, str]:
+    """Return the role and the ID of a container, which may be empty. `service` is its service in the compose file."""
+    container_labels = config.get("Labels") or {}
+    if labels.ROLE in container_labels:
+        return container_labels[labels.ROLE], container_labels.get(labels.ID) or environment.get("ID", "")
+    if service is not None and service.role == "client" and not service.runs_votesync:  # it need not have an ID
+        return service.role, str(service.id)
+    role: str = role_of_command(config.get("Cmd") or ()) or (service.role if service else "")
+    if not role and "PEERS" in environment:  # a custom node that Compose has created, and that the file no longer names
+        role = "node"
+    return role, environment.get("ID", "0" if role == "links" else "")
 
 
 def _translate_compose_hash(service: Service, labelled: str, current_hashes: Iterable[str]) -> str:

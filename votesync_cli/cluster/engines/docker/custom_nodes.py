@@ -7,7 +7,6 @@ elsewhere. There the connection goes through the container of `links`, or else t
 from __future__ import annotations
 
 import contextlib
-import os
 import secrets
 import socket
 import threading
@@ -15,13 +14,13 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from votesync_cli.cluster.engines.docker import labels
-from votesync_cli.cluster.engines.docker.image import find_image
+from votesync_cli.cluster.engines.docker.image_identity import find_image
 from votesync_cli.cluster.engines.docker.pull import pull_image
 from votesync_cli.cluster.engines.docker.sdk_errors import GONE_STATUSES, translate_sdk_errors
 from votesync_cli.cluster.engines.docker.tunnel import connect_through_exec
 from votesync_cli.cluster.project.path_text import encode_path
 from votesync_cli.cluster.project.services import ComposeProject, Service
-from votesync_cli.cluster.project.spec import DEFAULT_BASE_IMAGE, LOOPBACK
+from votesync_cli.cluster.project.spec import LOOPBACK
 from votesync_cli.errors import CommandFailed
 from votesync_cli.progress import print_progress
 
@@ -84,7 +83,7 @@ class CustomNodeConnector:
 
     def _start_tunnel_container(self, project: ComposeProject, network: str) -> str:
         """Start a container that waits for the end of its input, so that the engine removes it even if votesync is killed."""
-        image = os.environ.get("VOTESYNC_BASE_IMAGE") or DEFAULT_BASE_IMAGE
+        image = project.python_image
         if find_image(self._api, image) is None:
             print_progress(f"Pulling the image {image}, through which this machine reaches the nodes.")
             pull_image(self._api, image, _IMAGE_HINT)

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import contextlib
+import posixpath
 import socket
 import sys
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -24,25 +26,26 @@ from votesync_cli.cluster.engines.base import (
     already_exists_error,
 )
 from votesync_cli.cluster.engines.docker import CAPABILITIES, labels
+from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool, find_compose_tool
 from votesync_cli.cluster.engines.docker.config_hash import ComposeHashes
 from votesync_cli.cluster.engines.docker.connection import has_feature, open_api, remote_engine_address
 from votesync_cli.cluster.engines.docker.container_facts import read_container_facts, read_listening_ports
-from votesync_cli.cluster.engines.docker.containers import ContainerFinder, Summary, get_container_name
+from votesync_cli.cluster.engines.docker.containers import ContainerFinder, Summary, find_record_file, get_container_name
 from votesync_cli.cluster.engines.docker.create import (
     Isolation,
     container_environment,
     create_request,
     has_data_dir,
+    needs_adaptation,
     parse_container_state,
 )
 from votesync_cli.cluster.engines.docker.custom_nodes import CustomNodeConnector
 from votesync_cli.cluster.engines.docker.execute import ask_directly, ask_through_exec, exec_in_container
 from votesync_cli.cluster.engines.docker.image import (
     ensure_images,
-    find_image,
     predict_images,
 )
-from votesync_cli.cluster.engines.docker.image_identity import find_compose_identity
+from votesync_cli.cluster.engines.docker.image_identity import find_compose_identity, find_image
 from votesync_cli.cluster.engines.docker.image_removal import remove_project_tags, remove_replaced_images
 from votesync_cli.cluster.engines.docker.labels import labelled_service
 from votesync_cli.cluster.engines.docker.logs import ContainerLogs, LogSource, raw_log, read_log
@@ -50,6 +53,7 @@ from votesync_cli.cluster.engines.docker.preflight import check_mounts, describe
 from votesync_cli.cluster.engines.docker.sdk_errors import GONE_STATUSES, FreezeFailed, error_from_text, translate_sdk_errors
 from votesync_cli.cluster.engines.docker.tunnel import connect_through_exec
 from votesync_cli.cluster.engines.kept_logs import find_kept_log, may_keep_logs, read_log_file
+from votesync_cli.cluster.project import removal
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 from votesync_cli.progress import print_progress
@@ -82,6 +86,8 @@ class DockerEngine(Engine):
         self._custom_nodes = CustomNodeConnector(api, may_have_route=shares_kernel and not isolation.rootless)
         self._compose_hashes: ComposeHashes | None = None
         self._hashes_lock = threading.Lock()
+        self._compose_tool: tuple[ComposeProject, ComposeTool | None] | None = None
+        self._kept_volumes: dict[str, dict[str, str]] = {}  # of services that are being recreated: the names by their targets
 
     @classmethod
     def connect(cls, timeout: float = 5.0) -> DockerEngine:
@@ -110,15 +116,38 @@ class DockerEngine(Engine):
         """Return whether this image exists locally."""
         return find_image(self._api, name) is not None
 
+    def check_start(self, project: ComposeProject) -> None:
+        compose = self.find_delegate(project)
+        if compose is None:
+            Engine.check_start(self, project)
+        elif (obstacle := project.start_obstacle) is not None:
+            if not obstacle.is_left_to_compose:
+                raise obstacle
+            compose.check_files()
+        self._check_name_conflict(project)
+
+    def find_delegate(self, project: ComposeProject) -> ComposeTool | None:
+        """Return Compose for a hand-written project, unless only votesync's own containers would work on this engine."""
+        compose = self._find_compose_tool(project)
+        if compose is None or project.start_obstacle is not None or not needs_adaptation(project, self._isolation):
+            return compose
+        has_composed = any(labels.HASH not in summary["Labels"] for summary in self._containers.list_ours(project))
+        return compose if has_composed else None
+
+    def _find_compose_tool(self, project: ComposeProject) -> ComposeTool | None:
+        if self._compose_tool is None or self._compose_tool[0] is not project:
+            self._compose_tool = project, find_compose_tool(project, self._containers)
+        return self._compose_tool[1]
+
     def prepare(self, project: ComposeProject) -> None:
-        """Build the image and create the network unless they exist.
+        """Build the image and create the network unless they exist. Compose creates its networks itself.
 
         Raises: EnvironmentFault.
         """
         self.prepare_images(project)
         if self._shares_kernel and (warning := describe_arp_shortage(project)):
             print_progress(warning)
-        if not self._list_networks(project):
+        if self.find_delegate(project) is None and not self._list_networks(project, f"{labels.NETWORK}=default"):
             network = {"name": labels.network_name(project), "driver": "bridge", "labels": labels.network_labels(project)}
             with translate_sdk_errors("create the network"):
                 _run_uninterrupted(lambda: self._api.create_network(**network, check_duplicate=True))
@@ -128,16 +157,20 @@ class DockerEngine(Engine):
 
         Raises: EnvironmentFault.
         """
-        project.require_startable()
+        is_delegated = self.find_delegate(project) is not None
+        if not is_delegated:
+            project.require_startable()
         if dry_run:
             return predict_images(self._api, project)
         if self._prepared_images is None or self._prepared_images[0] is not project:
             self._check_name_conflict(project)
             check_mounts(self._api, project, is_snap=self._isolation.is_snap)
-            if not self._containers.list_ours(project):
-                for line in plain_compose_warnings(project, self._isolation):
+            existing = self._containers.list_ours(project)
+            if not existing:
+                for line in plain_compose_warnings(project, self._isolation, is_adapted=not is_delegated):
                     print_progress(line)
-            self._prepared_images = project, ensure_images(self._api, project)
+            composed = {summary.get("ImageID", "") for summary in existing if labels.HASH not in summary["Labels"]}
+            self._prepared_images = project, ensure_images(self._api, project, self._find_compose_tool(project), composed)
             self._compose_hashes = None  # the compose file or an image may have changed
         return self._prepared_images[1]
 
@@ -146,7 +179,7 @@ class DockerEngine(Engine):
 
         Raises: CommandFailed if it exists already, EnvironmentFault.
         """
-        _run_uninterrupted(lambda: self._start_or_remove(self._create_container(project, service), service.name))
+        _run_uninterrupted(lambda: self._start_or_remove(project, self._create_container(project, service), service.name))
 
     def create_stopped(self, project: ComposeProject, service: Service) -> None:
         self._create_container(project, service)
@@ -158,9 +191,16 @@ class DockerEngine(Engine):
             raise EnvironmentFault(
                 f"The image {service.image} does not exist.", f"Start the cluster with {format_command('up')}, which builds it."
             )
-        compose_hash = next(self._find_compose_hashes(project, service.name), service.config_hash)
+        compose_hash = service.config_hash  # with any other hash than its own, Compose recreates the container
+        if not service.has_ignored_keys:
+            compose_hash = next(self._find_compose_hashes(project, service.name), compose_hash)
         image_id = find_compose_identity(self._api, image)
-        request = create_request(project, service, self._isolation, image_id=image_id, compose_hash=compose_hash)
+        declared = (image.get("Config") or {}).get("Volumes") or {}
+        kept = self._kept_volumes.pop(service.name, {})
+        volumes = {target: kept[target] for target in map(posixpath.normpath, declared) if target in kept}
+        request = create_request(
+            project, service, self._isolation, image_id=image_id, compose_hash=compose_hash, volumes=volumes
+        )
         name = labels.container_name(project, service)
         if self._containers.list_ours(project, [service.name]):
             raise already_exists_error(service.name)
@@ -189,23 +229,33 @@ class DockerEngine(Engine):
 
     def remove(self, project: ComposeProject, name: str) -> None:
         for summary in self._containers.list_ours(project, [name]):
-            self._remove(str(summary["Id"]), name)
+            self._remove(project, str(summary["Id"]), name)
+
+    def remove_for_recreation(self, project: ComposeProject, name: str) -> None:
+        """Remove a service's container, and keep its volumes for the next one, as Compose does."""
+        for summary in self._containers.list_ours(project, [name]):
+            with translate_sdk_errors(f"remove {name}", ignore=GONE_STATUSES):
+                mounts = self._api.inspect_container(summary["Id"]).get("Mounts") or ()
+                self._kept_volumes[name] = {each["Destination"]: each["Name"] for each in mounts if each["Type"] == "volume"}
+                self._api.remove_container(summary["Id"], force=True)
 
     def remove_replaced_images(self, project: ComposeProject) -> None:
         remove_replaced_images(self._api, project)
 
     def teardown(self, project: ComposeProject) -> Sequence[str]:
-        """Remove what is left: one-off containers, the image's tags, and the network unless somebody else uses it."""
+        """Remove what is left: one-off containers, the image's tags, and the networks unless somebody else uses them."""
         containers = self._containers.list_labelled(project)
         ours = [summary for summary in containers if labels.is_ours(project, summary)]
         removed = [get_container_name(summary) for summary in ours]
         for summary in ours:
-            self._remove(str(summary["Id"]), labelled_service(summary))
+            self._remove(project, str(summary["Id"]), labelled_service(summary))
+        removal.delete_data(project, find_record_file(project))
         remove_project_tags(self._api, project)
         remove_replaced_images(self._api, project)
         if ours != containers:
             return removed
-        for network in self._list_networks(project):
+        only_default = () if project.node_kind.is_hand_written else (f"{labels.NETWORK}=default",)
+        for network in self._list_networks(project, *only_default):
             users = {get_container_name(summary) for summary in self._containers.list_on_network(network["Name"])}
             if guests := sorted(users.difference(removed)):
                 print_progress(f"note: The network {network['Name']} was kept, because it is used by {', '.join(guests)}.")
@@ -235,10 +285,11 @@ class DockerEngine(Engine):
         name = labelled_service(summary)
         reachable = self._shares_kernel and not self.rootless
         inspected = self._api.inspect_container(summary["Id"])
+        inspected["Config"]["Labels"] = {**(inspected["Config"].get("Labels") or {}), **summary["Labels"]}  # the recorded ones
         mounts = [mount for service in project.services if service.name == name and reachable for mount in service.volumes]
         network = labels.network_name(project)
         facts = read_container_facts(inspected, replicas=len(replicas), network=network, network_ids=network_ids, mounts=mounts)
-        hashes = self._find_compose_hashes(project, name)
+        hashes = chain(self._find_compose_hashes(project, name), self._confirm_hash(project, summary))
         return parse_container_state(project, inspected, facts, reachable=reachable, compose_hashes=hashes)
 
     def logs(
@@ -336,6 +387,12 @@ class DockerEngine(Engine):
                 self._compose_hashes = ComposeHashes(project)
             return self._compose_hashes.find(name)
 
+    def _confirm_hash(self, project: ComposeProject, summary: Summary) -> Iterator[str]:
+        """Yield a container's own hash if Compose would keep it. The hashes that Compose 2 prints leave `env_file` out."""
+        compose = self._find_compose_tool(project)
+        if compose is not None and compose.is_known_to_keep(labelled_service(summary)):
+            yield summary["Labels"].get(labels.COMPOSE_HASH, "")
+
     def _container_id(self, project: ComposeProject, name: str) -> str:
         return str(self._containers.find(project, name)["Id"])
 
@@ -350,18 +407,20 @@ class DockerEngine(Engine):
                     f"Give this one another name (-p NAME), or run {down} in that directory.",
                 )
 
-    def _start_or_remove(self, container: str, service: str) -> None:
+    def _start_or_remove(self, project: ComposeProject, container: str, service: str) -> None:
         try:
             with translate_sdk_errors(f"start {service}"):
                 self._api.start(container)
         except EnvironmentFault:
-            self._remove(container, service)
+            self._remove(project, container, service)
             raise
 
-    def _remove(self, container: str, service: str) -> None:
+    def _remove(self, project: ComposeProject, container: str, service: str) -> None:
+        """Remove a container. Its anonymous volumes go with it only if the compose file is known to be votesync's."""
+        is_generated = bool(project.services) and not project.node_kind.is_hand_written
         with translate_sdk_errors(f"remove {service}", ignore=GONE_STATUSES):
-            self._api.remove_container(container, force=True, v=True)
+            self._api.remove_container(container, force=True, v=is_generated)
 
-    def _list_networks(self, project: ComposeProject) -> Sequence[Mapping[str, Any]]:
+    def _list_networks(self, project: ComposeProject, *more_labels: str) -> Sequence[Mapping[str, Any]]:
         with translate_sdk_errors("list the networks"):
-            return list(self._api.networks(filters=labels.compose_filter(project, f"{labels.NETWORK}=default")))
+            return list(self._api.networks(filters=labels.compose_filter(project, *more_labels)))

@@ -2,13 +2,15 @@
 
 votesync moves a tag only if the generator writes that name, if the user's own `build` belongs to it, or if the tag still has
 the ID that votesync gave it. Services with the same `build` share one build. votesync knows which files its own Dockerfiles
-read, so it skips their build if nothing has changed. Any other Dockerfile goes to the engine unchanged, whose cache decides.
+read, so it skips their build if nothing has changed. Any other Dockerfile goes to Docker's own builder, whose cache decides.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Any, NamedTuple, cast
+import re
+from collections.abc import Collection, Mapping, Sequence
+from datetime import datetime
+from typing import Any, NamedTuple
 
 from docker.api.client import APIClient
 from docker.utils import parse_repository_tag
@@ -17,25 +19,38 @@ from votesync_cli.advice import quote_word
 from votesync_cli.cluster.engines.docker.build import BASE_IMAGE_HINT, build_image
 from votesync_cli.cluster.engines.docker.build_context import context_files, image_name, is_standalone_dockerfile
 from votesync_cli.cluster.engines.docker.build_output import BuildStep
+from votesync_cli.cluster.engines.docker.buildkit import (
+    NeedsBuildKit,
+    build_with_buildkit,
+    copy_dockerfile,
+    has_buildkit,
+    has_here_document,
+    is_from_buildkit,
+    is_podman,
+    open_build_directory,
+)
+from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool
+from votesync_cli.cluster.engines.docker.context_archive import has_changed_since
 from votesync_cli.cluster.engines.docker.image_content import (
     BASE_LABEL,
     CONTENT_LABEL,
     Source,
     SourceReader,
-    has_recorded_name,
     hash_variables,
     list_layers,
     read_directory_source,
     read_label,
+    read_last_step,
 )
-from votesync_cli.cluster.engines.docker.image_identity import identify_image
+from votesync_cli.cluster.engines.docker.image_identity import find_image, identify_image
 from votesync_cli.cluster.engines.docker.image_record import RecordedTag, read_image_record, write_image_record
 from votesync_cli.cluster.engines.docker.pull import pull_image
 from votesync_cli.cluster.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT, translate_sdk_errors
 from votesync_cli.cluster.project.node_source import DOCKERFILE, read_source
+from votesync_cli.cluster.project.old_images import was_built_under_name
 from votesync_cli.cluster.project.services import Build, ComposeProject
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.progress import Step, print_progress, report_step
+from votesync_cli.progress import Step, print_progress, report_activity, report_step
 
 _FUTURE_IMAGE = "future"  # stands for the ID of an image that has yet to be built or pulled
 
@@ -52,8 +67,12 @@ class _Recipe(NamedTuple):
     shared_name: str = ""
 
 
-def ensure_images(api: APIClient, project: ComposeProject) -> dict[str, str]:
+def ensure_images(
+    api: APIClient, project: ComposeProject, compose: ComposeTool | None = None, composed: Collection[str] = ()
+) -> dict[str, str]:
     """Make sure that the images of all services exist and are up to date, and return their identities by their names.
+
+    `compose` builds and pulls them if it can. `composed` has the IDs of the images from which Compose has created containers.
 
     Raises: EnvironmentFault if there is no suitable base image, or the engine cannot build.
     """
@@ -62,9 +81,21 @@ def ensure_images(api: APIClient, project: ComposeProject) -> dict[str, str]:
         if name not in declared and name not in project.never_pulled:
             _try_to_pull(api, name)
     builder = _Builder(api, project)
-    for recipe, names in builder.group_by_recipe():
-        builder.ensure_built(recipe, names)
-    return {name: _identify_service_image(api, project, name) for name in _list_image_names(project)}
+    groups = builder.group_by_recipe()
+    if project.node_kind.is_hand_written:
+        groups = [(recipe, left) for recipe, names in groups if (left := builder.drop_unedited(recipe, names, composed))]
+    if compose is not None and has_buildkit(api):
+        builder.build_with_compose(compose, groups)
+    else:
+        for recipe, names in groups:
+            builder.ensure_built(recipe, names)
+    if compose is None:
+        return {name: _identify_service_image(api, project, name) for name in _list_image_names(project)}
+    missing = [service.name for service in project.services if find_image(api, service.image) is None]
+    if missing and project.start_obstacle is None:  # otherwise votesync may not know their names, and `up` pulls them
+        report_activity("Pulling images", f"Pulling the images of {', '.join(missing)}")
+        compose.pull(missing)
+    return {name: identify_image(api, image) for name in _list_image_names(project) if (image := find_image(api, name))}
 
 
 def predict_images(api: APIClient, project: ComposeProject) -> dict[str, str]:
@@ -81,6 +112,8 @@ def predict_images(api: APIClient, project: ComposeProject) -> dict[str, str]:
         else:
             print_progress(f"note: Only a build can tell whether the image {names[0]} is up to date. This plan assumes it.")
     images = {name: find_image(api, source) if source else None for name, source in sources.items()}
+    if project.start_obstacle is not None:  # the image of such a service may have a name that only Compose knows
+        images = {name: image for name, image in images.items() if image}
     return {name: identify_image(api, image) if image else _FUTURE_IMAGE for name, image in images.items()}
 
 
@@ -116,8 +149,10 @@ class _Builder:
         recorded = self._record.find_tag(name, image["Id"])
         if build.context == self._project.managed_context:
             return recorded is not None and bool(recorded.content)
-        is_standalone = build.context == self._project.source_dir
-        return recorded is not None or (is_standalone and has_recorded_name(self._api, image, name))
+        if recorded is not None or build.context != self._project.source_dir:
+            return recorded is not None
+        labels = (image.get("Config") or {}).get("Labels") or {}
+        return was_built_under_name(name, labels, read_last_step(self._api, image).get("CreatedBy", ""))
 
     def find_outdated(self, recipe: _Recipe, names: Sequence[str]) -> tuple[str, list[str]]:
         """Return the name of an image that is known to be up to date, or "", and those of `names` that are not."""
@@ -134,28 +169,79 @@ class _Builder:
         edited = read_source(recipe.build.context)
         return any(edited.get(path, data) != data for path, data in self._reader.read(image).files.items())
 
+    def drop_unedited(self, recipe: _Recipe, names: Sequence[str], composed: Collection[str]) -> list[str]:
+        """Return the names without those of running images that Compose has built, if no file has changed since.
+
+        A build of votesync's would differ from them without any edit: it leaves the cluster's data out of the context.
+        """
+        images = {name: image for name in names if not recipe.content and (image := find_image(self._api, name))}
+        foreign = [name for name, image in images.items() if not self._record.find_tag(name, image["Id"])]
+        kept = [name for name in foreign if images[name]["Id"] in composed and images[name].get("Created")]
+        if not kept:
+            return list(names)
+        built_at = min(datetime.fromisoformat(images[name]["Created"]).timestamp() for name in kept)
+        if has_changed_since(self._project, recipe.build, built_at):
+            return list(names)
+        print_progress(f"note: No file has changed since Compose built {kept[0]}, so it is not built again.")
+        return [name for name in names if name not in kept]
+
+    def build_with_compose(self, compose: ComposeTool, groups: Sequence[tuple[_Recipe, list[str]]]) -> None:
+        """Let Compose build the images with these names, each once, and those whose `build` votesync cannot read."""
+        project = self._project
+        builds = {name: recipe.build for recipe, names in groups if self._fetch_base(recipe, names) for name in names}
+        services = {each.image: each.name for each in project.services if each.build and builds.get(each.image) == each.build}
+        unread = [each.name for each in project.services if each.build is None and project.start_obstacle is not None]
+        if not services and not unread:
+            return
+        for name in services:
+            report_step(Step("image", name, "building"), f"Building the image {name}")
+        with open_build_directory(project) as directory:
+            dockerfiles = {services[name]: copy_dockerfile(project, builds[name], directory) for name in services}
+            compose.build([*services.values(), *unread], dockerfiles, directory)
+        for name in services:
+            self._record_result([name], _Recipe(builds[name]), name, is_removable=True)
+            report_step(Step("image", name, "built", "done"))
+
     def ensure_built(self, recipe: _Recipe, names: Sequence[str]) -> None:
         """Build an image unless one is known to be up to date, and move the other names to it."""
         current, outdated = self.find_outdated(recipe, names)
+        with_buildkit = False
         if current:
             report_step(Step("image", recipe.shared_name or names[0], "up to date", "done"))
         elif self._fetch_base(recipe, names):
             current = recipe.shared_name or names[0]
-            self._build(current, recipe)
+            with_buildkit = not recipe.content and has_buildkit(self._api)
+            try:
+                self._build(current, recipe, with_buildkit=with_buildkit)
+            except NeedsBuildKit as error:
+                self._accept_prebuilt(recipe.build, names, error)
+                return
         else:
             return
-        if not outdated:
-            return
-        image = find_image(self._api, current)
+        if outdated:
+            self._record_result(outdated, recipe, current, is_removable=with_buildkit)
+
+    def _record_result(self, names: Sequence[str], recipe: _Recipe, source: str, *, is_removable: bool) -> None:
+        """Give these names to the image `source`, and record that. With `is_removable`, it goes once it has lost its names."""
+        image = find_image(self._api, source)
         if image is None:
             raise EnvironmentFault(
-                f"The image {current} was built but cannot be found.", "Check the engine's disk: docker system df."
+                f"The image {source} was built but cannot be found.", "Check the engine's disk: docker system df."
             )
-        for name in outdated:
-            if name != current:
-                self._move_tag(name, current)
+        for name in names:
+            if name != source:
+                self._move_tag(name, source)
             self._record.tags[name] = RecordedTag(image["Id"], recipe.content, recipe.build.args.get("BASE_IMAGE", ""))
+        if is_removable and image["Id"] not in self._record.created:
+            self._record.created.append(image["Id"])
         write_image_record(self._project.state_dir, self._record)
+
+    def _accept_prebuilt(self, build: Build, names: Sequence[str], error: NeedsBuildKit) -> None:
+        """Use the images that BuildKit has built under these names. If there are none, raise an error for all of the names."""
+        images = [find_image(self._api, name) for name in names]
+        if not all(image and is_from_buildkit(self._api, image) for image in images):
+            raise NeedsBuildKit(build, names, error.reason) from None
+        print_progress(f"note: {error.message} So {names[0]} is used as BuildKit has built it, without any edit since.")
 
     def _fetch_base(self, recipe: _Recipe, names: Sequence[str]) -> bool:
         """Pull the base image unless it is here. Return False if that fails, but a Dockerfile of the user was built on it."""
@@ -173,21 +259,26 @@ class _Builder:
             return False
         return True
 
-    def _build(self, name: str, recipe: _Recipe) -> None:
+    def _build(self, name: str, recipe: _Recipe, *, with_buildkit: bool) -> None:
         base = recipe.build.args.get("BASE_IMAGE", "")
         report_step(Step("image", name, "building"), f"Building the image {name}" + (f" from {base}" if base else ""))
         if recipe.content:
             labels = {CONTENT_LABEL: recipe.content, BASE_LABEL: hash_variables(find_image(self._api, base) or {})}
             steps = build_image(self._api, self._project, name, recipe.build, labels)
         else:
-            steps = self._build_users_dockerfile(name, recipe.build)
+            steps = self._build_users_dockerfile(name, recipe.build, with_buildkit=with_buildkit)
         if not recipe.shared_name:  # other projects use the shared image too, so it is never removed
             self._record.created += [step.new_layer for step in _list_last_stage(steps) if step.new_layer]
             self._record.cache[name] = [step.layer for step in steps[:-1] if step.layer]
         report_step(Step("image", name, "built", "done"))
 
-    def _build_users_dockerfile(self, name: str, build: Build) -> list[BuildStep]:
-        """Build it. If it extends the image that has its own name, begin from the same image each time, not from the result."""
+    def _build_users_dockerfile(self, name: str, build: Build, *, with_buildkit: bool) -> list[BuildStep]:
+        """Build it. If it extends the image that has its own name, begin from the same image each time, not from the result.
+
+        Only the classic builder returns steps.
+        """
+        if not with_buildkit and has_here_document(build) and not is_podman(self._api):
+            raise NeedsBuildKit(build, [name], "it has a here-document")
         previous = (find_image(self._api, name) or {}).get("Id", "")
         start = previous
         base = self._record.bases.get(name)
@@ -195,13 +286,15 @@ class _Builder:
             start = base
             self._move_tag(name, base)
         try:
-            steps = build_image(self._api, self._project, name, build, {})
+            if with_buildkit:
+                build_with_buildkit(self._project, name, build)
+            steps = [] if with_buildkit else build_image(self._api, self._project, name, build, {})
         except BaseException:
             if start != previous:
                 self._move_tag(name, previous)
             raise
         self._record.bases.pop(name, None)
-        if any(step.keyword == "FROM" and step.layer and start.startswith(f"sha256:{step.layer}") for step in steps):
+        if start and _may_extend(build, name):
             self._record.bases[name] = start
         return steps
 
@@ -228,6 +321,13 @@ class _Builder:
         # An image on top of the shared one has its label too.
         labelled = find_image(self._api, recipe.shared_name) if recipe.shared_name else image
         return label == recipe.content and labelled is not None and labelled["Id"] == image["Id"]
+
+
+def _may_extend(build: Build, name: str) -> bool:
+    """Return whether a Dockerfile or its arguments have the name of an image as a word."""
+    text = build.dockerfile_path.read_text("utf-8", "replace")
+    words = {word.removesuffix(":latest") for word in (*re.split(r"[\s=\"']+", text), *build.args.values())}
+    return name.removesuffix(":latest") in words
 
 
 def _list_last_stage(steps: Sequence[BuildStep]) -> Sequence[BuildStep]:
@@ -264,14 +364,6 @@ def _read_recipe(project: ComposeProject, build: Build) -> _Recipe:
     if is_standalone_dockerfile(source.files[DOCKERFILE]):
         return _Recipe(build, source.compute_hash(with_modes=True))
     return _Recipe(build)
-
-
-def find_image(api: APIClient, name: str) -> Mapping[str, Any] | None:
-    """Return the result of `docker image inspect`, or None if there is no such image."""
-    image = None
-    with translate_sdk_errors(f"inspect the image {name}", ignore=[404]):
-        image = api.inspect_image(name)  # type: ignore[no-untyped-call]  # the stubs give it none
-    return cast("Mapping[str, Any] | None", image)
 
 
 def _try_to_pull(api: APIClient, name: str) -> None:

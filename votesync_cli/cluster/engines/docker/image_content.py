@@ -22,7 +22,6 @@ from votesync_cli.cluster.project.node_source import DOCKERFILE, PACKAGE, hash_f
 
 CONTENT_LABEL = "io.votesync.content"
 BASE_LABEL = "io.votesync.base"  # a hash of the base image's variables, which its layers do not show
-_NAME_LABEL = "io.votesync.built-as"  # in which 0.8.0 has recorded the tag of a build
 
 
 class Source(NamedTuple):
@@ -80,16 +79,14 @@ def hash_variables(image: Mapping[str, Any]) -> str:
     return hash_files(dict.fromkeys((image.get("Config") or {}).get("Env") or (), b""))
 
 
-def has_recorded_name(api: APIClient, image: Mapping[str, Any], name: str) -> bool:
-    """Return whether 0.8.0 has built this very image under this name. Its labels are the last step of such a build.
+def read_last_step(api: APIClient, image: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the newest entry in the history of an inspected image.
 
     Raises: EnvironmentFault.
     """
-    if read_label(image, _NAME_LABEL) != name:
-        return False
+    client: Any = api  # the stubs have no types for it
     with translate_sdk_errors("read the history of an image"):
-        newest_step = api.history(image["Id"])[0]  # type: ignore[no-untyped-call]  # the stubs have no types for it
-    return CONTENT_LABEL in newest_step.get("CreatedBy", "")
+        return next(iter(client.history(image["Id"])), {})
 
 
 def _read_image_source(api: APIClient, image_id: str) -> Source:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, cast
 
 from docker.api.client import APIClient
 
@@ -17,6 +17,14 @@ from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
 
 _INDEX_TYPES = {"application/vnd.oci.image.index.v1+json", "application/vnd.docker.distribution.manifest.list.v2+json"}
 _COMPOSE_WITH_MANIFESTS = (5, 4)  # the first version of Compose that compares manifests instead of IDs
+
+
+def find_image(api: APIClient, name: str) -> Mapping[str, Any] | None:
+    """Return the result of `docker image inspect`, or None if there is no such image."""
+    image = None
+    with translate_sdk_errors(f"inspect the image {name}", ignore=[404]):
+        image = api.inspect_image(name)  # type: ignore[no-untyped-call]  # the stubs give it none
+    return cast("Mapping[str, Any] | None", image)
 
 
 def identify_image(api: APIClient, image: Mapping[str, Any]) -> str:

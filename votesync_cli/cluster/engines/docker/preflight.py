@@ -9,7 +9,7 @@ from docker.api.client import APIClient
 from docker.errors import APIError, ImageNotFound
 
 from votesync_cli.cluster.engines.docker.connection import remote_engine_address
-from votesync_cli.cluster.engines.docker.create import HOST_USER_NAMESPACE, Isolation, engine_path
+from votesync_cli.cluster.engines.docker.create import HOST_USER_NAMESPACE, ROOT_USERS, Isolation, engine_path
 from votesync_cli.cluster.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT, known_error, translate_sdk_errors
 from votesync_cli.cluster.engines.docker.security import NO_NEW_PRIVILEGES, SELINUX_DISABLED, has_security_option
 from votesync_cli.cluster.project.services import ComposeProject
@@ -17,7 +17,6 @@ from votesync_cli.errors import EnvironmentFault
 
 _NO_IMAGE = "votesync-asks:whether-you-see-these-directories"
 _ARP_LIMIT = Path("/proc/sys/net/ipv4/neigh/default/gc_thresh3")
-_ROOT_USERS = {"", "0", "0:0", "root", "root:root"}
 
 
 def check_mounts(api: APIClient, project: ComposeProject, *, is_snap: bool = False) -> None:
@@ -71,17 +70,23 @@ def describe_arp_shortage(project: ComposeProject, limit_file: Path = _ARP_LIMIT
     )
 
 
-def plain_compose_warnings(project: ComposeProject, isolation: Isolation) -> Iterator[str]:
-    """Yield a warning for each thing in the file that would break plain `docker compose up`. votesync works around them."""
-    prefix = f"Plain `docker compose up` could not write here: in {project.file.name}, "
-    user = next((service.user for service in project.services if service.user not in _ROOT_USERS), None)
+def plain_compose_warnings(project: ComposeProject, isolation: Isolation, *, is_adapted: bool = True) -> Iterator[str]:
+    """Yield a warning for each thing in the file that breaks Compose's containers. With `is_adapted`, votesync avoids them."""
+    starter = "Plain `docker compose up` could not" if is_adapted else "warning: The services may be unable to"
+    prefix = f"{starter} write here: in {project.file.name}, "
+    user = next((service.user for service in project.services if service.user not in ROOT_USERS), None)
     if isolation.rootless and user is not None:
         yield f'{prefix}change `user` from {user} to "0:0", which is you in a rootless engine.'
     if isolation.selinux and not all(has_security_option(service, "label") for service in project.services):
         yield f"{prefix}add {SELINUX_DISABLED} to `security_opt`, because of SELinux."
     if isolation.remaps_users and not all(service.userns_mode for service in project.services):
-        yield "This Docker Engine remaps user ids (userns-remap). The services opt out, so that they can write to your files."
+        if is_adapted:
+            yield "This Docker Engine remaps user ids (userns-remap). The services opt out, so they can write to your files."
         yield f"{prefix}add `userns_mode: {HOST_USER_NAMESPACE}` to each service, or to the `x-` sections that they share."
-    if isolation.is_snap and any(has_security_option(service, NO_NEW_PRIVILEGES) for service in project.services):
+    if (
+        is_adapted
+        and isolation.is_snap
+        and any(has_security_option(service, NO_NEW_PRIVILEGES) for service in project.services)
+    ):
         yield f"This Docker Engine is a snap, whose AppArmor profile refuses {NO_NEW_PRIVILEGES}. The services run without it."
         yield f"For plain `docker compose up`, remove it from `security_opt` in {project.file.name}."

@@ -76,7 +76,7 @@ class LocalEngine(Engine):
         self._reservations.release()
 
     def check_start(self, project: ComposeProject) -> None:
-        project.require_startable()
+        Engine.check_start(self, project)
         if any(not service.command for service in project.services):
             raise EnvironmentFault(
                 "An image runs only on Docker.", 'Use --engine docker, or --node "COMMAND" to run a program.'
@@ -87,7 +87,6 @@ class LocalEngine(Engine):
 
         Raises: EnvironmentFault if a published port is taken.
         """
-        self.check_start(project)
         if project.exposed_service is not None:
             print_progress(
                 f"The local engine listens on {LOOPBACK} only, so other machines cannot connect. Use --engine docker for that."

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple, NoReturn
 
 import yaml
 
+from votesync_cli.advice import format_compose_command
 from votesync_cli.cluster.project.compose.limits import MAX_CHARACTERS, SIMPLIFY_HINT, TOO_MUCH_TEXT
 from votesync_cli.cluster.project.compose.merging import (
     KeyPath,
@@ -33,8 +34,6 @@ from votesync_cli.cluster.project.compose.yaml_nodes import (
 )
 from votesync_cli.cluster.project.old_versions import remove_version_guard
 from votesync_cli.errors import ComposeFileError
-
-FLATTEN_HINT = "Write everything into one file: `docker compose config > all.yml`, then add `--file all.yml`."
 
 _NO_COMPOSE_FILE = "this is not a compose file: it has no `services:`."
 _IS_RESET_BY_TAG = {"!reset": True, "!override": False}
@@ -120,6 +119,11 @@ class ComposeDocument:
     def fail(self, path: KeyPath, problem: str, hint: str = "") -> NoReturn:
         """Raise ComposeFileError for the value at `path`."""
         raise ComposeFileError(*self.locate(path), problem, hint)
+
+
+def advise_to_flatten() -> str:
+    """Return the hint for a feature of compose files that only Compose reads."""
+    return f"Write everything into one file: {format_compose_command('config > all.yml')}, then add `--file all.yml`."
 
 
 def _service_at(path: KeyPath) -> str | None:

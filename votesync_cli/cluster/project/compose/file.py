@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
@@ -16,11 +16,11 @@ from typing import Literal, get_args
 
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.advice import format_command
-from votesync_cli.cluster.project.compose.document import FLATTEN_HINT, ComposeDocument
+from votesync_cli.cluster.project.compose.document import ComposeDocument, advise_to_flatten
 from votesync_cli.cluster.project.compose.hand_written import find_start_obstacle, mark_custom_nodes
-from votesync_cli.cluster.project.compose.ignored_keys import notes_on_service
+from votesync_cli.cluster.project.compose.ignored_keys import has_ignored_keys, notes_on_service
 from votesync_cli.cluster.project.compose.images import mark_images
-from votesync_cli.cluster.project.compose.parser import is_active, read_service
+from votesync_cli.cluster.project.compose.parser import collect_error, is_active, read_service
 from votesync_cli.cluster.project.compose.regeneration import advise_on_invalid_line
 from votesync_cli.cluster.project.compose.sources import UTF16_BOMS, ComposeSources, normalize_newlines, read_bytes
 from votesync_cli.cluster.project.compose.validation import check_nodes, check_services, unknown_variables
@@ -32,11 +32,13 @@ from votesync_cli.cluster.project.services import (
     LOG_DRIVER,
     LOG_OPTIONS,
     ComposeProject,
+    NodeKind,
     Role,
     Service,
-    describe_other_services,
 )
 from votesync_cli.cluster.project.spec import (
+    BASE_IMAGE_VARIABLE,
+    DEFAULT_BASE_IMAGE,
     MAX_CLUSTER_NAME,
     ClusterSpec,
     client_service_name,
@@ -241,29 +243,22 @@ def read_text(path: Path) -> str:
 def _build_project(
     source: ComposeDocument, sources: ComposeSources, name: str, environment: Mapping[str, str]
 ) -> ComposeProject:
-    if "include" in source.data:
-        source.fail(("include",), "votesync does not read `include`.", FLATTEN_HINT)
-    if not isinstance(source.data.get("services"), dict) or not source.data["services"]:
-        source.fail(("services",), "the file has no services.")
-    active = [service for service in source.data["services"] if is_active(source, service, environment)]
     obstacles: list[ComposeFileError] = []
+    with collect_error(obstacles):
+        if "include" in source.data:
+            source.fail(("include",), "votesync does not read `include`.", advise_to_flatten())
+    if not isinstance(source.data.get("services"), dict) or not source.data["services"]:
+        raise obstacles[0] if obstacles else ComposeFileError(*source.locate(("services",)), "the file has no services.", "")
+    active = [service for service in source.data["services"] if is_active(source, service, environment)]
     by_name = {service: read_service(source, service, sources.directory, environment, obstacles) for service in active}
-    services = [service for service in by_name.values() if service is not None]
+    services = [replace(each, has_ignored_keys=has_ignored_keys(source, each)) for each in by_name.values() if each is not None]
     others = tuple(service for service in active if by_name[service] is None)
     kind = decide_node_kind(services, source.settings, sources.directory / STATE_DIR_NAME)
     services = mark_custom_nodes(services, kind, sources.directory)
-    is_ours_to_start = kind.has_admin_socket  # the others are checked only when they are started
-    if obstacles and is_ours_to_start:
-        raise obstacles[0]
-    check_nodes(source, services)
-    if is_ours_to_start:
-        check_services(source, services, others)
-    notes = [sources.note, *_notes_on_services(source, services, others, sources.directory)]
-    notes += _notes_on_file(source, name, others)
-    notes.append(describe_other_services(others))
-    start_obstacle = None if is_ours_to_start else find_start_obstacle(source, services, others, obstacles)
-    if start_obstacle is not None:  # the notes are about a start, and would bury the reason why there is none
-        notes = [sources.note]
+    start_obstacle = _check_project(source, kind, services, others, obstacles)
+    limit_notes = [*_notes_on_services(source, services, others, sources.directory), *_notes_on_file(source, name, others)]
+    if start_obstacle is not None:  # they would bury the reason why votesync cannot start the services
+        limit_notes = []
     services.sort(key=lambda service: (_ROLES.index(service.role), service.id))
     return ComposeProject(
         name=name,
@@ -271,7 +266,9 @@ def _build_project(
         file=sources.main,
         services=tuple(services),
         settings=source.settings,
-        notes=tuple(filter(None, notes)),
+        notes=tuple(filter(None, [sources.note, *limit_notes])),
+        start_notes=tuple(limit_notes) if kind.is_hand_written else (),
+        python_image=environment.get(BASE_IMAGE_VARIABLE) or DEFAULT_BASE_IMAGE,
         other_services=others,
         inactive_services=tuple(service for service in source.data["services"] if service not in by_name),
         overrides=sources.files[1:],
@@ -279,6 +276,23 @@ def _build_project(
         node_kind=kind,
         start_obstacle=start_obstacle,
     )
+
+
+def _check_project(
+    source: ComposeDocument,
+    kind: NodeKind,
+    services: Sequence[Service],
+    others: Sequence[str],
+    unread: Sequence[ComposeFileError],
+) -> ComposeFileError | None:
+    """Raise the first error of a project, or return it if it matters only for a start, as with unlinked nodes of the user's."""
+    if unread and kind.has_admin_socket:
+        raise unread[0]
+    check_nodes(source, services)
+    if not kind.has_admin_socket:
+        return find_start_obstacle(source, services, others, unread)
+    check_services(source, services, others)
+    return None
 
 
 def _add_source_hash(project: ComposeProject) -> ComposeProject:

@@ -41,6 +41,11 @@ def notes_on_service(source: ComposeDocument, service: Service) -> Iterator[tupl
         yield ("logging", "driver"), f"{problem}; {LOG_DRIVER} keeps them."
 
 
+def has_ignored_keys(source: ComposeDocument, service: Service) -> bool:
+    """Return whether Compose would give the service's container something that votesync does not."""
+    return any(path[0] != "build" and path != ("logging", "driver") for path, _ in notes_on_service(source, service))
+
+
 def _ignored_inside(value: Any, path: KeyPath) -> Iterator[tuple[KeyPath, str]]:
     name = ".".join(step for step in path if isinstance(step, str))
     if name not in _INNER_KEYS:

@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import Any
 
 from votesync_cli.cluster.project.compose.document import ComposeDocument
+from votesync_cli.cluster.project.old_images import has_one_builder, is_tag_of_all_projects
 from votesync_cli.cluster.project.services import IMAGE_REPOSITORY, ComposeProject, Service
 
 _HASH = "[0-9a-f]{12}"
@@ -24,22 +25,10 @@ def is_generated_name(project: ComposeProject, image: str) -> bool:
     return bool(re.fullmatch(rf"{IMAGE_REPOSITORY}:({_HASH}|standalone)-({names})(\.({_GENERATED_SERVICE}))?", image))
 
 
-def _is_name_of_older_file(source: ComposeDocument, image: str) -> bool:
-    """Return whether this is the one tag that all services of a file have up to 0.6.0. Only later files have `pull_policy`."""
-    shared = _read_shared_settings(source)
-    is_generated = shared.get("image") == image and "pull_policy" not in shared
-    return is_generated and bool(re.fullmatch(f"{IMAGE_REPOSITORY}:{_HASH}", image))
-
-
-def _read_shared_settings(source: ComposeDocument) -> Mapping[str, Any]:
+def read_shared_settings(source: ComposeDocument) -> Mapping[str, Any]:
+    """Return what a generated file says about the image of all of its services."""
     shared = source.merge({_SHARED_SETTINGS: dict.fromkeys(("build", "image", "pull_policy"), True)}).get(_SHARED_SETTINGS)
     return shared if isinstance(shared, dict) else {}
-
-
-def has_one_builder(source: ComposeDocument) -> bool:
-    """Return whether a generated file has the form of 0.7.0, in which the first service builds the image for all."""
-    shared = _read_shared_settings(source)
-    return "image" in shared and "build" not in shared
 
 
 def mark_images(source: ComposeDocument, project: ComposeProject) -> ComposeProject:
@@ -57,14 +46,17 @@ def mark_images(source: ComposeDocument, project: ComposeProject) -> ComposeProj
 
 def _names_own_image(source: ComposeDocument, project: ComposeProject, service: Service) -> bool:
     """Return whether the user has named an image for a service, and the service's `build` was not written for that name."""
-    if service.build is None or is_generated_name(project, service.image) or _is_name_of_older_file(source, service.image):
+    if service.build is None or is_generated_name(project, service.image):
+        return False
+    shared = read_shared_settings(source)
+    if is_tag_of_all_projects(shared, service.image):
         return False
     if not source.merge_service(service.name, {"image": True}).get("image"):
         return False  # the image is named after the service
     image_path = "services", service.name, "image"
     is_build_overridden = source.locate(("services", service.name, "build"))[0] != project.file.name
     is_in_shared_settings = source.locate(image_path) == source.locate((_SHARED_SETTINGS, "image"))
-    is_build_generated = not is_build_overridden and (is_in_shared_settings or has_one_builder(source))
+    is_build_generated = not is_build_overridden and (is_in_shared_settings or has_one_builder(shared))
     if "build" in source.list_keys_beside(image_path) and not is_build_generated:
         return False  # the user has written both
     if service.build.context == project.managed_context:
@@ -72,7 +64,7 @@ def _names_own_image(source: ComposeDocument, project: ComposeProject, service: 
     if is_build_overridden:
         return False
     if project.settings.get("standalone") and service.build.context == project.directory:
-        return not has_one_builder(source)  # the only `build` of a project is meant for any name that its service has
+        return not has_one_builder(shared)  # the only `build` of a project is meant for any name that its service has
     return source.locate(image_path)[0] != project.file.name
 
 

@@ -12,11 +12,12 @@ import posixpath
 import re
 import shlex
 from collections.abc import Callable, Iterator, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any, NoReturn, TypeVar
 
 from votesync_cli.cluster.project.compose import merging
-from votesync_cli.cluster.project.compose.document import FLATTEN_HINT, ComposeDocument
+from votesync_cli.cluster.project.compose.document import ComposeDocument, advise_to_flatten
 from votesync_cli.cluster.project.compose.limits import MAX_PORTS
 from votesync_cli.cluster.project.compose.ports import parse_ports
 from votesync_cli.cluster.project.compose.scalars import format_scalar
@@ -176,8 +177,9 @@ CLUSTER_SERVICE: merging.Selection = {
     "build": dict.fromkeys(BUILD_KEYS, True),
     "networks": True,
     "pull_policy": True,
+    "x-votesync": True,
 }
-_ROLE_KEYS: merging.Selection = dict.fromkeys(("command", "environment", "env_file"), True)
+_ROLE_KEYS: merging.Selection = dict.fromkeys(("command", "environment", "env_file", "x-votesync"), True)
 
 
 # --- one service ---
@@ -244,8 +246,8 @@ def read_service(
 ) -> Service | None:
     """Read one service. Return None if it is not part of the cluster.
 
-    Relative paths start from `directory`; `environment` supplies variables that have no value. What is needed only to create
-    the service, and cannot be read, is left out; its error is added to `obstacles`.
+    Relative paths start from `directory`; `environment` supplies variables that have no value. Only its ID is needed to look
+    at a service. Whatever else cannot be read is left out, and its error is added to `obstacles`.
 
     Raises: ComposeFileError.
     """
@@ -254,45 +256,56 @@ def read_service(
     if not isinstance(raw, dict):
         source.fail(path, f"{name} is {_describe_value(raw)}, but a service has to be a mapping.")
     fields = _Fields(source, name, path, raw)
-    role = _read_role(fields, directory, environment)
+    own_role = role_of_command(_read_command_words(fields))
+    is_users_client = own_role is None and _is_declared_client(fields)
+    role = "client" if is_users_client else own_role or _find_node_role(fields, directory, environment)
+    has_program = not raw.keys().isdisjoint({"image", "build", "extends", "provider"})
     if role is None:
-        if raw.keys().isdisjoint({"image", "build", "extends", "provider"}):  # such as an override for a node that is gone
+        if not has_program:  # such as an override for a node that is gone
             fields.fail(_NO_IMAGE)
         return None
     if not _NAME.match(name):
         source.fail(path, f"{name!r} is not a valid service name.", "Use letters, digits, _ . and -.")
-    source.require_valid_values(name)
-    fields = _Fields(source, name, path, source.merge_service(name, CLUSTER_SERVICE))
-    simple = {key: fields.get(key, convert) for key, convert in _SIMPLE_KEYS.items()}
-    build = None
-    if not (simple["image"] or fields.raw.get("build") not in (None, "") or "extends" in raw):
-        fields.fail(_NO_IMAGE)
     with collect_error(obstacles):
-        if "extends" in raw:
-            fields.fail("votesync does not read `extends`", "extends", hint=FLATTEN_HINT)
-        build = _read_build(fields, directory, environment)
-    simple["image"] = simple["image"] or f"{environment['COMPOSE_PROJECT_NAME']}-{name}"
-    mounts, other_volumes = _read_mounts(fields, directory, environment, obstacles)
-    variables = _read_environment(fields, directory, environment)
-    command = simple.pop("command") or ()
-    return Service(
-        name=name,
-        role=role,
-        id=0 if role == "links" else _read_id(fields, variables),
-        command=command,
-        environment=variables,
-        build=build,
-        volumes=tuple({mount.target: mount for mount in mounts}.values()),
-        other_volumes=tuple(other_volumes),
-        ports=_read_ports(fields),
-        labels={key: value or "" for key, value in fields.pairs("labels").items()},
-        healthcheck=_read_healthcheck(fields.inner("healthcheck")),
-        disables_healthcheck=_is_disabled(fields.inner("healthcheck")),
-        logging=_read_logging(fields.inner("logging")),
-        depends_on=_read_depends_on(fields, environment),
-        aliases=_read_aliases(fields),
-        **{key: value for key, value in simple.items() if value is not None},
-    )
+        source.require_valid_values(name)
+    fields = _Fields(source, name, path, source.merge_service(name, CLUSTER_SERVICE))
+    if not (fields.raw.get("image") or fields.raw.get("build") not in (None, "") or "extends" in raw):
+        fields.fail(_NO_IMAGE)
+    values = _read_values(fields, directory, environment, obstacles)
+    values["image"] = values.get("image") or f"{environment['COMPOSE_PROJECT_NAME']}-{name}"
+    values.setdefault("environment", _fill_from(environment, fields.pairs("environment")))
+    values.setdefault("command", ())
+    if is_users_client:
+        text = values["environment"].get("ID", "")
+        return Service(name, role, int(text) if _is_id(text) else 0, runs_votesync=False, **values)
+    return Service(name, role, 0 if role == "links" else _read_id(fields, values["environment"]), **values)
+
+
+def _read_values(
+    fields: _Fields, directory: Path, environment: Mapping[str, str], obstacles: list[ComposeFileError]
+) -> dict[str, Any]:
+    """Return the fields of a `Service` that its keys set. A key that cannot be read adds an error to `obstacles`."""
+    readers: dict[str, Callable[[], Any]] = {
+        **{key: partial(fields.get, key, convert) for key, convert in _SIMPLE_KEYS.items()},
+        "build": lambda: _read_build(fields, directory, environment),
+        "environment": lambda: _read_environment(fields, directory, environment),
+        "ports": lambda: _read_ports(fields),
+        "labels": lambda: {key: value or "" for key, value in fields.pairs("labels").items()},
+        "healthcheck": lambda: _read_healthcheck(fields.inner("healthcheck")),
+        "disables_healthcheck": lambda: _is_disabled(fields.inner("healthcheck")),
+        "logging": lambda: _read_logging(fields.inner("logging")),
+        "depends_on": lambda: _read_depends_on(fields, environment),
+        "aliases": lambda: _read_aliases(fields),
+    }
+    values = {}
+    for key, read in readers.items():
+        with collect_error(obstacles):
+            values[key] = read()
+    with collect_error(obstacles):
+        mounts, other_volumes = _read_mounts(fields, directory, environment, obstacles)
+        values["volumes"] = tuple({mount.target: mount for mount in mounts}.values())
+        values["other_volumes"] = tuple(other_volumes)
+    return {key: value for key, value in values.items() if value is not None}
 
 
 def is_active(source: ComposeDocument, name: str, environment: Mapping[str, str]) -> bool:
@@ -335,7 +348,7 @@ def _env_files(fields: _Fields, directory: Path, environment: Mapping[str, str])
         if not isinstance(raw.get("path"), str):
             entry.fail("`env_file` must be a path or a list of paths")
         if "format" in raw:
-            entry.fail("votesync does not support `format` in `env_file`", "format", hint=FLATTEN_HINT)
+            entry.fail("votesync does not support `format` in `env_file`", "format", hint=advise_to_flatten())
         path = _absolute_path(raw["path"], directory, environment)
         if os.path.isfile(path):
             yield path
@@ -343,14 +356,26 @@ def _env_files(fields: _Fields, directory: Path, environment: Mapping[str, str])
             entry.fail(f"there is no file {raw['path']}")
 
 
-def _read_role(fields: _Fields, directory: Path, environment: Mapping[str, str]) -> Role | None:
-    """Return the role of votesync's program that a service runs, "node" for any program with ID and PEERS, or else None."""
+def _read_command_words(fields: _Fields) -> tuple[str, ...]:
     try:
-        command = fields.get("command", _parse_command) or ()
+        return fields.get("command", _parse_command) or ()
     except ComposeFileError:  # reported later, if the service is one of the cluster's
-        command = tuple(re.findall(r"\w+", str(fields.raw["command"])))
-    if role := role_of_command(command):
-        return role
+        return tuple(re.findall(r"\w+", str(fields.raw["command"])))
+
+
+def _is_declared_client(fields: _Fields) -> bool:
+    """Return whether a service has `x-votesync: {role: client}`."""
+    if not isinstance(fields.raw.get("x-votesync"), dict):
+        return False
+    declaration = fields.inner("x-votesync")
+    role = declaration.get("role", _parse_string)
+    if role not in (None, "client"):
+        declaration.fail(f"its `role` is {role!r}", "role", hint="The only role that can be declared is `client`.")
+    return role == "client"
+
+
+def _find_node_role(fields: _Fields, directory: Path, environment: Mapping[str, str]) -> Role | None:
+    """Return "node" for any program with ID and PEERS, or else None."""
     variables = set(fields.pairs("environment"))
     with contextlib.suppress(VotesyncError):  # reported later, if the service is a node
         variables.update(_read_environment(fields, directory, environment))
@@ -359,10 +384,15 @@ def _read_role(fields: _Fields, directory: Path, environment: Mapping[str, str])
 
 def _read_id(fields: _Fields, variables: Mapping[str, str]) -> int:
     text = variables.get("ID", "")
-    if not (text.isascii() and text.isdigit() and len(text) < 10):
+    if not _is_id(text):
+        fields.source.require_valid_values(fields.service)  # a variable that is not set may be the reason
         problem = f"its ID is {text!r}" if "ID" in variables else "it has no ID"
         fields.fail(problem, "environment", "ID", hint="Give each service a unique whole number, starting from 0.")
     return int(text)
+
+
+def _is_id(text: str) -> bool:
+    return text.isascii() and text.isdigit() and len(text) < 10
 
 
 def _read_ports(fields: _Fields) -> tuple[Port, ...]:
@@ -378,6 +408,8 @@ def _read_ports(fields: _Fields) -> tuple[Port, ...]:
 
 
 def _read_build(fields: _Fields, directory: Path, environment: Mapping[str, str]) -> Build | None:
+    if "extends" in fields.raw:
+        fields.fail("votesync does not read `extends`", "extends", hint=advise_to_flatten())
     value = fields.raw.get("build")
     if value is None or value == "":
         return None

@@ -110,7 +110,7 @@ def check_services(source: ComposeDocument, services: Sequence[Service], others:
     Raises: ComposeFileError for the first problem.
     """
     nodes = [service for service in services if service.role == "node"]
-    clients = [service for service in services if service.role == "client"]
+    clients = [service for service in services if service.role == "client" and service.runs_votesync]
     configs = {node.name: _parse_config(source, node, NodeConfig.from_env) for node in nodes}
     links = _check_links(source, services, configs)
     has_changed = "first" in source.settings  # then PEERS lists the initial members

@@ -1,0 +1,107 @@
+"""Builds a Dockerfile of the user's with BuildKit, through the docker command. The SDK has only the classic builder."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import shutil
+import tempfile
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from docker.api.client import APIClient
+
+from votesync_cli.advice import quote_word
+from votesync_cli.cluster.engines.docker.context_archive import list_data_patterns, read_ignore_file
+from votesync_cli.cluster.engines.docker.image_content import read_last_step
+from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
+from votesync_cli.cluster.engines.docker.tool_output import run_docker_tool
+from votesync_cli.cluster.project.project_files import make_directory, translate_os_errors
+from votesync_cli.cluster.project.services import Build, ComposeProject
+from votesync_cli.errors import EnvironmentFault
+from votesync_cli.programs import command_output
+
+# With an attestation, the image would get a new ID from every build.
+_VARIABLES = {"DOCKER_BUILDKIT": "1", "BUILDX_NO_DEFAULT_ATTESTATIONS": "1"}
+_UNQUOTED_TEXT = r"""(?:\\\r?\n|[^'"\n]|'[^'\n]*'|"[^"\n]*")*?"""  # of one instruction, up to a place outside of quotes
+_HERE_DOCUMENT = re.compile(rf"""^[ \t]*(?:RUN|COPY|ADD)\b{_UNQUOTED_TEXT}\s<<-?["']?[A-Za-z_]""", re.IGNORECASE | re.MULTILINE)
+
+
+class NeedsBuildKit(EnvironmentFault):
+    """The classic builder cannot build a Dockerfile, or would skip a part of it."""
+
+    def __init__(self, build: Build, names: Sequence[str], reason: str) -> None:
+        command = " ".join(map(quote_word, _list_build_words(build, names, build.dockerfile_path)))
+        super().__init__(
+            f"{build.dockerfile_path} needs BuildKit, which votesync can use only with buildx: {reason}.",
+            f"Install docker-buildx. Or build the image with a docker command that has BuildKit: DOCKER_BUILDKIT=1 {command}",
+        )
+        self.reason = reason
+
+
+def has_buildkit(api: APIClient) -> bool:
+    """Return whether `docker build` would use BuildKit on this engine."""
+    if os.environ.get("DOCKER_BUILDKIT", "").lower() in {"0", "false"} or is_podman(api):
+        return False
+    return bool(command_output(["docker", "buildx", "version"], 30))
+
+
+def is_podman(api: APIClient) -> bool:
+    """Return whether the engine is Podman, which has no BuildKit, but whose own builder knows its syntax."""
+    with translate_sdk_errors("tell its version"):
+        return any("Podman" in component.get("Name", "") for component in api.version().get("Components") or ())
+
+
+def has_here_document(build: Build) -> bool:
+    """Return whether a Dockerfile has a here-document, which the classic builder skips. Raises: EnvironmentFault."""
+    with translate_os_errors(build.dockerfile_path):
+        return bool(_HERE_DOCUMENT.search(build.dockerfile_path.read_text("utf-8", "replace")))
+
+
+def is_from_buildkit(api: APIClient, image: Mapping[str, Any]) -> bool:
+    """Return whether BuildKit has made the last step of an inspected image. Raises: EnvironmentFault."""
+    return "buildkit" in (read_last_step(api, image).get("Comment") or "")
+
+
+@contextlib.contextmanager
+def open_build_directory(project: ComposeProject) -> Iterator[Path]:
+    """Yield a temporary directory for the files of a build. It is in the project, since Ubuntu's snap does not see /tmp.
+
+    Raises: EnvironmentFault.
+    """
+    make_directory(project.state_dir)
+    with translate_os_errors(project.state_dir), tempfile.TemporaryDirectory(prefix="build-", dir=project.state_dir) as name:
+        yield Path(name)
+
+
+def copy_dockerfile(project: ComposeProject, build: Build, directory: Path) -> Path:
+    """Copy a Dockerfile below `directory`, with an ignore file that has votesync's patterns and then the user's.
+
+    BuildKit reads the ignore file beside a Dockerfile, so nothing is added to the context. Raises: OSError.
+    """
+    copy = Path(tempfile.mkdtemp(dir=directory), build.dockerfile_path.name)
+    shutil.copyfile(build.dockerfile_path, copy)
+    patterns = [*list_data_patterns(project, build.context), read_ignore_file(build)]
+    Path(f"{copy}.dockerignore").write_text("\n".join(patterns), "utf-8")
+    return copy
+
+
+def build_with_buildkit(project: ComposeProject, name: str, build: Build) -> None:
+    """Build an image with `docker build`.
+
+    Raises: EnvironmentFault.
+    """
+    with open_build_directory(project) as directory:
+        words = _list_build_words(build, [name], copy_dockerfile(project, build, directory))
+        output = run_docker_tool([*words, "--load", "--progress", "plain"], project.directory, _VARIABLES)
+    if output.has_failed:
+        raise output.explain("BuildKit", f"build {name}", f"Check {build.dockerfile_path}, and `build` in the compose file.")
+
+
+def _list_build_words(build: Build, names: Sequence[str], dockerfile: Path) -> list[str]:
+    options = [*(("--tag", name) for name in names), ("--file", str(dockerfile))]
+    options += [("--build-arg", f"{name}={value}") for name, value in build.args.items()]
+    options += [("--target", build.stage), ("--network", build.network)]
+    return ["docker", "build", *(word for option in options if option[1] for word in option), str(build.context)]

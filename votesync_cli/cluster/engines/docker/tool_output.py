@@ -1,0 +1,60 @@
+"""Runs one of Docker's own programs, and turns its failure into an error."""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from votesync_cli.cluster.engines.docker.sdk_errors import known_error
+from votesync_cli.errors import EnvironmentFault, VotesyncError
+from votesync_cli.progress import print_progress
+
+CONTROL_CODES = re.compile(r"\x1b\[[\d;]*m|[\x00-\x08\x0b-\x1f\x7f-\x9f]")
+_SHOWN_LINES = 20  # how much of the output of a failure is shown
+
+
+class ToolOutput(NamedTuple):
+    """What a program has printed on both of its streams."""
+
+    text: str
+    has_failed: bool
+
+    @property
+    def last_line(self) -> str:
+        """The line in which such a program says why it has failed, without a full stop."""
+        return self.text.strip().rpartition("\n")[2].rstrip(".") or "it has ended without a message"
+
+    def explain(self, program: str, action: str, hint: str) -> VotesyncError:
+        """Print the end of the output, and return the error for a program that could not do this action."""
+        print_last_lines(program.lower(), self.text)
+        reason = self.last_line
+        return known_error(reason, action) or EnvironmentFault(f"{program} could not {action}: {reason}.", hint)
+
+
+def run_docker_tool(
+    command: Sequence[str], directory: Path, variables: Mapping[str, str], timeout: float | None = None
+) -> ToolOutput:
+    """Run a command in a directory, with further environment variables. It cannot ask the user anything."""
+    try:
+        process = subprocess.run(
+            command,
+            cwd=directory,
+            env={**os.environ, **variables},
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            timeout=timeout,
+        )
+    except (OSError, subprocess.TimeoutExpired) as error:
+        return ToolOutput(str(error), has_failed=True)
+    return ToolOutput(CONTROL_CODES.sub("", process.stdout.decode(errors="replace")), has_failed=process.returncode != 0)
+
+
+def print_last_lines(source: str, output: str) -> None:
+    """Print the end of a program's output, with its source before each line."""
+    for line in output.splitlines()[-_SHOWN_LINES:]:
+        print_progress(f"  {source} | {line}")
