@@ -13,9 +13,10 @@ from tests.run_all import add_note
 
 ROOT = Path(__file__).resolve().parents[2]
 PACKAGES = {"docker": "docker", "rootless": "docker", "userns": "docker", "podman": "podman"}  # what fetch.sh calls them
+TOUR = ["tests/engines/tour.py", "tests/engines/hand_written.py"]
 SUITE = "tests/e2e/docker", "-m", "", "--numprocesses", "2", "--dist", "loadgroup", "-vv"  # a line for each test
 # The arguments of pytest, and the seconds after which the machine is switched off. test_podman.py starts its own engine.
-TESTS = {"tour": (["tests/engines/tour.py"], 1500), "suite": ([*SUITE, "--ignore", "tests/e2e/docker/test_podman.py"], 7200)}
+TESTS = {"tour": (TOUR, 1500), "suite": ([*SUITE, "--ignore", "tests/e2e/docker/test_podman.py"], 7200)}
 FETCH_SECONDS = 400
 
 

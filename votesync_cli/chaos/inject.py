@@ -24,6 +24,7 @@ from votesync_cli.cluster.engines.node_status import (
     no_links_error,
     no_response_reason,
     observe_nodes,
+    query_after_election,
     query_node_statuses,
 )
 from votesync_cli.cluster.engines.polling import query_in_parallel
@@ -410,7 +411,7 @@ def resolve_role(engine: Engine, project: ComposeProject, role: str) -> list[int
 
     Raises: CommandFailed if there is none.
     """
-    nodes = query_node_statuses(engine, project, 1.0)
+    nodes = query_after_election(engine, project, 1.0)
     matching = nodes_with_role(role, nodes)
     answers = [node.status for node in nodes if node.status]
     if not matching and answers and not any("role" in answer for answer in answers):

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from votesync_cli.cluster.engines.base import NodeStatus, ServiceState
 from votesync_cli.cluster.engines.context import open_engine, open_project, read_project_or_empty
-from votesync_cli.cluster.engines.node_status import query_node_statuses
+from votesync_cli.cluster.engines.node_status import query_after_election
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.state import Intent, ProjectDiagnosis
 from votesync_cli.global_options import GlobalOptions
@@ -52,6 +52,6 @@ def query_cluster(global_options: GlobalOptions, timeout: float = STATUS_TIMEOUT
         observed = engine.observe(project)
         if not observed:
             diagnose_project(engine, project, observed=observed).require(Intent.WAIT)
-        nodes = query_node_statuses(engine, project, timeout)
+        nodes = query_after_election(engine, project, timeout)
         diagnosis = diagnose_project(engine, project, observed=observed, statuses=nodes)
     return ClusterStatus(project, nodes, diagnosis)

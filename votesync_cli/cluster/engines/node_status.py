@@ -8,10 +8,11 @@ from dataclasses import replace
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.base import Engine, NodeStatus, ServiceState
 from votesync_cli.cluster.engines.node_probe import probe_status
-from votesync_cli.cluster.engines.polling import query_in_parallel
+from votesync_cli.cluster.engines.polling import poll_for, query_in_parallel
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import CommandFailed
 
+_ELECTION_SECONDS = 3.0
 _UNSEEN_START_SECONDS = 1.0  # for a node to fail, if it cannot be seen whether it listens
 
 
@@ -112,6 +113,15 @@ def query_node_statuses(
         nodes.append(NodeStatus(node.service, node.id, node.state, status, "" if status else problem, project.node_kind))
     is_any_healthy = any(node.is_healthy for node in nodes)
     return tuple(_resolve_redirection(node, is_any_healthy=is_any_healthy) for node in nodes)
+
+
+def query_after_election(engine: Engine, project: ComposeProject, timeout: float) -> tuple[NodeStatus, ...]:
+    """Return what `query_node_statuses` does. Nodes whose answers `up` did not wait for get time to elect a leader."""
+    for _ in poll_for(0.0 if project.node_protocol else _ELECTION_SECONDS):
+        nodes = query_node_statuses(engine, project, timeout)
+        if not any(node.get("role") and not node.is_healthy for node in nodes):
+            break
+    return nodes
 
 
 def _resolve_redirection(node: NodeStatus, *, is_any_healthy: bool) -> NodeStatus:

@@ -1,4 +1,4 @@
-"""Reads the output of a build, as Docker's classic builder and Podman write it, and explains why the build failed."""
+"""Reads the output of a build, as BuildKit, Docker's classic builder and Podman write it, and explains why the build failed."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.cluster.engines.docker.build_context import NO_PYTHON_EXIT_CODE
 from votesync_cli.cluster.engines.docker.buildkit import NeedsBuildKit
 from votesync_cli.cluster.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT, known_error
+from votesync_cli.cluster.engines.docker.tool_output import ToolOutput, print_last_lines
 from votesync_cli.cluster.project.services import Build
 from votesync_cli.errors import EnvironmentFault, VotesyncError
 
@@ -20,9 +21,11 @@ _STEP = re.compile(r"^(?:Step |(?:\[\d+/\d+\] )?STEP )(\d+)/(\d+) ?: (\S.*)", re
 _LAYER = re.compile(r"^(?: --->|-->) ([0-9a-f]{11,64})$", re.MULTILINE)
 _CACHED = re.compile(r"^(?: --->|-->) Using cache", re.MULTILINE)
 _QUOTED_STEP = re.compile(r"""\A(?:The command '.*' (?=returned a)|(?:error )?building at STEP ".*?": )""", re.DOTALL)
-_EXIT_CODE = re.compile(r"(?:returned a non-zero code:|while running runtime: exit status) (\d+)\Z")
-_MISSING_FILE = re.compile(r'stat (.+): file does not exist|copier: stat: "/(.+)": no such file')
+_EXIT_CODE = re.compile(r"(?:returned a non-zero code:|exit code:|while running runtime: exit status) (\d+)\Z")
+_MISSING_FILE = re.compile(r'stat (.+): file does not exist|copier: stat: "/(.+)": no such file|"/(.+)": not found')
 _NO_SHELL = re.compile(r'exec: "/bin/sh"|/bin/sh: (?:stat|no such)|find user root|`/bin/sh` not found|up user "root"')
+_FAILED_BUILDKIT_STEP = re.compile(r"^ > \[[^]\n]*?(\d+)/(\d+)\] (?!FROM )(.+):$", re.MULTILINE)
+_BUILDKIT_PREFIX = re.compile(r'.*failed to solve: (?:process ".*" did not complete successfully: )?')
 _DUMPED_STEP = re.compile(r" &imagebuilder\.Step\{.*")  # Podman's record of an instruction that it does not know
 # How the engine's classic builder, the only one that the SDK can use, fails on the newer syntax of Dockerfiles.
 _BUILDKIT_ERROR = re.compile(r"requires BuildKit|unknown flag: |failed to parse platform", re.IGNORECASE)
@@ -67,6 +70,22 @@ def split_steps(output: str) -> list[BuildStep]:
         BuildStep(int(match[1]), int(match[2]), match[3], output[match.start() : end])
         for match, end in zip(matches, ends, strict=True)
     ]
+
+
+class BuildKitUnusable(EnvironmentFault):
+    """BuildKit has failed before the first instruction, for example because it cannot fetch the image in `# syntax=`."""
+
+
+def explain_buildkit_failure(output: ToolOutput, name: str, build: Build) -> VotesyncError:
+    """Return the error for a failed build of `docker build` or Compose. If an instruction has failed, print its output."""
+    reason = _BUILDKIT_PREFIX.sub("", output.last_line)
+    match = _FAILED_BUILDKIT_STEP.search(output.text)
+    if match is None:
+        return BuildKitUnusable(f"BuildKit could not build {name}: {reason}.", f"Check {build.dockerfile_path}.")
+    step_output = output.text[match.start() :].partition("\n------")[0]
+    print_last_lines("build", step_output)
+    step = BuildStep(int(match[1]), int(match[2]), match[3], step_output)
+    return explain_failed_build(reason, step, name, build, is_ours=False)
 
 
 def explain_failed_build(error: str, step: BuildStep | None, name: str, build: Build, *, is_ours: bool) -> VotesyncError:
@@ -119,7 +138,7 @@ def _explain_missing_file(reason: str, step: BuildStep, build: Build) -> tuple[s
     if match is None:
         hint = f"It can copy only files that are inside {build.context}, and that no .dockerignore there excludes."
         return reason.removesuffix(" ()"), hint
-    path = match[1] or match[2]
+    path = next(filter(None, match.groups()))
     if not (build.context / path).exists():
         return f"there is no {path} in {build.context}", "Create it, or change that instruction."
     hint = f"Add the line `!{path}` at the end of {build.context / '.dockerignore'}."

@@ -17,7 +17,7 @@ from votesync_cli.advice import quote_word
 from votesync_cli.cluster.engines.docker.context_archive import list_data_patterns, read_ignore_file
 from votesync_cli.cluster.engines.docker.image_content import read_last_step
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
-from votesync_cli.cluster.engines.docker.tool_output import run_docker_tool
+from votesync_cli.cluster.engines.docker.tool_output import ToolOutput, run_docker_tool
 from votesync_cli.cluster.project.project_files import make_directory, translate_os_errors
 from votesync_cli.cluster.project.services import Build, ComposeProject
 from votesync_cli.errors import EnvironmentFault
@@ -88,16 +88,14 @@ def copy_dockerfile(project: ComposeProject, build: Build, directory: Path) -> P
     return copy
 
 
-def build_with_buildkit(project: ComposeProject, name: str, build: Build) -> None:
-    """Build an image with `docker build`.
+def run_docker_build(project: ComposeProject, name: str, build: Build) -> ToolOutput:
+    """Build an image with `docker build`, and return its output, also if it fails.
 
     Raises: EnvironmentFault.
     """
     with open_build_directory(project) as directory:
         words = _list_build_words(build, [name], copy_dockerfile(project, build, directory))
-        output = run_docker_tool([*words, "--load", "--progress", "plain"], project.directory, _VARIABLES)
-    if output.has_failed:
-        raise output.explain("BuildKit", f"build {name}", f"Check {build.dockerfile_path}, and `build` in the compose file.")
+        return run_docker_tool([*words, "--load", "--progress", "plain"], project.directory, _VARIABLES)
 
 
 def _list_build_words(build: Build, names: Sequence[str], dockerfile: Path) -> list[str]:

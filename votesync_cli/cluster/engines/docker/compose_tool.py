@@ -10,9 +10,10 @@ from pathlib import Path
 from votesync_cli.advice import format_compose_command
 from votesync_cli.cluster.engines.docker.containers import ContainerFinder, get_container_name
 from votesync_cli.cluster.engines.docker.labels import labelled_service
-from votesync_cli.cluster.engines.docker.tool_output import run_docker_tool
+from votesync_cli.cluster.engines.docker.sdk_errors import known_error
+from votesync_cli.cluster.engines.docker.tool_output import ToolOutput, print_last_lines, run_docker_tool
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.errors import UsageError
+from votesync_cli.errors import EnvironmentFault, UsageError
 from votesync_cli.programs import command_output, find_compose
 
 # Compose is to print plain lines, and to leave alone the containers of services that it is not asked about.
@@ -64,12 +65,15 @@ class ComposeTool:
         if output.has_failed:
             raise UsageError(f"Compose refuses {self._project.file.name}: {output.last_line}.", "Correct the file.")
 
-    def build(self, names: Sequence[str], dockerfiles: Mapping[str, Path], directory: Path) -> None:
-        """Build the images of these services, some from other `dockerfiles`. The override for that goes into `directory`."""
+    def build(self, names: Sequence[str], dockerfiles: Mapping[str, Path], directory: Path) -> ToolOutput:
+        """Build the images of these services, and return the output, also if that fails.
+
+        Some are built from other `dockerfiles`. The override file for that goes into `directory`.
+        """
         services = {name: {"build": {"dockerfile": str(path).replace("$", "$$")}} for name, path in dockerfiles.items()}
         override = directory / "compose.json"
         override.write_text(json.dumps({"services": services}, ensure_ascii=False), "utf-8")
-        self._run("build the images", "-f", str(override), "build", *names)
+        return run_docker_tool([*self._command, "-f", str(override), "build", *names], self._project.directory, _VARIABLES)
 
     def pull(self, names: Sequence[str]) -> None:
         """Pull the images of these services."""
@@ -116,4 +120,7 @@ class ComposeTool:
         output = run_docker_tool([*self._command, *words], self._project.directory, _VARIABLES)
         if output.has_failed:
             hint = f"Fix the cause; {format_compose_command('config')} shows how Compose reads the project."
-            raise output.explain("Compose", action, hint)
+            print_last_lines("compose", output.text)
+            raise known_error(output.last_line, action) or EnvironmentFault(
+                f"Compose could not {action}: {output.last_line}.", hint
+            )

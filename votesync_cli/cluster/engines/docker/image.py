@@ -1,70 +1,19 @@
-"""The images that the services run: built, pulled, or used as they are.
-
-votesync moves a tag only if the generator writes that name, if the user's own `build` belongs to it, or if the tag still has
-the ID that votesync gave it. Services with the same `build` share one build. votesync knows which files its own Dockerfiles
-read, so it skips their build if nothing has changed. Any other Dockerfile goes to Docker's own builder, whose cache decides.
-"""
+"""The images that the services run: built, pulled, or used as they are. `image_builder` builds them."""
 
 from __future__ import annotations
 
-import re
-from collections.abc import Collection, Mapping, Sequence
-from datetime import datetime
-from typing import Any, NamedTuple
+from collections.abc import Collection
 
 from docker.api.client import APIClient
-from docker.utils import parse_repository_tag
 
-from votesync_cli.advice import quote_word
-from votesync_cli.cluster.engines.docker.build import BASE_IMAGE_HINT, build_image
-from votesync_cli.cluster.engines.docker.build_context import context_files, image_name, is_standalone_dockerfile
-from votesync_cli.cluster.engines.docker.build_output import BuildStep
-from votesync_cli.cluster.engines.docker.buildkit import (
-    NeedsBuildKit,
-    build_with_buildkit,
-    copy_dockerfile,
-    has_buildkit,
-    has_here_document,
-    is_from_buildkit,
-    is_podman,
-    open_build_directory,
-)
 from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool
-from votesync_cli.cluster.engines.docker.context_archive import has_changed_since
-from votesync_cli.cluster.engines.docker.image_content import (
-    BASE_LABEL,
-    CONTENT_LABEL,
-    Source,
-    SourceReader,
-    hash_variables,
-    list_layers,
-    read_directory_source,
-    read_label,
-    read_last_step,
-)
+from votesync_cli.cluster.engines.docker.image_builder import ImageBuilder, ensure_present, list_declared_builds
 from votesync_cli.cluster.engines.docker.image_identity import find_image, identify_image
-from votesync_cli.cluster.engines.docker.image_record import RecordedTag, read_image_record, write_image_record
-from votesync_cli.cluster.engines.docker.pull import pull_image
-from votesync_cli.cluster.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT, translate_sdk_errors
-from votesync_cli.cluster.project.node_source import DOCKERFILE, read_source
-from votesync_cli.cluster.project.old_images import was_built_under_name
-from votesync_cli.cluster.project.services import Build, ComposeProject
+from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.progress import Step, print_progress, report_activity, report_step
+from votesync_cli.progress import print_progress, report_activity
 
 _FUTURE_IMAGE = "future"  # stands for the ID of an image that has yet to be built or pulled
-
-
-class _Recipe(NamedTuple):
-    """A build, and what votesync knows about its result.
-
-    `content` is the hash of the source if the Dockerfile is one of votesync's, and otherwise empty. `shared_name` is the name
-    under which votesync's own source is built once for all projects.
-    """
-
-    build: Build
-    content: str = ""
-    shared_name: str = ""
 
 
 def ensure_images(
@@ -76,19 +25,15 @@ def ensure_images(
 
     Raises: EnvironmentFault if there is no suitable base image, or the engine cannot build.
     """
-    declared = _list_declared_builds(project)
+    declared = list_declared_builds(project)
     for name in dict.fromkeys(service.image for service in project.services if service.name in project.with_own_image):
         if name not in declared and name not in project.never_pulled:
             _try_to_pull(api, name)
-    builder = _Builder(api, project)
+    builder = ImageBuilder(api, project)
     groups = builder.group_by_recipe()
     if project.node_kind.is_hand_written:
         groups = [(recipe, left) for recipe, names in groups if (left := builder.drop_unedited(recipe, names, composed))]
-    if compose is not None and has_buildkit(api):
-        builder.build_with_compose(compose, groups)
-    else:
-        for recipe, names in groups:
-            builder.ensure_built(recipe, names)
+    builder.build_all(groups, compose)
     if compose is None:
         return {name: _identify_service_image(api, project, name) for name in _list_image_names(project)}
     missing = [service.name for service in project.services if find_image(api, service.image) is None]
@@ -103,7 +48,7 @@ def predict_images(api: APIClient, project: ComposeProject) -> dict[str, str]:
 
     Raises: EnvironmentFault.
     """
-    builder = _Builder(api, project)
+    builder = ImageBuilder(api, project)
     sources = {name: name for name in _list_image_names(project)}
     for recipe, names in builder.group_by_recipe():
         if recipe.content or builder.has_older_source(recipe, names[0]):
@@ -117,259 +62,14 @@ def predict_images(api: APIClient, project: ComposeProject) -> dict[str, str]:
     return {name: identify_image(api, image) if image else _FUTURE_IMAGE for name, image in images.items()}
 
 
-class _Builder:
-    """Compares and builds the images of one project, and records the tags that it sets. Methods raise EnvironmentFault."""
-
-    def __init__(self, api: APIClient, project: ComposeProject) -> None:
-        self._api = api
-        self._project = project
-        self._reader = SourceReader(api)
-        self._record = read_image_record(project.state_dir)
-
-    def group_by_recipe(self) -> list[tuple[_Recipe, list[str]]]:
-        """Return the names of the images that are votesync's to build, grouped by their builds. Print a note for each other."""
-        declared = _list_declared_builds(self._project)
-        builds = {each.image: each.build for each in self._project.services if each.build is not None} | declared
-        groups: list[tuple[_Recipe, list[str]]] = []
-        for name, build in builds.items():
-            image = None if name in declared else find_image(self._api, name)
-            if image is not None and not self._has_set_tag(name, image, build):
-                print_progress(
-                    f"note: Your image {name} is used as it is; `docker compose build` would replace it. If it has nothing of"
-                    f" your own, run `docker rmi --force {quote_word(name)}`, so that `up` builds it and keeps it up to date."
-                )
-                continue
-            if all(recipe.build != build for recipe, _ in groups):
-                groups.append((_read_recipe(self._project, build), []))
-            next(names for recipe, names in groups if recipe.build == build).append(name)
-        return groups
-
-    def _has_set_tag(self, name: str, image: Mapping[str, Any], build: Build) -> bool:
-        """Return whether votesync gave a name its image. The node's image never replaces one from a Dockerfile of the user."""
-        recorded = self._record.find_tag(name, image["Id"])
-        if build.context == self._project.managed_context:
-            return recorded is not None and bool(recorded.content)
-        if recorded is not None or build.context != self._project.source_dir:
-            return recorded is not None
-        labels = (image.get("Config") or {}).get("Labels") or {}
-        return was_built_under_name(name, labels, read_last_step(self._api, image).get("CreatedBy", ""))
-
-    def find_outdated(self, recipe: _Recipe, names: Sequence[str]) -> tuple[str, list[str]]:
-        """Return the name of an image that is known to be up to date, or "", and those of `names` that are not."""
-        outdated = [name for name in names if not self._is_current(name, recipe)]
-        if recipe.shared_name and self._is_current(recipe.shared_name, recipe):
-            return recipe.shared_name, outdated
-        return next((name for name in names if name not in outdated), ""), outdated
-
-    def has_older_source(self, recipe: _Recipe, name: str) -> bool:
-        """Return whether an image of a standalone project has a `node_runtime` or a Dockerfile that the project has edited."""
-        image = find_image(self._api, name) if recipe.build.context == self._project.source_dir else None
-        if image is None:
-            return False
-        edited = read_source(recipe.build.context)
-        return any(edited.get(path, data) != data for path, data in self._reader.read(image).files.items())
-
-    def drop_unedited(self, recipe: _Recipe, names: Sequence[str], composed: Collection[str]) -> list[str]:
-        """Return the names without those of running images that Compose has built, if no file has changed since.
-
-        A build of votesync's would differ from them without any edit: it leaves the cluster's data out of the context.
-        """
-        images = {name: image for name in names if not recipe.content and (image := find_image(self._api, name))}
-        foreign = [name for name, image in images.items() if not self._record.find_tag(name, image["Id"])]
-        kept = [name for name in foreign if images[name]["Id"] in composed and images[name].get("Created")]
-        if not kept:
-            return list(names)
-        built_at = min(datetime.fromisoformat(images[name]["Created"]).timestamp() for name in kept)
-        if has_changed_since(self._project, recipe.build, built_at):
-            return list(names)
-        print_progress(f"note: No file has changed since Compose built {kept[0]}, so it is not built again.")
-        return [name for name in names if name not in kept]
-
-    def build_with_compose(self, compose: ComposeTool, groups: Sequence[tuple[_Recipe, list[str]]]) -> None:
-        """Let Compose build the images with these names, each once, and those whose `build` votesync cannot read."""
-        project = self._project
-        builds = {name: recipe.build for recipe, names in groups if self._fetch_base(recipe, names) for name in names}
-        services = {each.image: each.name for each in project.services if each.build and builds.get(each.image) == each.build}
-        unread = [each.name for each in project.services if each.build is None and project.start_obstacle is not None]
-        if not services and not unread:
-            return
-        for name in services:
-            report_step(Step("image", name, "building"), f"Building the image {name}")
-        with open_build_directory(project) as directory:
-            dockerfiles = {services[name]: copy_dockerfile(project, builds[name], directory) for name in services}
-            compose.build([*services.values(), *unread], dockerfiles, directory)
-        for name in services:
-            self._record_result([name], _Recipe(builds[name]), name, is_removable=True)
-            report_step(Step("image", name, "built", "done"))
-
-    def ensure_built(self, recipe: _Recipe, names: Sequence[str]) -> None:
-        """Build an image unless one is known to be up to date, and move the other names to it."""
-        current, outdated = self.find_outdated(recipe, names)
-        with_buildkit = False
-        if current:
-            report_step(Step("image", recipe.shared_name or names[0], "up to date", "done"))
-        elif self._fetch_base(recipe, names):
-            current = recipe.shared_name or names[0]
-            with_buildkit = not recipe.content and has_buildkit(self._api)
-            try:
-                self._build(current, recipe, with_buildkit=with_buildkit)
-            except NeedsBuildKit as error:
-                self._accept_prebuilt(recipe.build, names, error)
-                return
-        else:
-            return
-        if outdated:
-            self._record_result(outdated, recipe, current, is_removable=with_buildkit)
-
-    def _record_result(self, names: Sequence[str], recipe: _Recipe, source: str, *, is_removable: bool) -> None:
-        """Give these names to the image `source`, and record that. With `is_removable`, it goes once it has lost its names."""
-        image = find_image(self._api, source)
-        if image is None:
-            raise EnvironmentFault(
-                f"The image {source} was built but cannot be found.", "Check the engine's disk: docker system df."
-            )
-        for name in names:
-            if name != source:
-                self._move_tag(name, source)
-            self._record.tags[name] = RecordedTag(image["Id"], recipe.content, recipe.build.args.get("BASE_IMAGE", ""))
-        if is_removable and image["Id"] not in self._record.created:
-            self._record.created.append(image["Id"])
-        write_image_record(self._project.state_dir, self._record)
-
-    def _accept_prebuilt(self, build: Build, names: Sequence[str], error: NeedsBuildKit) -> None:
-        """Use the images that BuildKit has built under these names. If there are none, raise an error for all of the names."""
-        images = [find_image(self._api, name) for name in names]
-        if not all(image and is_from_buildkit(self._api, image) for image in images):
-            raise NeedsBuildKit(build, names, error.reason) from None
-        print_progress(f"note: {error.message} So {names[0]} is used as BuildKit has built it, without any edit since.")
-
-    def _fetch_base(self, recipe: _Recipe, names: Sequence[str]) -> bool:
-        """Pull the base image unless it is here. Return False if that fails, but a Dockerfile of the user was built on it."""
-        base = recipe.build.args.get("BASE_IMAGE", "")
-        hint = f"{BASE_IMAGE_HINT}, run `docker pull {base}` with network access, {WITHOUT_DOCKER_HINT}."
-        try:
-            if base:
-                _ensure_present(self._api, base, hint)
-        except EnvironmentFault as error:
-            recorded = self._record.tags.get(names[0])
-            is_new_base = recorded is not None and recorded.base != base
-            if recipe.content or is_new_base or not all(find_image(self._api, name) for name in names):
-                raise
-            print_progress(f"warning: {error.message} So {names[0]} is used as it is, without any edit since its last build.")
-            return False
-        return True
-
-    def _build(self, name: str, recipe: _Recipe, *, with_buildkit: bool) -> None:
-        base = recipe.build.args.get("BASE_IMAGE", "")
-        report_step(Step("image", name, "building"), f"Building the image {name}" + (f" from {base}" if base else ""))
-        if recipe.content:
-            labels = {CONTENT_LABEL: recipe.content, BASE_LABEL: hash_variables(find_image(self._api, base) or {})}
-            steps = build_image(self._api, self._project, name, recipe.build, labels)
-        else:
-            steps = self._build_users_dockerfile(name, recipe.build, with_buildkit=with_buildkit)
-        if not recipe.shared_name:  # other projects use the shared image too, so it is never removed
-            self._record.created += [step.new_layer for step in _list_last_stage(steps) if step.new_layer]
-            self._record.cache[name] = [step.layer for step in steps[:-1] if step.layer]
-        report_step(Step("image", name, "built", "done"))
-
-    def _build_users_dockerfile(self, name: str, build: Build, *, with_buildkit: bool) -> list[BuildStep]:
-        """Build it. If it extends the image that has its own name, begin from the same image each time, not from the result.
-
-        Only the classic builder returns steps.
-        """
-        if not with_buildkit and has_here_document(build) and not is_podman(self._api):
-            raise NeedsBuildKit(build, [name], "it has a here-document")
-        previous = (find_image(self._api, name) or {}).get("Id", "")
-        start = previous
-        base = self._record.bases.get(name)
-        if base and self._record.find_tag(name, previous) and find_image(self._api, base):
-            start = base
-            self._move_tag(name, base)
-        try:
-            if with_buildkit:
-                build_with_buildkit(self._project, name, build)
-            steps = [] if with_buildkit else build_image(self._api, self._project, name, build, {})
-        except BaseException:
-            if start != previous:
-                self._move_tag(name, previous)
-            raise
-        self._record.bases.pop(name, None)
-        if start and _may_extend(build, name):
-            self._record.bases[name] = start
-        return steps
-
-    def _move_tag(self, name: str, image: str) -> None:
-        with translate_sdk_errors(f"tag the image {image}"):
-            self._api.tag(image, *parse_repository_tag(name))
-
-    def _is_current(self, name: str, recipe: _Recipe) -> bool:
-        """Return whether an image is known to have the source and the base of a recipe. A missing base has not changed."""
-        image = find_image(self._api, name) if recipe.content else None
-        if image is None:
-            return False
-        base = find_image(self._api, recipe.build.args["BASE_IMAGE"])
-        base_layers = list_layers(base)
-        if list_layers(image)[: len(base_layers)] != base_layers:
-            return False
-        if base is not None and read_label(image, BASE_LABEL) not in {"", hash_variables(base)}:
-            return False
-        if recorded := self._record.find_tag(name, image["Id"]):
-            return recorded.content == recipe.content
-        label = read_label(image, CONTENT_LABEL)
-        if not label:
-            return self._reader.read(image).compute_hash(with_modes=not recipe.shared_name) == recipe.content
-        # An image on top of the shared one has its label too.
-        labelled = find_image(self._api, recipe.shared_name) if recipe.shared_name else image
-        return label == recipe.content and labelled is not None and labelled["Id"] == image["Id"]
-
-
-def _may_extend(build: Build, name: str) -> bool:
-    """Return whether a Dockerfile or its arguments have the name of an image as a word."""
-    text = build.dockerfile_path.read_text("utf-8", "replace")
-    words = {word.removesuffix(":latest") for word in (*re.split(r"[\s=\"']+", text), *build.args.values())}
-    return name.removesuffix(":latest") in words
-
-
-def _list_last_stage(steps: Sequence[BuildStep]) -> Sequence[BuildStep]:
-    """Return the steps from the last FROM on. No image shows that it needs an earlier stage, which other projects may use."""
-    start = max((index for index, step in enumerate(steps) if step.keyword == "FROM"), default=0)
-    return steps[start:]
-
-
 def _list_image_names(project: ComposeProject) -> list[str]:
     return list(dict.fromkeys(service.image for service in project.services))
-
-
-def _list_declared_builds(project: ComposeProject) -> dict[str, Build]:
-    """Return the build of each image that a service asks to have built. If several services do, the last one counts."""
-    services = [service for service in project.services if service.name not in project.with_own_image]
-    return {service.image: service.build for service in services if service.build is not None}
-
-
-def _read_recipe(project: ComposeProject, build: Build) -> _Recipe:
-    """Read the source of a build. That of votesync itself counts as up to date, because `up` writes it before it builds.
-
-    Raises: EnvironmentFault.
-    """
-    dockerfile = build.dockerfile or DOCKERFILE
-    is_managed = build.context == project.managed_context and dockerfile == DOCKERFILE
-    if not is_managed and not (build.context / dockerfile).is_file():
-        raise EnvironmentFault(f"The build context {build.context} has no {dockerfile}.", "Fix `build` in the compose file.")
-    base = build.args.get("BASE_IMAGE", "")
-    if not base or len(build.args) > 1 or build.dockerfile or build.stage:
-        return _Recipe(build)
-    source = Source(context_files()) if is_managed else read_directory_source(build.context)
-    if is_managed or source.files == context_files():
-        return _Recipe(build, source.compute_hash(with_modes=False), image_name(base))
-    if is_standalone_dockerfile(source.files[DOCKERFILE]):
-        return _Recipe(build, source.compute_hash(with_modes=True))
-    return _Recipe(build)
 
 
 def _try_to_pull(api: APIClient, name: str) -> None:
     """Pull an image unless it exists. If that fails, say that the service's `build` applies, as it does for Compose."""
     try:
-        _ensure_present(api, name, "It is built from the service's `build` instead.")
+        ensure_present(api, name, "It is built from the service's `build` instead.")
     except EnvironmentFault as error:
         print_progress(f"note: {error.message} {error.hint}")
 
@@ -382,20 +82,4 @@ def _identify_service_image(api: APIClient, project: ComposeProject, name: str) 
     hint = f"Build it or pull it first: docker pull {name}."
     if name in project.never_pulled and find_image(api, name) is None:
         raise EnvironmentFault(f"The image {name} is not on this machine, and its `pull_policy` is `never`.", hint)
-    return identify_image(api, _ensure_present(api, name, hint))
-
-
-def _ensure_present(api: APIClient, name: str, hint: str) -> Mapping[str, Any]:
-    """Pull an image unless it exists, and return it as `docker image inspect` shows it.
-
-    Raises: EnvironmentFault.
-    """
-    image = find_image(api, name)
-    if image is None:
-        report_step(Step("image", name, "pulling"), f"Pulling the image {name}")
-        pull_image(api, name, hint)
-        image = find_image(api, name)
-        if image is None:
-            raise EnvironmentFault(f"The image {name} was pulled but cannot be found.", hint)
-        report_step(Step("image", name, "pulled", "done"))
-    return image
+    return identify_image(api, ensure_present(api, name, hint))

@@ -1,4 +1,4 @@
-"""Runs one of Docker's own programs, and turns its failure into an error."""
+"""Runs one of Docker's own programs, and keeps what it prints."""
 
 from __future__ import annotations
 
@@ -9,8 +9,6 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from votesync_cli.cluster.engines.docker.sdk_errors import known_error
-from votesync_cli.errors import EnvironmentFault, VotesyncError
 from votesync_cli.progress import print_progress
 
 CONTROL_CODES = re.compile(r"\x1b\[[\d;]*m|[\x00-\x08\x0b-\x1f\x7f-\x9f]")
@@ -27,12 +25,6 @@ class ToolOutput(NamedTuple):
     def last_line(self) -> str:
         """The line in which such a program says why it has failed, without a full stop."""
         return self.text.strip().rpartition("\n")[2].rstrip(".") or "it has ended without a message"
-
-    def explain(self, program: str, action: str, hint: str) -> VotesyncError:
-        """Print the end of the output, and return the error for a program that could not do this action."""
-        print_last_lines(program.lower(), self.text)
-        reason = self.last_line
-        return known_error(reason, action) or EnvironmentFault(f"{program} could not {action}: {reason}.", hint)
 
 
 def run_docker_tool(

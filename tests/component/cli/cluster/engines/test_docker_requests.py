@@ -210,7 +210,8 @@ def test_a_dockerfile_that_needs_buildkit_gets_a_hint(fake, tmp_path, line, answ
     fake.on("POST", "/build", answer)
     with pytest.raises(EnvironmentFault, match="needs BuildKit") as raised, connected(tmp_path, {}) as api:
         ensure_images(api, project_with(tmp_path, "build: ."))
-    assert "docker compose build" in raised.value.hint
+    assert "buildx" in raised.value.hint
+    assert "docker build --tag" in raised.value.hint
 
 
 @pytest.mark.parametrize("path", ["/build", "/images/create"])

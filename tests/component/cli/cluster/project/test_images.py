@@ -1,12 +1,15 @@
 """Whose an image name is follows from the compose files alone, and a rewrite keeps the form that an override needs."""
 
 import json
+import os
 import tarfile
 
 import pytest
 
+from node_runtime import platform
 from tests.support.cli import votesync
 from tests.support.projects import generated
+from votesync_cli.cluster.engines.docker.buildkit import has_here_document
 from votesync_cli.cluster.engines.docker.context_archive import pack_context
 from votesync_cli.cluster.project.compose.file import load, render
 from votesync_cli.cluster.project.compose.images import is_generated_name
@@ -138,3 +141,54 @@ def test_a_context_has_the_files_of_the_user_but_the_data_of_votesync_only_on_re
     archive, _ = pack_context(project, Build(tmp_path))
     with archive, tarfile.open(fileobj=archive) as packed:
         assert {member.name for member in packed if member.isfile()} == kept | {requested} - {""}
+
+
+def list_packed(project, files, patterns, ignore_file=".dockerignore"):
+    for name in ("Dockerfile", *files):
+        (project.directory / name).parent.mkdir(parents=True, exist_ok=True)
+        (project.directory / name).touch()
+    (project.directory / ignore_file).write_text(patterns, "utf-8")
+    archive, _ = pack_context(project, Build(project.directory))
+    with archive, tarfile.open(fileobj=archive) as packed:
+        return {member.name: member for member in packed}
+
+
+@pytest.mark.parametrize("pattern", ["**/.votesync", ".votesync", ".votesync/", ".*", "*", "**/tls"])
+@pytest.mark.parametrize("ignore_file", [".dockerignore", "Dockerfile.dockerignore"])
+def test_keys_that_the_user_excludes_stay_out_of_a_context(tmp_path, pattern, ignore_file):
+    packed = list_packed(write_project(tmp_path, {}), [".votesync/tls/ca.key"], pattern, ignore_file)
+    assert not [name for name in packed if "tls" in name]
+
+
+def test_the_files_of_a_context_belong_to_root_and_patterns_mind_the_case(tmp_path):
+    project = write_project(tmp_path, {})
+    (tmp_path / "Notes.txt").touch()
+    if platform.is_root():
+        os.chown(tmp_path / "Notes.txt", 1234567, 1234567)
+    packed = list_packed(project, ["notes.md"], "notes.*")
+    assert "notes.md" not in packed
+    assert (packed["Notes.txt"].uid, packed["Notes.txt"].gid) == (0, 0)
+
+
+@pytest.mark.parametrize(
+    ("pattern", "is_misread"), [("!**/*.py", True), ("[^a]*", True), ("!*.py", False), ("**/*.pyc", False)]
+)
+def test_a_pattern_that_only_buildkit_reads_correctly_gets_a_warning(tmp_path, progress, pattern, is_misread):
+    list_packed(write_project(tmp_path, {}), [], pattern)
+    assert any("buildx" in line for line in progress) == is_misread
+
+
+@pytest.mark.parametrize(
+    ("instruction", "expected"),
+    [
+        ("RUN <<EOT", True),
+        ("RUN apt update && \\\n  cat <<-'EOT' > file", True),
+        ("copy <<EOF /file", True),
+        ('RUN echo "use <<EOT"', False),
+        ("RUN python3 -c 'print(1 <<n)'", False),
+        ("# RUN <<EOT", False),
+    ],
+)
+def test_a_here_document_is_recognized(tmp_path, instruction, expected):
+    (tmp_path / "Dockerfile").write_text(f"FROM base\n{instruction}\n", "utf-8")
+    assert has_here_document(Build(tmp_path)) == expected

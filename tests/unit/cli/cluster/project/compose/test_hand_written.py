@@ -1,5 +1,7 @@
 """A compose file whose nodes are the user's is read whenever Compose reads it. Only `up` refuses what it cannot start."""
 
+from dataclasses import replace
+
 import pytest
 import yaml
 
@@ -123,3 +125,35 @@ def test_only_its_own_records_show_that_an_unknown_image_runs_the_built_in_node(
 def test_a_node_has_a_data_directory_only_if_it_declares_one_of_its_own(tmp_path, data_dir, volume, expected):
     project = read(tmp_path, volumes=(SHARED, volume), variables={"DATA_DIR": data_dir} if data_dir else {})
     assert project.nodes[0].data_dir == (expected and tmp_path / expected)
+
+
+@pytest.mark.parametrize(
+    "keys",
+    [
+        {"ports": ["6000/udp"]},
+        {"mem_limit": "${LIMIT:?}"},
+        {"healthcheck": {"test": ["SHELL"]}},
+        {"env_file": [{"path": "raw.env", "format": "raw"}]},
+        {"extends": {"service": "writer"}},
+    ],
+    ids=str,
+)
+def test_looking_at_nodes_of_the_user_needs_only_their_ids_ports_and_shared_directory(tmp_path, keys):
+    project = read(tmp_path, **keys)
+    assert [(node.id, node.client_port) for node in project.nodes] == [(0, "5000"), (1, "5000")]
+    assert project.output == tmp_path / "shared_data" / "output.txt"
+    assert project.start_obstacle.is_left_to_compose
+
+
+def test_one_line_declares_a_service_as_a_client_whatever_its_variables_are(tmp_path):
+    read(tmp_path)
+    declared = {"x-votesync": {"role": "client"}}
+    monitor = {"build": ".", "environment": {"ID": "m", "PEERS": "0=alpha:6000"}, **declared}
+    (tmp_path / "compose.override.yml").write_text(
+        yaml.safe_dump({"services": {"writer": declared, "monitor": monitor}}), "utf-8"
+    )
+    project = load(
+        replace(find_sources(tmp_path / "compose.yml", {}), files=tuple(sorted(tmp_path.glob("*.yml"), reverse=True)))
+    )
+    assert {client.name for client in project.clients} == {"writer", "monitor"}
+    assert (project.own_clients, project.other_services, project.start_obstacle) == ((), (), None)

@@ -1,0 +1,138 @@
+"""Projects that were written by hand, started once by Compose and once by `up`, on a machine of machine.sh.
+
+Compose is the oracle: both have to give the same containers, and neither may change what the other has started.
+"""
+
+import json
+import shutil
+
+import pytest
+
+from tests.e2e.docker.docker_cluster import LABEL, containers, docker, networks, wipe
+from tests.engines.tour import ENGINE, UP, Project
+from tests.support.cli import ROOT
+
+NODE = {
+    "build": ".",
+    "init": True,
+    "command": "python3 /app/node.py",
+    "volumes": ["./shared_data:/shared"],
+    "userns_mode": "host",
+}
+VARIABLES = {"BIND": "0.0.0.0", "PORT": "5000", "CLUSTER_PORT": "6000", "SHARED_DIR": "/shared", "PEERS": "0=a:6000,1=b:6000"}
+COPY_NODE = "COPY node.py /app/\n"
+BUILDKIT_STEPS = """\
+COPY --chmod=755 . /app/
+RUN --mount=type=cache,target=/cache <<EOT
+touch /app/from-here-document
+EOT
+"""
+# For each project: the keys of a node, in which @ stands for its name, the other sections, and the Dockerfile after FROM.
+PROJECTS = {
+    "names and networks": (
+        {"container_name": "node-@", "hostname": "host-@", "networks": ["ring"], "ports": ["127.0.0.1::6000/udp"]},
+        {"networks": {"ring": {}}},
+        COPY_NODE,
+    ),
+    "volumes and an entry point": (
+        {"volumes": ["./shared_data:/shared", "state-@:/state"], "entrypoint": ["env", "GREETING=hi"], "env_file": "node.env"},
+        {"volumes": {"state-a": {}, "state-b": {}}},
+        f"{COPY_NODE}VOLUME /data\n",
+    ),
+    "BuildKit and the whole context": ({}, {}, BUILDKIT_STEPS),
+    "nothing special": ({}, {}, COPY_NODE),
+}
+# The other engines differ only in who creates the containers, and in which builder they have.
+NAMES = list(PROJECTS) if ENGINE == "docker" else ["names and networks", "nothing special"]
+
+
+@pytest.fixture
+def project(base_image, tmp_path):
+    project = Project(tmp_path / "lab", "lab", base_image)
+    if ENGINE == "podman":
+        project.environment["DOCKER_BUILDKIT"] = "0"
+    yield project
+    wipe(project.name)
+
+
+def write_project(project, name):
+    keys, sections, steps = PROJECTS[name]
+    services = {}
+    for number, service in enumerate("ab"):
+        own_keys = json.loads(json.dumps(keys).replace("@", service))
+        services[service] = {**NODE, **own_keys, "environment": {**VARIABLES, "ID": str(number)}}
+    files = {
+        "compose.yml": json.dumps({"services": services, **sections}),
+        "Dockerfile": f"FROM {project.variables['VOTESYNC_BASE_IMAGE']}\n{steps}",
+        "Dockerfile.dockerignore": "**/*.env\n",
+        "node.env": "COURSE=ds\n",
+    }
+    for file, text in files.items():
+        (project.directory / file).write_text(text, "utf-8")
+    shutil.copy(ROOT / "examples/nodes/ricart_agrawala.py", project.directory / "node.py")
+    project.output.parent.mkdir()
+
+
+def list_container_ids(project):
+    return sorted(docker("ps", "--all", "--quiet", "--filter", f"label={LABEL}={project.name}").split())
+
+
+def describe_containers(project):
+    """Return what a user can see of the containers, without what differs between any two starts."""
+    described = []
+    for service in "ab":
+        container = project.inspect(service)
+        config = container["Config"]
+        mounts = {(each["Destination"], each["Type"], each["RW"]) for each in container["Mounts"]}
+        sources = {each.get("Name") or each["Source"] for each in container["Mounts"] if each["Destination"] != "/data"}
+        variables = sorted(each for each in config["Env"] if not each.startswith(("CLUSTER_ID=", "HOSTNAME=")))
+        files = sorted(docker("exec", container["Id"], "find", "/app", "-type", "f", "-printf", "%p %m %U\n").splitlines())
+        network_names = sorted(container["NetworkSettings"]["Networks"])
+        described.append(
+            (container["Name"], config["Entrypoint"], config["Cmd"], variables, mounts, sources, network_names, files)
+        )
+    return described
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_up_and_compose_start_the_same_containers_and_leave_those_of_the_other_alone(project, name):
+    write_project(project, name)
+    project.compose("up", "--build", "--detach")
+    by_compose = describe_containers(project)
+    started = list_container_ids(project)
+    project.cli("send", "this changes the context", "--timeout", "180")
+    assert "Everything is up to date" in project.cli(*UP).stdout
+    assert list_container_ids(project) == started
+    project.compose("down", "--volumes", "--rmi", "local", "--timeout", "0")
+
+    project.cli(*UP)
+    assert describe_containers(project) == by_compose
+    started = list_container_ids(project)
+    project.cli("send", "so does this", "--timeout", "180")
+    assert "Everything is up to date" in project.cli(*UP).stdout
+    project.compose("up", "--detach")
+    assert list_container_ids(project) == started
+    assert "older settings" not in project.cli("status").stdout
+
+    project.cli("verify")
+    project.cli("down")
+    assert containers("lab") == networks("lab") == []
+
+
+@pytest.mark.skipif(ENGINE not in {"docker", "rootless"}, reason="Compose creates the containers of one, votesync of the other")
+def test_a_volume_survives_an_edit_and_a_failed_start(project):
+    write_project(project, "nothing special")
+    project.edit("Dockerfile", COPY_NODE, f"{COPY_NODE}VOLUME /data\n")
+    project.cli(*UP)
+    first = project.inspect("a")["Id"]
+    docker("exec", first, "touch", "/data/state")
+    project.edit("node.py", "\nimport ", "\nraise SystemExit(3)\nimport ")
+    assert "exit code 3" in project.cli(*UP, code=1).stderr
+    project.edit("node.py", "raise SystemExit(3)", "")
+    project.cli(*UP)
+    assert project.inspect("a")["Id"] != first
+    assert docker("exec", project.inspect("a")["Id"], "ls", "/data") == "state\n"
+
+    (project.directory / "compose.yml").write_text("services: [", "utf-8")
+    project.cli("down")
+    assert containers("lab") == []
