@@ -109,9 +109,9 @@ class Cluster(Workspace):
     def __init__(self, directory, project, base_image):
         super().__init__(directory, COMPOSE_PROJECT_NAME=project, VOTESYNC_BASE_IMAGE=base_image)
 
-    def compose(self, *words):
-        """Run docker-compose in the project's directory and return its output."""
-        command = ["docker-compose", *words]
+    def compose(self, *words, program=("docker-compose",)):
+        """Run docker-compose, or another Compose, in the project's directory and return its output."""
+        command = [*program, *words]
         done = subprocess.run(command, cwd=self.directory, env=self.environment, capture_output=True, text=True, timeout=180)
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout + done.stderr

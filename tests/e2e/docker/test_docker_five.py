@@ -8,11 +8,12 @@ import signal
 import socket
 import subprocess
 import time
+from functools import partial
 
 import pytest
 
 from node_runtime.net import admin_client
-from tests.e2e.docker.docker_cluster import docker
+from tests.e2e.docker.docker_cluster import docker, find_installed_compose
 from tests.support.waiting import LIMIT, until
 from votesync_cli.cluster.engines.docker.execute import ask_directly, ask_through_exec
 from votesync_cli.errors import CommandFailed, TimedOut
@@ -208,13 +209,14 @@ def test_following_continues_after_the_restart_of_a_node(five, engine):
 
 @pytest.mark.long
 def test_compose_lists_what_votesync_started_and_finds_nothing_to_change(five):
+    compose = partial(five.compose, program=find_installed_compose())  # the one whose hash the containers have
     names = {service.name for service in five.project.services}
-    assert set(five.compose("ps", "--all", "--services").split()) == names
+    assert set(compose("ps", "--all", "--services").split()) == names
     nodes = [node.name for node in five.project.nodes]
     until(lambda: all(five.inspect(name)["State"]["Health"]["Status"] == "healthy" for name in nodes), "the nodes are healthy")
-    assert five.compose("ps").count("(healthy)") == 5
+    assert compose("ps").count("(healthy)") == 5
     before = {name: five.inspect(name)["Id"] for name in names}
-    output = five.compose("up", "-d")
+    output = compose("up", "-d")
     assert output.count("is up-to-date") + output.count(" Running") == 5  # the words of Compose v1, and of later versions
     assert {name: five.inspect(name)["Id"] for name in names} == before, "no container was recreated"
 
