@@ -35,7 +35,7 @@ from votesync_cli.cluster.project.project_files import (
     write_file,
 )
 from votesync_cli.cluster.project.recovery import recorded_generation
-from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject, describe_other_services
+from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.cluster.project.spec import (
     BASE_IMAGE_VARIABLE,
     MAX_CLUSTER_NAME,
@@ -438,5 +438,3 @@ def _print_notes(project: ComposeProject) -> None:
     for note in project.notes:
         if note not in project.start_notes:
             print_progress(f"note: {note}")
-    if project.other_services:
-        print_progress(f"note: {describe_other_services(project.other_services)}")

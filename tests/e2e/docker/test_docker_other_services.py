@@ -32,7 +32,7 @@ def test_a_program_that_compose_runs_is_verified_and_left_alone(make_cluster, ba
     cluster = make_cluster("app")
     cluster.cli("generate", "--nodes", "3", "--clients", "0")
     follow_recipe(cluster, base_image)
-    assert cluster.cli("up", "--engine", "docker").stderr.count("Left to `docker compose`") == 1
+    assert cluster.cli("up", "--engine", "docker").stderr.count("Left to Compose") == 1
     nodes = sorted(containers(cluster.name))
     cluster.compose("up", "--exit-code-from", "app", "app")
     (app,) = set(containers(cluster.name)) - set(nodes)
@@ -45,7 +45,7 @@ def test_a_program_that_compose_runs_is_verified_and_left_alone(make_cluster, ba
     assert cluster.cli("kill", nodes[2]).stdout == "Killed node 2 (cluster_sync_3)\n"
     assert "app is neither a node nor a client" in cluster.cli("kill", app, code=2).stderr
 
-    assert cluster.cli("down").stderr.count("Left to `docker compose`") == 1
+    assert cluster.cli("down").stderr.count("Left to Compose") == 1
     assert containers(cluster.name) == [app]
     assert "node 1" in cluster.cli("tail", "--run", "latest", "--node", nodes[1], "--plain").stdout
     cluster.compose("down")

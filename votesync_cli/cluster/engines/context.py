@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
-from votesync_cli.advice import format_command, name_compose
+from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine, ServiceState, no_such_service_error
 from votesync_cli.cluster.engines.log_files import lines_from_chunks
@@ -94,7 +94,7 @@ def read_project_or_empty(global_options: GlobalOptions) -> ComposeProject:
     except UsageError as error:
         file = compose_file_path(global_options)
         if isinstance(error, NoNodeService):
-            print_progress(f"note: No service of {file.name} has ID and PEERS, so all of them are left to `{name_compose()}`.")
+            print_progress(f"note: No service of {file.name} has ID and PEERS, so all of them are left to Compose.")
         elif file.exists():
             print_progress(f"{error.message} Continuing without the file.")
         return ComposeProject(name=resolve_project_name(global_options), directory=file.parent, file=file, services=())

@@ -490,7 +490,7 @@ def describe_other_services(names: Sequence[str]) -> str:
     """Return the sentence with which `up`, `ps` and `down` say that they leave these services alone; empty for none."""
     if not names:
         return ""
-    return f"Left to `{name_compose()}`, as neither node nor client: {', '.join(names)}."
+    return f"Left to Compose, as neither node nor client: {', '.join(names)}."
 
 
 def _without_empty_newer_fields(fields: list[tuple[str, Any]]) -> dict[str, Any]:

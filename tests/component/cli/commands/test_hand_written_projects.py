@@ -66,7 +66,7 @@ def test_doctor_accepts_a_file_that_only_compose_can_start(tmp_path, old, new, i
     lines = votesync(tmp_path, "doctor", "--engine", "local", "--json", code=None).stdout.splitlines()
     (check,) = [check for check in map(json.loads, lines) if check.get("name") == "compose file"]
     assert check["ok"] == is_ok
-    assert ("docker compose up" in check["found"]) == is_ok
+    assert ("only Compose can start" in check["found"]) == is_ok
 
 
 def test_up_does_not_suggest_to_replace_the_nodes_of_the_user(tmp_path):

@@ -35,6 +35,7 @@ from votesync_cli.cluster.project.services import (
     NodeKind,
     Role,
     Service,
+    describe_other_services,
 )
 from votesync_cli.cluster.project.spec import (
     BASE_IMAGE_VARIABLE,
@@ -251,14 +252,15 @@ def _build_project(
         raise obstacles[0] if obstacles else ComposeFileError(*source.locate(("services",)), "the file has no services.", "")
     active = [service for service in source.data["services"] if is_active(source, service, environment)]
     by_name = {service: read_service(source, service, sources.directory, environment, obstacles) for service in active}
-    services = [replace(each, has_ignored_keys=has_ignored_keys(source, each)) for each in by_name.values() if each is not None]
+    services = [service for service in by_name.values() if service is not None]
     others = tuple(service for service in active if by_name[service] is None)
     kind = decide_node_kind(services, source.settings, sources.directory / STATE_DIR_NAME)
     services = mark_custom_nodes(services, kind, sources.directory)
     start_obstacle = _check_project(source, kind, services, others, obstacles)
-    limit_notes = [*_notes_on_services(source, services, others, sources.directory), *_notes_on_file(source, name, others)]
-    if start_obstacle is not None:  # they would bury the reason why votesync cannot start the services
-        limit_notes = []
+    limit_notes = []
+    if start_obstacle is None:  # otherwise they would bury the reason why votesync cannot start the services
+        limit_notes = [*_notes_on_services(source, services, others, sources.directory), *_notes_on_file(source, name, others)]
+    services = [replace(each, has_ignored_keys=bool(obstacles) or has_ignored_keys(source, each)) for each in services]
     services.sort(key=lambda service: (_ROLES.index(service.role), service.id))
     return ComposeProject(
         name=name,
@@ -266,7 +268,7 @@ def _build_project(
         file=sources.main,
         services=tuple(services),
         settings=source.settings,
-        notes=tuple(filter(None, [sources.note, *limit_notes])),
+        notes=tuple(filter(None, [sources.note, *limit_notes, describe_other_services(others)])),
         start_notes=tuple(limit_notes) if kind.is_hand_written else (),
         python_image=environment.get(BASE_IMAGE_VARIABLE) or DEFAULT_BASE_IMAGE,
         other_services=others,

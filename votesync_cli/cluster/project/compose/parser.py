@@ -272,6 +272,8 @@ def read_service(
     if not (fields.raw.get("image") or fields.raw.get("build") not in (None, "") or "extends" in raw):
         fields.fail(_NO_IMAGE)
     values = _read_values(fields, directory, environment, obstacles)
+    if obstacles and own_role in ("node", "links"):  # only votesync starts these
+        raise obstacles[0]
     values["image"] = values.get("image") or f"{environment['COMPOSE_PROJECT_NAME']}-{name}"
     values.setdefault("environment", _fill_from(environment, fields.pairs("environment")))
     values.setdefault("command", ())

@@ -67,12 +67,9 @@ def find_hand_written_problems(
     for node in nodes:
         with collect_error(mistakes):
             _check_own_peers(source, node, nodes, limits)
-        if node.shared_dir is None:  # it may be a named volume, or come from `extends`
-            with collect_error(limits):
+            if node.shared_dir is None:
                 _fail_without_mount(source, node, "SHARED_DIR", node.environment.get("SHARED_DIR", "/shared"))
-        elif nodes[0].shared_dir is not None:
-            with collect_error(mistakes):
-                _check_same_shared_dir(source, node, nodes[0])
+            _check_same_shared_dir(source, node, nodes[0])
     with collect_error(limits):  # the service may come from `include`
         _check_dependencies(source, services, others)
     for limit in limits:

@@ -135,7 +135,7 @@ def test_a_shell_operator_in_a_command_gets_a_note(tmp_path, command, operator):
 def test_an_error_in_an_override_does_not_suggest_generating_the_main_file(tmp_path):
     with pytest.raises(ComposeFileError, match=r"^compose\.override\.yml:3: ") as caught:
         read(tmp_path, over("read_only: perhaps").write(tmp_path))
-    assert caught.value.hint == "Fix that line."
+    assert "generate" not in caught.value.hint
 
 
 @pytest.mark.parametrize("place", ["shell", ".env"])
@@ -171,7 +171,7 @@ def test_what_votesync_does_not_read_is_refused_by_name(tmp_path, line):
     (tmp_path / "compose.yml").write_text(NODE + line, "utf-8")
     with pytest.raises(VotesyncError, match=line.strip().partition(":")[0]) as caught:
         read(tmp_path, {"PWD": str(tmp_path)})
-    assert "docker compose config" in caught.value.hint
+    assert "compose config" in caught.value.hint
 
 
 FLAT = """

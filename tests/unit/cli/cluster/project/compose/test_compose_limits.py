@@ -51,7 +51,7 @@ def test_too_much_is_refused_with_the_limit_and_in_little_memory(tmp_path, name)
     tracemalloc.start()
     try:
         with pytest.raises(ComposeFileError) as caught:
-            load(find_sources(None, {**environment, "COMPOSE_FILE": files, "COMPOSE_PATH_SEPARATOR": "|"}))
+            load(find_sources(None, {**environment, "COMPOSE_FILE": files, "COMPOSE_PATH_SEPARATOR": "|"})).require_startable()
         peak = tracemalloc.get_traced_memory()[1]
     finally:
         tracemalloc.stop()

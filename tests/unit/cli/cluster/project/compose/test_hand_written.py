@@ -58,7 +58,7 @@ def test_nodes_of_the_user_need_no_data_directory_and_their_variables_are_their_
         ({"build": "https://example.org/node.git"}, "only from a directory", True),
         ({"variables": {"PEERS": "0=node-a:6000,1=node-b:6000"}}, "at node-b:6000, but it is at beta:6000", True),
         ({"variables": {"CLUSTER_PORT": 7000}}, "but it is at alpha:7000", False),
-        ({"volumes": ()}, "no volume is mounted", True),
+        ({"volumes": ()}, "no volume is mounted", False),
         ({"volumes": ("./shared{id}:/shared",)}, "shared directory differs", False),
     ],
 )
@@ -67,7 +67,7 @@ def test_what_keeps_the_nodes_from_starting_matters_only_for_a_start(tmp_path, c
     assert len(project.nodes) == 2
     with pytest.raises(ComposeFileError, match=problem) as caught:
         project.require_startable()
-    assert ("docker compose up" in caught.value.hint) == is_for_compose
+    assert ("compose up" in caught.value.hint) == is_for_compose
 
 
 def test_nodes_that_the_releases_started_despite_an_ignored_key_still_start(tmp_path):

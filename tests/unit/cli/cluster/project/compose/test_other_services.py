@@ -16,7 +16,7 @@ from votesync_cli.cluster.project.compose.sources import ComposeSources
 from votesync_cli.cluster.project.spec import ClusterSpec
 from votesync_cli.errors import ComposeFileError, UsageError
 
-LEFT = "Left to `docker compose`, as neither node nor client: app."
+LEFT = "Left to Compose, as neither node nor client: app."
 
 # Each is valid for Compose, and would be refused, or get a note, in a node.
 OTHERS = {
@@ -106,7 +106,7 @@ def test_a_mistake_in_the_cluster_is_not_taken_for_another_service(tmp_path, ser
 def test_naming_another_service_leads_to_compose(tmp_path, text):
     with pytest.raises(UsageError, match="app is neither a node nor a client") as caught:
         read(tmp_path, {"app": {"image": "x"}}).find_service(text)
-    assert "docker compose" in caught.value.hint
+    assert "compose`" in caught.value.hint
 
 
 def test_the_container_of_another_service_is_ours_only_if_votesync_created_it(tmp_path):
