@@ -81,8 +81,8 @@ SILENT_COMMANDS = (
     "chaos --for 1s --kinds delay",
     "replace 0",
     "recover --yes",
-    "grade",
-    "compare",
+    "grade --scenario no-such",
+    "compare --scenario no-such",
 )
 ASKING_COMMANDS = (
     "status --timeout 1",
