@@ -106,8 +106,7 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> l
         if len(running) != waiting:
             waiting = len(running)
             print_progress(f"Waiting for {waiting} of {len(clients)} clients")
-        reachable = [client.service for client in running if client.state == "running" and not client.problem]
-        ready = [name for name in reachable if name in slow]
+        ready = [client.service for client in running if client.service in slow and _is_reachable(client)]
         slow.difference_update(ready)
         request_full_speed(engine, project, ready)
         idle_reasons = set(filter(None, map(not_working_reason, running)))
@@ -115,12 +114,19 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> l
         for reason in sorted(idle_reasons - reported):
             print_progress(reason)
         reported = idle_reasons
+    raise _timeout_error(project, running, sorted(idle_reasons))
+
+
+def _is_reachable(client: ServiceState) -> bool:
+    return client.state == "running" and not client.problem
+
+
+def _timeout_error(project: ComposeProject, running: Sequence[ServiceState], reasons: Sequence[str]) -> TimedOut:
     names = ", ".join(f"{client.service} ({client.state})" for client in running[:4])
     if len(running) > 4:
         names += " …"
-    message = " ".join([f"Timed out waiting for {names}.", *sorted(idle_reasons)])
     command = format_command("status" if project.node_kind.answers_status else "tail --no-follow")
-    raise TimedOut(message, f"See {command}, or wait longer with --timeout.")
+    return TimedOut(" ".join([f"Timed out waiting for {names}.", *reasons]), f"See {command}, or wait longer with --timeout.")
 
 
 def request_full_speed(engine: Engine, project: ComposeProject, names: Sequence[str]) -> None:
