@@ -17,7 +17,9 @@ from typing import Any, TypeVar
 
 from node_runtime.client.credentials import Access, Credentials
 from node_runtime.client.places import ClusterLocation
+from node_runtime.client.session import UNIDENTIFIED_NODE
 from node_runtime.errors import Timeout
+from node_runtime.protocol.client_lines import hello_request
 from node_runtime.protocol.config import Address
 from votesync.entries import ReadDenied, ReadUnavailable
 from votesync.read_cursor import Cursor
@@ -219,9 +221,12 @@ class Read:
 
         Raises: NodeFailed, LogReplaced.
         """
+        credentials = access.credentials
+        if credentials.cluster_id and credentials.nodes_tell_id and credentials.tls is None:
+            yield from self._check_identity(address, access, patience)
         offset = self._cursor.start
         request = _encode_request(access, offset, follow=self._follow)
-        _raise_if_failed((yield Connect(address, access.credentials, request, patience)))
+        _raise_if_failed((yield Connect(address, credentials, request, patience)))
         rest = b""
         while True:
             received = _raise_if_failed((yield Receive(patience)))
@@ -247,6 +252,16 @@ class Read:
             if lines:
                 patience = max(patience, min(NODE_TIMEOUT_S, self._time_limit()))
                 self._locate_pause = _MIN_LOCATE_PAUSE_S
+
+    def _check_identity(self, address: Address, access: Access, patience: float) -> Steps[None]:
+        """Raise NodeFailed unless the node tells the cluster's identity. A node that has none would serve any reader."""
+        credentials = access.credentials
+        request = hello_request("reader", access.cluster, credentials.token, cluster_id=credentials.cluster_id)
+        _raise_if_failed((yield Connect(address, credentials, request, patience)))
+        line = _raise_if_failed((yield Receive(patience)))
+        yield Disconnect()
+        if self._decode_reply(line).get("cluster_id") != credentials.cluster_id:
+            raise NodeFailed(FailureCause.OTHER_CLUSTER, UNIDENTIFIED_NODE)
 
     def _decode_reply(self, line: bytes) -> dict[str, Any]:
         """Return a successful reply.
@@ -386,4 +401,4 @@ def _find_refusal(failures: list[NodeFailed], node_count: int) -> NodeFailed | N
 
 def _comparable(access: Access) -> tuple[object, ...]:
     """Return the parts of an `Access` that can be compared. Its TLS context is a new object each time."""
-    return access.cluster, access.nodes, access.credentials.read_token
+    return access.cluster, access.nodes, access.credentials._replace(tls=None)

@@ -12,7 +12,7 @@ from collections.abc import AsyncGenerator, Sequence
 from typing import Any, cast
 
 from node_runtime.client.background import JOB_POLL_S
-from node_runtime.client.credentials import NO_CREDENTIALS, Access, Credentials
+from node_runtime.client.credentials import NO_CREDENTIALS, Access, Credentials, direct_session
 from node_runtime.client.failover import ADDRESS_TIMEOUT_S, CONNECT_TIMEOUT_S, Link, backoff
 from node_runtime.client.lookups import Lookups
 from node_runtime.client.queries import Query
@@ -265,5 +265,5 @@ async def ask_last_seq(
 
 async def run_query_async(query: Query, access: Access) -> int:
     """Return the answer to a query, from the first node that has one. See `ask_last_seq`."""
-    query.set_cluster(access.nodes, access.cluster, access.credentials.token, access.credentials.cluster_id)
+    direct_session(query, access)
     return await _QueryDriver(query, access.credentials).ask()

@@ -16,7 +16,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
 from node_runtime.client.async_driver import AsyncDriver, ask_last_seq
-from node_runtime.client.credentials import NO_CREDENTIALS, Access, Credentials
+from node_runtime.client.credentials import NO_CREDENTIALS, Access, Credentials, direct_session
 from node_runtime.client.failover import HelloReply, Link
 from node_runtime.client.history import History
 from node_runtime.client.session import Message, NodeDisconnected, Session
@@ -101,8 +101,8 @@ class Client(AsyncDriver):
             silence_s=silence_s,
             patience_s=patience_s,
         )
-        node_list = [*zip(nodes or range(len(addresses)), addresses, strict=True)]
-        session_state.set_cluster(node_list, cluster, credentials.token, credentials.cluster_id)
+        node_list = tuple(zip(nodes or range(len(addresses)), addresses, strict=True))
+        direct_session(session_state, Access(cluster, node_list, credentials))
         session_state.history = history
         super().__init__(session_state, credentials)
         self.session = session

@@ -8,6 +8,7 @@ import ssl
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
+from node_runtime.client.session import Session
 from node_runtime.errors import ClientError, ClientProtocolError, ConfigError
 from node_runtime.protocol.config import Address, parse_peers
 from node_runtime.protocol.messages import NodeId
@@ -28,12 +29,15 @@ class Credentials(NamedTuple):
         token: The token that permits writing.
         read_token: The token that permits reading.
         cluster_id: The identity of the cluster. Nodes with another identity refuse the client.
+        nodes_tell_id: Whether all nodes of the cluster tell that identity, or None if that is not known. If they do, the
+            client refuses a node that tells none, unless TLS shows whose node it is.
     """
 
     tls: ssl.SSLContext | None = None
     token: str | None = None
     read_token: str | None = None
     cluster_id: str | None = None
+    nodes_tell_id: bool | None = None
 
     @classmethod
     def from_env(cls, env: Mapping[str, str]) -> Credentials:
@@ -88,6 +92,15 @@ class Access(NamedTuple):
     credentials: Credentials
 
 
+def direct_session(session: Session, access: Access) -> None:
+    """Make a session use these nodes and credentials for all later connections. The first node is its home node."""
+    credentials = access.credentials
+    session.set_cluster(access.nodes, access.cluster, credentials.token, credentials.cluster_id)
+    session.has_tls = credentials.tls is not None
+    if credentials.nodes_tell_id is not None:
+        session.nodes_tell_id = credentials.nodes_tell_id
+
+
 def read_access(path: str) -> Access:
     """Return the content of the file at `path`, which `votesync access` has written.
 
@@ -110,5 +123,6 @@ def parse_access(fields: Mapping[str, Any]) -> Access:
     """
     nodes = {int(node): parse_peers("nodes", f"0={address}")[0] for node, address in fields["nodes"].items()}
     tls = client_context(fields["authority"]) if fields["authority"] else None
-    credentials = Credentials(tls, fields.get("token"), fields.get("read_token"), fields.get("cluster_id"))
+    tokens = (fields.get("token"), fields.get("read_token"))
+    credentials = Credentials(tls, *tokens, fields.get("cluster_id"), fields.get("nodes_tell_id"))
     return Access(str(fields["cluster"]), tuple(sorted(nodes.items())), credentials)

@@ -46,7 +46,7 @@ class Locator:
         self._find = find or locate
         self.where = resolve_target(where)
         self.cached_location: ClusterLocation | None = None
-        self._cluster_id: str | None = None  # as the nodes have told it
+        self._told_id: str | None = None  # the cluster's identity, if a node has told it
 
     def location(self) -> ClusterLocation:
         """Return the location. The first call looks it up.
@@ -59,16 +59,18 @@ class Locator:
     def refresh(self) -> None:
         """Look the location up again, and keep the old one if that fails."""
         with contextlib.suppress(NodeError):  # a cluster that is down may come back at the same addresses
-            self.cached_location = self._add_cluster_id(self._find(self.where))
+            self.cached_location = self._add_told_id(self._find(self.where))
 
     def remember_cluster_id(self, cluster_id: str | None) -> None:
-        """Accept only this cluster from now on, unless the directory or the access file names one. Addresses never do."""
-        self._cluster_id = cluster_id
-        self.cached_location = self._add_cluster_id(self.location())
+        """Accept only nodes that tell this identity, unless the directory or the access file says otherwise."""
+        self._told_id = cluster_id
+        self.cached_location = self._add_told_id(self.location())
 
-    def _add_cluster_id(self, location: ClusterLocation) -> ClusterLocation:
+    def _add_told_id(self, location: ClusterLocation) -> ClusterLocation:
         credentials = location.access.credentials
-        credentials = credentials._replace(cluster_id=credentials.cluster_id or self._cluster_id)
+        credentials = credentials._replace(cluster_id=credentials.cluster_id or self._told_id)
+        if credentials.nodes_tell_id is None and self._told_id is not None:
+            credentials = credentials._replace(nodes_tell_id=True)
         return location._replace(access=location.access._replace(credentials=credentials))
 
 
@@ -128,7 +130,9 @@ def _read_local_engine_state(path: Path) -> ClusterLocation | None:
         if not is_same_path(data_dir.parent, path / STATE_DIR_NAME / "data") or not is_same_path(data_dir.parents[2], path):
             return None  # the directory may be a copy, which has the state file of the original, or a link to it
         identity = {"cluster": nodes[0]["CLUSTER"], "cluster_id": nodes[0].get("CLUSTER_ID")}
-        access = parse_access({**identity, "nodes": addresses, "authority": None})
+        commands = [service["command"] for service in services if service["role"] == "node"]
+        tell_id = all("CLUSTER_ID" in node for node in nodes) and all("node_runtime" in command for command in commands)
+        access = parse_access({**identity, "nodes_tell_id": tell_id, "nodes": addresses, "authority": None})
     except (OSError, ValueError, KeyError, TypeError, AttributeError, IndexError, NodeError):
         return None  # it is being written, or of another version
     return ClusterLocation(access, Path(shared_dirs.pop(), "output.txt"), Path(str(shared_dir(nodes[0])), HISTORY_DIR))

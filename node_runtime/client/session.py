@@ -25,6 +25,8 @@ from node_runtime.protocol.client_lines import append_requests, hello_request
 from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import MAX_SESSION, NodeId
 
+UNIDENTIFIED_NODE = "the node there does not tell the cluster's identity, so it may be another project's; see `votesync access`"
+
 _MAX_BATCH = 200  # messages per call of `outgoing`: the node works on these while the client encodes the next ones
 
 
@@ -121,6 +123,8 @@ class Session:
         self.acked = 0  # the number of messages that were acknowledged
         self.has_connected = False
         self.cluster_id: str | None = None  # if it is not given, that of the first node
+        self.nodes_tell_id = False  # becomes true when a node tells it; a node that tells none is then refused
+        self.has_tls = False  # the certificate of a node shows its cluster, so it need not tell the id
         self.last_rejection: tuple[str, str] | None = None  # error code and message of the last rejection, until a node accepts
         self.error: NodeError | None = None  # why the session has ended
         self._invoked = invoked  # the highest number that a node may have received
@@ -291,6 +295,11 @@ class Session:
             if cluster_id != self.cluster_id:  # the request was sent before another node had told the id
                 self.drop(link, now)
                 return
+            self.nodes_tell_id = True
+        elif self.nodes_tell_id and not self.has_tls:
+            self.last_rejection = ("wrong_cluster", f"{link.address}: {UNIDENTIFIED_NODE}")
+            self.drop(link, now)
+            return
         if type(reply.get("node")) is int:
             link.node = reply["node"]
         hello_reply = HelloReply(reply["last_seq"], reply.get("in_use") is True, reply.get("offsets") is True)

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from node_runtime.client.background import JOB_POLL_S, Job
-from node_runtime.client.credentials import Access, Credentials
+from node_runtime.client.credentials import Access, Credentials, direct_session
 from node_runtime.client.failover import ADDRESS_TIMEOUT_S, CONNECT_TIMEOUT_S, Link
 from node_runtime.client.lookups import Lookups
 from node_runtime.client.queries import Query
@@ -64,10 +64,6 @@ class _Tls:
         self._outgoing = ssl.MemoryBIO()
         self._ssl = context.wrap_bio(self._incoming, self._outgoing)
 
-    def get_extra_info(self, name: str) -> ssl.SSLObject:
-        """Return the TLS object, as an asyncio transport does for `Credentials.check`."""
-        return self._ssl
-
     def decrypt(self, data: bytes) -> bytes:
         """Continue the handshake, and return the plain text that has arrived."""
         self._incoming.write(data)
@@ -75,7 +71,7 @@ class _Tls:
         try:
             if not self.is_established:
                 self._ssl.do_handshake()
-                self._credentials.check(self)  # type: ignore[arg-type]  # it only calls `get_extra_info`
+                self._credentials.check_peer(self._ssl)
                 self.is_established = True
             while chunk := self._ssl.read(_READ_BYTES):
                 plain += chunk
@@ -304,7 +300,7 @@ def run_query(session: Query, access: Access, timeout: float) -> int:
 
     Raises: Timeout; ClientProtocolError if a node rejects the credentials.
     """
-    session.set_cluster(access.nodes, access.cluster, access.credentials.token, access.credentials.cluster_id)
+    direct_session(session, access)
     sockets = Sockets()
     deadline = time.monotonic() + timeout
     try:

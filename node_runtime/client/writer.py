@@ -19,7 +19,7 @@ from pathlib import Path
 
 from node_runtime.client.background import JOB_POLL_S, Job
 from node_runtime.client.calls import AwaitCalls, Call, Cancel, Close, Closed, CloseLater, Flush
-from node_runtime.client.credentials import NO_CREDENTIALS
+from node_runtime.client.credentials import NO_CREDENTIALS, direct_session
 from node_runtime.client.history import History
 from node_runtime.client.name_lock import NameLock
 from node_runtime.client.places import Locator
@@ -307,7 +307,8 @@ class Writer:
                 self._end_history(unknown=0)
                 self.name_lock.release()
             elif isinstance(event, NodeConnected):
-                self._locator.remember_cluster_id(session.cluster_id)
+                if session.nodes_tell_id:
+                    self._locator.remember_cluster_id(session.cluster_id)
                 self._search_at = math.inf
                 self._search_pause = FIRST_SEARCH_S
                 if event.missing:
@@ -344,8 +345,7 @@ class Writer:
         """Give the session the cluster's current nodes, beginning with its home node."""
         access = self._locator.location().access
         home = self._settings.home_node_index(self.session.name, len(access.nodes))
-        nodes = [*access.nodes[home:], *access.nodes[:home]]
-        self.session.set_cluster(nodes, access.cluster, access.credentials.token, access.credentials.cluster_id)
+        direct_session(self.session, access._replace(nodes=access.nodes[home:] + access.nodes[:home]))
         self.credentials = access.credentials
 
     def _search_cluster(self, now: float) -> None:

@@ -37,6 +37,7 @@ class FakeNode:
         self.queue: deque[tuple[RoundMessage, Replies]] = deque()
         self.most_queued = 0
         self.questions = 0
+        self.hellos = 0
         self._queued: dict[str, int] = {}
         self._blocks: dict[tuple[str, int], bytes] = {}  # by session and number
         self._rows: dict[tuple[str, int], tuple[int, int, int]] = {}  # the number, round and offset of each
@@ -102,6 +103,7 @@ class FakeNode:
         return ""
 
     def ask_last_seq(self, session: str, answer: Callable[[int | None], None]) -> None:
+        self.hellos += 1
         answer(self.last.get(session, 0) if self.leader else None)
 
     def ask_log_end(self, answer: Callable[[int | None], None]) -> None:

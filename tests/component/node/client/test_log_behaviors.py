@@ -180,14 +180,15 @@ async def test_a_writer_continues_in_a_log_that_was_replaced(writer):
 
 
 @each_writer
-async def test_a_writer_refuses_another_cluster_at_its_address(writer):
+@pytest.mark.parametrize("other_id", ["second", None])
+async def test_a_writer_refuses_another_cluster_at_its_address(writer, other_id):
     port = free_port()
     user = writer(port, session="job")
     async with FakeNode(port=port, cluster_id="first"):
         await user.write("here")
-    async with FakeNode(port=port, cluster_id="second") as other:
+    async with FakeNode(port=port, cluster_id=other_id) as other:
         writing = asyncio.create_task(user.write("not there"))
-        await eventually(lambda: other.refused)
+        await eventually(lambda: len(other.refused) + other.hellos > 1 or writing.done())
     async with FakeNode(port=port, cluster_id="first") as node:
         await writing
     assert (texts(other), texts(node)) == ([], ["not there"])

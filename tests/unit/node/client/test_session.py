@@ -263,6 +263,20 @@ def test_a_session_takes_the_id_of_a_node_from_its_answer_and_stays_with_its_fir
     assert not session.is_ready
 
 
+@pytest.mark.parametrize("has_tls", [False, True])
+@pytest.mark.parametrize("first_id", [None, "first"])
+def test_a_node_that_tells_no_identity_is_refused_once_another_has_told_it(first_id, has_tls):
+    session = new_session()
+    session.set_cluster(NODES, None, None, "first")  # the project has an identity even if its nodes tell none
+    session.has_tls = has_tls
+    session.drop(connect(session, cluster_id=first_id), 0.0)
+    add(session, "a")
+    connect(session)
+    is_refused = first_id is not None and not has_tls
+    assert sent(session) == ([] if is_refused else [(1, "a")])
+    assert (session.last_rejection is not None) == is_refused
+
+
 def test_a_session_with_explicit_numbers_keeps_its_node():
     session = new_session()
     link = connect(session, node=0, leader=2)
