@@ -18,7 +18,7 @@ from node_runtime import platform
 from votesync_cli.advice import format_command, format_command_line
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import ServiceState
-from votesync_cli.cluster.engines.cluster_id import read_cluster_id
+from votesync_cli.cluster.engines.cluster_id import do_nodes_tell_id, read_cluster_id
 from votesync_cli.cluster.engines.context import in_current_directory, open_project, read_project
 from votesync_cli.cluster.project.project_files import HISTORY_DIR, translate_os_errors
 from votesync_cli.cluster.project.services import ComposeProject
@@ -77,6 +77,7 @@ def access(global_options: GlobalOptions, host: HostOption = None, here: HereOpt
     facts: dict[str, object] = {
         "cluster": project.cluster,
         "cluster_id": read_cluster_id(project, services),
+        "nodes_tell_id": do_nodes_tell_id(project, services),
         "nodes": nodes,
         "authority": None,
         "token": None,

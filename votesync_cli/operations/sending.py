@@ -27,7 +27,7 @@ from votesync_cli.advice import format_command
 from votesync_cli.chaos.fault_parser import ROLES
 from votesync_cli.chaos.inject import resolve_role
 from votesync_cli.cluster.engines.base import Engine, ServiceState
-from votesync_cli.cluster.engines.cluster_id import read_cluster_id
+from votesync_cli.cluster.engines.cluster_id import do_nodes_tell_id, read_cluster_id
 from votesync_cli.cluster.engines.context import running_nodes
 from votesync_cli.cluster.engines.tunnels import NoTunnel
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, make_directory
@@ -209,7 +209,7 @@ class ProjectRoute:
         is_remote = self._engine.capabilities.has_remote_files
         states = {} if is_remote else {state.service: state for state in self._engine.observe(project)}
         first = states.get(nodes[0].name)
-        credentials = self._read_credentials(nodes[0])
+        credentials = self._read_credentials(nodes[0])._replace(nodes_tell_id=do_nodes_tell_id(project, states.values()))
         access = self._find_direct_access(nodes, states, credentials)
         if access is None:
             tunnels = tuple((node.id, TunnelAddress(node.name, 0, partial(self._open_tunnel, node))) for node in nodes)

@@ -9,11 +9,12 @@ from __future__ import annotations
 import json
 import secrets
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from node_runtime.file_system import is_same_path
 from votesync_cli.cluster.engines.base import ServiceState
+from votesync_cli.cluster.project.compose.images import is_generated_name
 from votesync_cli.cluster.project.path_text import CLUSTER_ID_FILE, decode_path, encode_resolved_path
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import ComposeProject
@@ -37,6 +38,13 @@ def read_cluster_id(project: ComposeProject, observed: Sequence[ServiceState] = 
     original = Path(decode_path(last_directory))
     is_copy = cluster_id == _read_identities(original).get(last_directory)
     return None if is_copy else cluster_id
+
+
+def do_nodes_tell_id(project: ComposeProject, observed: Iterable[ServiceState]) -> bool | None:
+    """Return whether all nodes tell their clients the identity. None if their image may be of a release that does not."""
+    if project.has_custom_nodes or any(service.role == "node" and not service.cluster_id for service in observed):
+        return False
+    return True if all(is_generated_name(project, node.image) for node in project.nodes) else None
 
 
 def record_cluster_id(project: ComposeProject, observed: Sequence[ServiceState] = ()) -> None:

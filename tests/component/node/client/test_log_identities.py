@@ -1,6 +1,7 @@
 """Writers that share a name, and clusters that share a name or an address."""
 
 import asyncio
+import json
 import os
 import pickle
 import shutil
@@ -13,9 +14,11 @@ import votesync
 from node_runtime.client import async_driver, sockets
 from node_runtime.client.history import History
 from node_runtime.client.places import resolve_target
+from tests.support.cli import ROOT
+from tests.support.cli import votesync as votesync_in
 from tests.support.gateway_node import FakeNode
 from tests.support.ports import free_port
-from tests.support.waiting import LIMIT, until
+from tests.support.waiting import LIMIT, eventually, until
 from votesync_cli import Cluster
 
 
@@ -85,6 +88,53 @@ async def test_a_log_refuses_another_cluster_at_its_address():
             assert (post.done(), other.file) == (False, [])
         async with FakeNode(port=port, cluster_id="first"):
             await post
+
+
+@pytest.mark.parametrize("place", [".", "compose.yml", "team.votesync"])
+async def test_a_new_log_neither_writes_nor_reads_at_a_node_that_does_not_tell_the_identity(tmp_path, place):
+    """The other node even has the cluster's name, as that of a copy has which Compose has started."""
+    with Cluster(1, engine="local", directory=tmp_path / "lab") as own:
+        access = votesync_in(own.directory, "access").stdout
+        (own.directory / "team.votesync").write_text(access)
+        port = int(own.addresses[0].rpartition(":")[2])
+        own.send("ours")
+        own.kill("all")
+        async with (
+            FakeNode(port=port, cluster=json.loads(access)["cluster"]) as other,
+            votesync.open_async(own.directory / place, timeout=LIMIT) as log,
+        ):
+            other.write("theirs")
+            append = asyncio.create_task(log.append("not there"))
+            await eventually(lambda: other.hellos > 1 or append.done())
+            append.cancel()
+            assert other.file == []
+            if place == "team.votesync":
+                with pytest.raises(votesync.ReadDenied, match="does not tell the cluster's identity"):
+                    await anext(log.read())
+            else:
+                assert [entry.text async for entry in log.read()] == ["ours"]
+
+
+def test_a_log_continues_when_its_project_gets_nodes_of_the_users(tmp_path):
+    shutil.copy(ROOT / "examples/nodes/ricart_agrawala.py", tmp_path / "node.py")
+    up = ["up", "--engine", "local", "--nodes", "1", "--clients", "0"]
+    try:
+        votesync_in(tmp_path, *up)
+        with votesync.open(tmp_path, timeout=LIMIT) as log:
+            log.append("before")
+            votesync_in(tmp_path, "down")
+            votesync_in(tmp_path, *up, "--fresh", "--node", "python node.py")
+            log.append("running")
+        access = json.loads(votesync_in(tmp_path, "access").stdout)
+        (tmp_path / "new.votesync").write_text(json.dumps(access))
+        del access["nodes_tell_id"]
+        (tmp_path / "old.votesync").write_text(json.dumps(access))
+        for name in ("new", "old"):
+            with votesync.open(tmp_path / f"{name}.votesync", timeout=LIMIT) as log:
+                log.append(name)
+        assert votesync_in(tmp_path, "file", "--messages").stdout.split() == ["running", "new", "old"]
+    finally:
+        votesync_in(tmp_path, "down")
 
 
 async def test_the_message_of_another_writer_does_not_count_as_written():
