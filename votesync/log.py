@@ -367,7 +367,10 @@ class AsyncLog:
         try:
             async with asyncio.timeout(self.timeout):
                 return bool(await run_query_async(_written_query(error), access))
-        except TimeoutError:
+        except (TimeoutError, ClientError) as failure:
+            await asyncio.to_thread(self.locator.refresh)  # for the next call: the addresses or the token may be new
+            if isinstance(failure, ClientError):
+                raise
             raise Timeout(f"no node answered within {self.timeout} s") from None
 
     def read(self, *, follow: bool = False, after: int | Entry | None = None) -> AsyncIterator[Entry]:
@@ -580,7 +583,12 @@ class Log:
         Raises:
             Timeout: No node has answered within the timeout of the log.
         """
-        return bool(run_query(_written_query(error), self._settings.locator.location().access, self._timeout))
+        locator = self._settings.locator
+        try:
+            return bool(run_query(_written_query(error), locator.location().access, self._timeout))
+        except ClientError:
+            locator.refresh()  # for the next call: the addresses or the token may be new
+            raise
 
     def read(self, *, follow: bool = False, after: int | Entry | None = None) -> Iterator[Entry]:
         """Read the entries of all writers in log order, including every message that was acknowledged so far.

@@ -152,12 +152,12 @@ class Read:
             failures = yield from self._try_nodes(location)
             if not failures:
                 return
-            if self._should_locate(failures):
+            refusal = _find_refusal(failures, len(location.access.nodes))
+            if refusal is not None or self._should_locate(failures):  # an access file may have a new token by now
                 previous = location
                 location = yield Locate(again=True)
                 if _comparable(location.access) != _comparable(previous.access):
                     continue
-            refusal = _find_refusal(failures, len(location.access.nodes))
             if location.output is not None and self._damage is None:
                 is_long_enough = yield from self._read_file(location.output, is_refused=refusal is not None)
                 if is_long_enough and not self._follow:

@@ -16,13 +16,11 @@ from node_runtime.client.credentials import NO_CREDENTIALS, Access, Credentials,
 from node_runtime.client.failover import ADDRESS_TIMEOUT_S, CONNECT_TIMEOUT_S, Link, backoff
 from node_runtime.client.lookups import Lookups
 from node_runtime.client.queries import Query
-from node_runtime.client.session import Session
+from node_runtime.client.session import AUTH_ERROR_CODES, Session
 from node_runtime.errors import ClientProtocolError
 from node_runtime.protocol.config import Address
 
 __all__ = ["AUTH_ERROR_CODES", "CONNECT_TIMEOUT_S", "AsyncDriver", "ask_last_seq", "backoff", "run_query_async"]
-
-AUTH_ERROR_CODES = frozenset({"no_token", "wrong_token"})  # the error codes for missing or wrong credentials
 
 
 class _Connection(asyncio.Protocol):

@@ -16,6 +16,7 @@ class Call:
     messages: Sequence[Message] = ()
     is_done = False
     is_abandoned = False  # the caller no longer waits, so the call must not begin
+    was_refused = False  # a node has refused the credentials, and the writer has then looked them up again for this call
     session = ""  # set when the call begins
     error: Exception | None = None
     on_done: Callable[[Call], object] | None = None

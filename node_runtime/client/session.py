@@ -7,6 +7,9 @@ without one has an unknown outcome, because it may still be written (invariant 3
 A name may be used by several writers. One that finds another under its name settles the messages that it has sent, and then
 continues under a name of its own (decision 16).
 
+A session that `waits_for_credentials` does not end when a node refuses them. It keeps its messages and opens no connection until
+`set_cluster` gives it credentials again.
+
 A driver keeps a connection open for each of `failover.links`, reports `connected`, `receive` and `drop`, calls `advance` by
 `failover.wake_at`, and sends what `outgoing` returns. Times are seconds of the monotonic clock.
 """
@@ -25,6 +28,7 @@ from node_runtime.protocol.client_lines import append_requests, hello_request
 from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import MAX_SESSION, NodeId
 
+AUTH_ERROR_CODES = frozenset({"no_token", "wrong_token"})  # the error codes for missing or wrong credentials
 UNIDENTIFIED_NODE = "the node there does not tell the cluster's identity, so it may be another project's; see `votesync access`"
 
 _MAX_BATCH = 200  # messages per call of `outgoing`: the node works on these while the client encodes the next ones
@@ -127,6 +131,8 @@ class Session:
         self.has_tls = False  # the certificate of a node shows its cluster, so it need not tell the id
         self.last_rejection: tuple[str, str] | None = None  # error code and message of the last rejection, until a node accepts
         self.error: NodeError | None = None  # why the session has ended
+        self.waits_for_credentials = False
+        self.refusal: ClientProtocolError | None = None  # set while it waits for credentials
         self._invoked = invoked  # the highest number that a node may have received
         self._silence_s = silence_s
         self._writer = writer
@@ -152,6 +158,9 @@ class Session:
         self.cluster_id = cluster_id or self.cluster_id
         self._cluster = cluster
         self._token = token
+        if self.refusal is not None:
+            self.refusal = None
+            self.failover.reconnect()
 
     # --- messages ---
 
@@ -259,7 +268,14 @@ class Session:
         self.last_rejection = ("wrong_authority", reason)
         self.drop(link, now)
         if not self.knows_last_seq:
-            self.stop(ClientProtocolError("wrong_authority", reason))
+            self._refuse_credentials(ClientProtocolError("wrong_authority", reason))
+
+    def _refuse_credentials(self, error: ClientProtocolError) -> None:
+        if self.waits_for_credentials:
+            self.refusal = error
+            self.failover.stop()
+        else:
+            self.stop(error)
 
     # --- replies ---
 
@@ -279,6 +295,10 @@ class Session:
             self.drop(link, now)
         elif is_ok is False and self._writer is not None and reply.get("code") in ("conflict", "session_taken"):
             self._lose_number(link, str(reply["code"]), seq, now)
+        elif is_ok is False and str(reply.get("code")) in AUTH_ERROR_CODES:
+            self.last_rejection = (reply["code"], str(reply.get("error")))
+            self.drop(link, now)
+            self._refuse_credentials(ClientProtocolError(reply["code"], f"the node refused this client: {reply.get('error')}"))
         elif is_ok is False and reply.get("retry") is False and "code" in reply:
             self._refuse(str(reply["code"]), str(reply.get("error")), seq, now)
         else:

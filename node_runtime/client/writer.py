@@ -2,6 +2,9 @@
 
 The writer replaces a session that has ended or whose history is long, and looks for its cluster again when no node answers. It
 opens no connection and never waits: a driver does both.
+
+No pattern of calls and refusals postpones that search for ever (invariant 120). Only a search or a node that accepts the
+session moves the time of the next one, and a call fails for its credentials only after they were looked up again.
 """
 
 from __future__ import annotations
@@ -48,11 +51,16 @@ class LogSettings:
         self.keeps_history = keeps_history
         self.opener_pid = os.getpid()
         self.history_limit: float = MAX_HISTORY_BYTES // 4  # a session ends when its history has this size
+        # When the cluster is looked up again. This outlives sessions and writers, which may each last for one call only.
+        self.search_at = math.inf
+        self.search_pause = FIRST_SEARCH_S
 
     def create_session(self, writer: int) -> Session:
         """Return a new session for the writer with this identity."""
         last_seq = None if self.session else 0  # a name that the program chose may have been used before
-        return Session(self.session_name(), last_seq, window=WINDOW, writer=writer, needs_offsets=True)
+        session = Session(self.session_name(), last_seq, window=WINDOW, writer=writer, needs_offsets=True)
+        session.waits_for_credentials = True
+        return session
 
     def home_node_index(self, session: str, count: int) -> int:
         """Return the position of the node that a session asks first for the leader. Sessions are spread by name."""
@@ -93,8 +101,6 @@ class Writer:
         self._has_linked = False  # a node has accepted the current session
         self._flushed_acks = 0
         self._search: Job[object] | None = None
-        self._search_at = math.inf
-        self._search_pause = FIRST_SEARCH_S
 
     @property
     def is_busy(self) -> bool:
@@ -112,8 +118,8 @@ class Writer:
             wake_at = min(wake_at, self._deadlines[0][0])
         if self._search is not None:
             return min(wake_at, now + JOB_POLL_S)
-        if self._search_at < wake_at and self._has_messages():
-            return self._search_at
+        if self._settings.search_at < wake_at and self._has_messages():
+            return self._settings.search_at
         return wake_at
 
     def advance(self, now: float) -> None:
@@ -125,6 +131,8 @@ class Writer:
         while self.inbox:
             self._enqueue(self.inbox[0], now)
             self.inbox.popleft()
+        if self.session.refusal is not None and self._search is None:
+            self._handle_refusal(self.session.refusal, now)
         if self._deadlines:
             self._expire(now)
         if self._search is not None or not self.session.is_ready:
@@ -182,7 +190,7 @@ class Writer:
         if call.deadline != math.inf:
             heapq.heappush(self._deadlines, (call.deadline, id(call), call))
             if self._locator.cached_location is None:
-                self._search_at = now
+                self._settings.search_at = now
 
     def _begin(self, call: Call) -> bool:
         """Begin the first waiting call; return False if it has to wait longer."""
@@ -206,9 +214,8 @@ class Writer:
             call.finish(Closed("the call was cancelled"))
         else:
             if self.session.pending:
-                call.advance_times_to(
-                    self.session.pending[-1].time
-                )  # threads may reach the inbox in another order than the clock
+                # Threads may reach the inbox in another order than the clock.
+                call.advance_times_to(self.session.pending[-1].time)
             # The messages first: after a KeyboardInterrupt in between, a running call without them would block all later ones.
             self.session.add(call.messages)
             self._running.append(call)
@@ -258,6 +265,18 @@ class Writer:
         while self._running and self._running[0].is_done:
             self._running.popleft()
 
+    def _handle_refusal(self, refusal: Exception, now: float) -> None:
+        """End the calls that are refused for the second time, and look the credentials up for the others.
+
+        Log records have no deadline, so they wait until the credentials are right.
+        """
+        for call in [call for _, _, call in self._deadlines if not call.is_done]:
+            if call.was_refused:
+                self._end_early(call, refusal)
+            else:
+                call.was_refused = True
+                self._settings.search_at = now
+
     def _end_early(self, call: Call, error: Exception) -> None:
         if call.session:
             self.session.withdraw(call.messages)
@@ -289,7 +308,6 @@ class Writer:
         self.name_lock.release()
         self.session = Session("", 0)
         self._flushed_acks = 0
-        self._search_at = math.inf
 
     def _end_history(self, unknown: int) -> None:
         history = self._history
@@ -309,8 +327,8 @@ class Writer:
             elif isinstance(event, NodeConnected):
                 if session.nodes_tell_id:
                     self._locator.remember_cluster_id(session.cluster_id)
-                self._search_at = math.inf
-                self._search_pause = FIRST_SEARCH_S
+                self._settings.search_at = math.inf
+                self._settings.search_pause = FIRST_SEARCH_S
                 if event.missing:
                     lost = f"{event.missing} acknowledged messages of {session.name} are not in it"
                     self.log_records.append((logging.WARNING, f"the log was replaced: {lost}"))
@@ -350,17 +368,17 @@ class Writer:
 
     def _search_cluster(self, now: float) -> None:
         """Look the cluster up while messages wait and no node answers: it may have other addresses now."""
+        settings = self._settings
         if self._search is None:
             if not self._has_messages():
                 return
-            if self._search_at == math.inf:
-                self._search_at = now if self._locator.cached_location is None else now + self._search_pause
-            if now < self._search_at:
+            is_located = self._locator.cached_location is not None
+            if settings.search_at == math.inf:
+                settings.search_at = now + settings.search_pause if is_located else now
+            if now < settings.search_at:
                 return
-            if self._locator.cached_location is None:
-                self._search = Job(self._locator.location)
-            else:
-                self._search = Job(self._locator.refresh)
+            settings.search_at = now + settings.search_pause
+            self._search = Job(self._locator.refresh if is_located else self._locator.location)
         if self._search.is_done:
             error = self._search.error
             self._search = None
@@ -370,8 +388,9 @@ class Writer:
         return bool(self.session.pending) or any(call.messages for call in self._waiting)
 
     def _end_search(self, error: Exception | None, now: float) -> None:
-        self._search_pause = min(2 * self._search_pause, MAX_SEARCH_S)
-        self._search_at = math.inf if self.session.is_ready else now + self._search_pause
+        settings = self._settings
+        settings.search_pause = min(2 * settings.search_pause, MAX_SEARCH_S)
+        settings.search_at = math.inf if self.session.is_ready else now + settings.search_pause
         if error is not None:
             if self._locator.cached_location is not None:  # `refresh` has kept the expected errors to itself
                 self.log_records.append((logging.WARNING, f"cannot look for the cluster again: {error!r}"))

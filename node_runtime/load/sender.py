@@ -19,7 +19,6 @@ from pathlib import Path
 from typing import Any
 
 from node_runtime.client.calls import Call, Closed
-from node_runtime.client.failover import Link
 from node_runtime.client.history import SessionProgress, read_progress
 from node_runtime.client.places import ClusterLocation, Locator
 from node_runtime.client.session import Message, Session
@@ -84,15 +83,6 @@ class LineBatch:
         return replies if failure is None else [*replies, failure.to_reply()]
 
 
-class _SendSession(Session):
-    """A session that waits for new credentials if a node refuses those that have worked before."""
-
-    def receive(self, link: Link, reply: dict[str, Any], now: float) -> list[Message]:
-        if self.acked and reply.get("code") in ("no_token", "wrong_token"):
-            reply = {**reply, "retry": True}
-        return super().receive(link, reply, now)
-
-
 class _SendSettings(LogSettings):
     """What `send` decides differently from a log: it stays in one session, and uses the nodes in the given order."""
 
@@ -107,8 +97,8 @@ class _SendSettings(LogSettings):
         job = self._job
         options: dict[str, Any] = {"window": job.window, "patience_s": _PATIENCE_S, "needs_offsets": True}
         if job.first is None:
-            return _SendSession(job.session, 0 if job.is_new else None, writer=writer, follows_leader=False, **options)
-        return _SendSession(job.session, job.first - 1, invoked=self.earlier_run.invoked, match_time=job.match_time, **options)
+            return Session(job.session, 0 if job.is_new else None, writer=writer, follows_leader=False, **options)
+        return Session(job.session, job.first - 1, invoked=self.earlier_run.invoked, match_time=job.match_time, **options)
 
     def home_node_index(self, session: str, count: int) -> int:
         return 0
@@ -205,6 +195,7 @@ class Sender:
             self._print_warnings()
             if acked != writer.session.acked:
                 acked = writer.session.acked
+                writer.session.waits_for_credentials = acked > 0  # those that have worked before may have been replaced
                 deadline = now + timeout
             if is_done() or now >= deadline:
                 return

@@ -259,6 +259,16 @@ def test_a_refusal_by_most_nodes_ends_the_read_at_once(code, error, text):
     assert world.now < 0.1
 
 
+def test_a_reader_looks_for_new_credentials_before_it_gives_up():
+    world = World(DOWN, serves(log_of("a")))
+    world.place = place_of([0])
+    chunks = world.chunks(Cursor(), follow=True)
+    world.run_for(20, chunks)  # by now, it looks for its cluster only rarely
+    world.nodes[0] = refuses("read_denied")
+    world.moved_to = place_of([1])
+    assert world.run_for(1, chunks) == log_of("a")
+
+
 def test_one_upgraded_node_is_enough():
     assert World(refuses("bad_request"), refuses("no_token"), serves(log_of("a"))).texts() == ["a"]
 

@@ -277,6 +277,23 @@ def test_a_node_that_tells_no_identity_is_refused_once_another_has_told_it(first
     assert (session.last_rejection is not None) == is_refused
 
 
+def test_invariant_120_a_session_keeps_its_messages_until_it_has_new_credentials():
+    session = new_session()
+    session.waits_for_credentials = True
+    link = connect(session)
+    add(session, "a")
+    sent(session)
+    session.drop(link, 0.0)
+    session.advance(0.0)
+    session.receive(session.failover.link, refusal(None, "wrong_token"), 0.0)
+    session.advance(100.0)
+    assert (session.error, session.refusal.code, session.failover.links) == (None, "wrong_token", ())
+    session.set_cluster(NODES, None, "new")
+    link = connect(session, 100.0)
+    assert json.loads(session.connected(link, 100.0))["token"] == "new"
+    assert (session.refusal, sent(session, 100.0)) == (None, [(1, "a")])
+
+
 def test_a_session_with_explicit_numbers_keeps_its_node():
     session = new_session()
     link = connect(session, node=0, leader=2)
