@@ -13,14 +13,12 @@ from typing import Any, cast
 
 from node_runtime.client.background import JOB_POLL_S
 from node_runtime.client.credentials import NO_CREDENTIALS, Access, Credentials, direct_session
-from node_runtime.client.failover import ADDRESS_TIMEOUT_S, CONNECT_TIMEOUT_S, Link, backoff
+from node_runtime.client.failover import ADDRESS_TIMEOUT_S, CONNECT_TIMEOUT_S, Link
 from node_runtime.client.lookups import Lookups
 from node_runtime.client.queries import Query
-from node_runtime.client.session import AUTH_ERROR_CODES, Session
+from node_runtime.client.session import Session
 from node_runtime.errors import ClientProtocolError
 from node_runtime.protocol.config import Address
-
-__all__ = ["AUTH_ERROR_CODES", "CONNECT_TIMEOUT_S", "AsyncDriver", "ask_last_seq", "backoff", "run_query_async"]
 
 
 class _Connection(asyncio.Protocol):

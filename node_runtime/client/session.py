@@ -28,7 +28,7 @@ from node_runtime.protocol.client_lines import append_requests, hello_request
 from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import MAX_SESSION, NodeId
 
-AUTH_ERROR_CODES = frozenset({"no_token", "wrong_token"})  # the error codes for missing or wrong credentials
+_AUTH_ERROR_CODES = frozenset({"no_token", "wrong_token"})  # the error codes for missing or wrong credentials
 UNIDENTIFIED_NODE = "the node there does not tell the cluster's identity, so it may be another project's; see `votesync access`"
 
 _MAX_BATCH = 200  # messages per call of `outgoing`: the node works on these while the client encodes the next ones
@@ -295,7 +295,7 @@ class Session:
             self.drop(link, now)
         elif is_ok is False and self._writer is not None and reply.get("code") in ("conflict", "session_taken"):
             self._lose_number(link, str(reply["code"]), seq, now)
-        elif is_ok is False and str(reply.get("code")) in AUTH_ERROR_CODES:
+        elif is_ok is False and str(reply.get("code")) in _AUTH_ERROR_CODES:
             self.last_rejection = (reply["code"], str(reply.get("error")))
             self.drop(link, now)
             self._refuse_credentials(ClientProtocolError(reply["code"], f"the node refused this client: {reply.get('error')}"))
