@@ -13,16 +13,18 @@ from functools import partial
 from node_runtime.client.calls import Append, Call, Closed
 from node_runtime.client.places import Where
 from node_runtime.client.writer import LOGGER, LogSettings
+from node_runtime.protocol.formatting import plural
 from votesync.blocking import BlockingDriver, PerProcess
 from votesync.drain import INTERRUPTED
 from votesync.exit_hooks import exit_hooks
 from votesync.records import to_single_line
-from votesync.reports import ClusterHandler, report_loss, reporting_threads
+from votesync.reports import ClusterHandler, report_loss, reporting_threads, write_to_stderr
 from votesync.settings import HistoryOption, create_settings
 
 __all__ = ["CAPACITY", "LogHandler", "to_single_line"]
 
 CAPACITY = 10_000  # the default limit on records that wait for the cluster
+DROP_REPORT_INTERVAL_S = 10.0
 
 
 class _RecordQueue(BlockingDriver):
@@ -40,8 +42,10 @@ class _RecordQueue(BlockingDriver):
         self._failed = 0
         self._announced = 0  # dropped records that a line in the file mentions, or will
         self._reported = (0, 0)  # the counters at the last warning on stderr
+        self._reported_drops = 0
+        self._report_drops_at = 0.0
         self._unsent: list[str] = []  # not sent before the handler was closed
-        self._last_error = ""
+        self._last_error = ""  # why the latest record was dropped, unless the queue was full
 
     @property
     def dropped(self) -> int:
@@ -56,6 +60,8 @@ class _RecordQueue(BlockingDriver):
             has_worker = self._submit_text(self._unsent.pop(0), self._record_done)
         if self._queued - self._written - self._failed >= self._capacity:
             self._overflowed += 1
+            self._last_error = ""
+            self._report_drops(write_to_stderr)
         else:
             self._queued += 1
             has_worker = self._submit_text(text, self._record_done)
@@ -70,6 +76,22 @@ class _RecordQueue(BlockingDriver):
         finally:
             self._report(reason)
             super().finish()
+
+    def _step(self, call: Call | None = None) -> float:
+        seconds = super()._step(call)
+        # For the drops that no record follows. In another thread, because stderr may lead to `logging`, which may wait here.
+        self._report_drops(lambda text: self.callbacks.put(partial(write_to_stderr, text)))
+        return seconds
+
+    def _report_drops(self, write: Callable[[str], None]) -> None:
+        """Say that records were dropped, and why: at the first drop, and then once in `DROP_REPORT_INTERVAL_S` at most."""
+        has_searched = self.writer.session.name or self.writer.search_error  # before that, the cause is not known
+        if self.dropped == self._reported_drops or not has_searched or time.monotonic() < self._report_drops_at:
+            return
+        self._reported_drops = self.dropped
+        self._report_drops_at = time.monotonic() + DROP_REPORT_INTERVAL_S
+        cause = self._last_error or f"the queue is full: {self.writer.explain_delay()}."
+        write(f"dropped {plural(self.dropped, 'log record')} so far: {cause}")
 
     def _drain_records(self) -> str | None:
         reason = None
@@ -119,7 +141,7 @@ class LogHandler(ClusterHandler):
         where: The cluster, as for `votesync.open`.
         level: The lowest level of the records to write.
         capacity: How many records may wait while the cluster is down. Further records are dropped and counted in `dropped`,
-            and a line in the file says how many.
+            and lines on stderr and in the file say how many.
         session: The writer's name in the file, as for `votesync.open`.
         history: Whether or where to record what is sent, as for `votesync.open`.
 

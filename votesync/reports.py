@@ -20,15 +20,16 @@ class ClusterHandler(logging.Handler):
 def report_loss(count: int, noun: str, reason: str) -> None:
     """Say on stderr how many messages are not acknowledged."""
     ending = "" if count == 1 else "s"
-    _write_to_stderr(f"{count} {noun}{ending} may be lost: {reason}")
+    write_to_stderr(f"{count} {noun}{ending} may be lost: {reason}")
 
 
 def log_record(level: int, text: str) -> None:
-    """Pass a record of the library to `logging`. A warning that would reach only a `ClusterHandler` goes to stderr."""
-    if level < max(logging.WARNING, LOGGER.getEffectiveLevel()) or not _has_only_cluster_handlers(LOGGER):
-        LOGGER.log(level, text)
+    """Pass a record of the library to `logging`. A warning that would reach no handler but ours goes to stderr."""
+    is_warning = level >= max(logging.WARNING, LOGGER.getEffectiveLevel())
+    if is_warning and (LOGGER.disabled or _has_only_cluster_handlers(LOGGER)):  # `dictConfig` disables existing loggers
+        write_to_stderr(text)
     else:
-        _write_to_stderr(text)
+        LOGGER.log(level, text)
 
 
 def _has_only_cluster_handlers(logger: logging.Logger) -> bool:
@@ -39,7 +40,7 @@ def _has_only_cluster_handlers(logger: logging.Logger) -> bool:
     return bool(handlers) and all(isinstance(handler, ClusterHandler) for handler in handlers)
 
 
-def _write_to_stderr(text: str) -> None:
+def write_to_stderr(text: str) -> None:
     """Write a line to `sys.stderr`. If that is not a plain file, it may lead to `logging`, so use the process's stderr too."""
     streams = [sys.stderr, sys.__stderr__]
     if isinstance(sys.stderr, io.TextIOWrapper | io.StringIO) and not sys.stderr.closed:
@@ -48,7 +49,7 @@ def _write_to_stderr(text: str) -> None:
     try:
         for stream in streams:
             if stream is not None:
-                with contextlib.suppress(OSError, ValueError):  # it is closed, and there is no other place to say so
+                with contextlib.suppress(OSError, ValueError, RuntimeError):  # it is closed, or a signal has interrupted it
                     stream.write(f"votesync: {text}\n")
                     stream.flush()
     finally:

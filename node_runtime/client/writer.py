@@ -21,7 +21,7 @@ from collections import deque
 from pathlib import Path
 
 from node_runtime.client.background import JOB_POLL_S, Job
-from node_runtime.client.calls import AwaitCalls, Call, Cancel, Close, Closed, CloseLater, Flush
+from node_runtime.client.calls import Append, AwaitCalls, Call, Cancel, Close, Closed, CloseLater, Flush
 from node_runtime.client.credentials import NO_CREDENTIALS, direct_session
 from node_runtime.client.history import History
 from node_runtime.client.name_lock import NameLock
@@ -101,6 +101,7 @@ class Writer:
         self._has_linked = False  # a node has accepted the current session
         self._flushed_acks = 0
         self._search: Job[object] | None = None
+        self.search_error: Exception | None = None  # why the latest search for the cluster has failed
 
     @property
     def is_busy(self) -> bool:
@@ -169,6 +170,8 @@ class Writer:
 
     def explain_delay(self) -> str:
         """Return why a call is not answered yet."""
+        if self.search_error is not None and self._locator.cached_location is None:
+            return str(self.search_error).removesuffix(".")
         if self.session.last_rejection is not None:
             return self.session.last_rejection[1]
         if self.session.is_ready:
@@ -380,15 +383,19 @@ class Writer:
             settings.search_at = now + settings.search_pause
             self._search = Job(self._locator.refresh if is_located else self._locator.location)
         if self._search.is_done:
-            error = self._search.error
+            self.search_error = self._search.error
             self._search = None
-            self._end_search(error, now)
+            self._end_search(self.search_error, now)
 
     def _has_messages(self) -> bool:
         return bool(self.session.pending) or any(call.messages for call in self._waiting)
 
     def _end_search(self, error: Exception | None, now: float) -> None:
         settings = self._settings
+        # Other calls have a deadline, at which their caller hears of the delay. The pause has this length once in an outage.
+        has_log_records = not self._deadlines and any(type(call) is Append for call in (*self._running, *self._waiting))
+        if has_log_records and settings.search_pause == MAX_SEARCH_S / 2:
+            self.log_records.append((logging.WARNING, f"log records wait for the cluster: {self.explain_delay()}."))
         settings.search_pause = min(2 * settings.search_pause, MAX_SEARCH_S)
         settings.search_at = math.inf if self.session.is_ready else now + settings.search_pause
         if error is not None:

@@ -166,6 +166,7 @@ logging.error("lost")
         ("logging.root.addHandler(votesync.LogHandler(level=logging.ERROR))", True),
         ("logging.config.dictConfig({'version': 1, 'handlers': HANDLERS, 'root': {'handlers': ['log']}})", True),
         ("logging.basicConfig(handlers=[votesync.LogHandler(), logging.StreamHandler(sys.stdout)])", False),
+        ("votesync.open(); logging.config.dictConfig({'version': 1})", True),
     ],
 )
 def test_a_warning_reaches_the_user_once_whatever_the_handlers_are(run, cluster, configure, is_on_stderr):

@@ -74,7 +74,7 @@ async def asgi(scope, receive, send):
     await receive()
     await send({{"type": "lifespan.startup.complete"}})
     await receive()
-    log.flush()
+    log.close()
     logging.shutdown()
     await send({{"type": "lifespan.shutdown.complete"}})
 
