@@ -27,7 +27,7 @@ A message passes four layers. Those marked * are in `node_runtime.client`, becau
 
 `votesync send` drives the same writer (`node_runtime.load.sender`). `posts` has the futures of messages that nobody waits
 for. `drain` sends or reports them when a log ends, `exit_hooks` has that done when the process ends, and `reports` makes sure
-that the user hears of it.
+that the user hears of it. All deadlines are times of `real_time`*.
 
 Reading is separate, and has the same form: `read_machine` decides without I/O, and `read_blocking` and `read_async` drive it.
 `read_cursor` notices a log that was replaced, `read_file` reads without nodes, and `entries` turns the bytes into entries.

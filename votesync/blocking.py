@@ -12,7 +12,6 @@ import os
 import socket
 import sys
 import threading
-import time
 from collections.abc import Callable
 from functools import partial
 from typing import Generic, TypeVar
@@ -20,6 +19,7 @@ from typing import Generic, TypeVar
 from node_runtime.client import background
 from node_runtime.client.background import IDLE_S, Callbacks, Worker
 from node_runtime.client.calls import Call, Cancel, Close, CloseLater
+from node_runtime.client.real_time import monotonic
 from node_runtime.client.sockets import Sockets, wait
 from node_runtime.client.writer import LOGGER, LogSettings, Writer
 from node_runtime.errors import ClientError, Timeout
@@ -126,7 +126,7 @@ class BlockingDriver:
     def submit(self, call: Call) -> bool:
         """Hand a call to the worker. Return False if the caller has to `drain` and report, because nobody else will."""
         self.writer.inbox.append(call)
-        self._worker_needed_until = time.monotonic() + IDLE_S
+        self._worker_needed_until = monotonic() + IDLE_S
         if self._wake_worker():
             return not exit_hooks.have_run
         if not exit_hooks.will_run_soon:
@@ -139,7 +139,7 @@ class BlockingDriver:
         if self.is_interrupted:
             self.writer.inbox.append(CloseLater())
         else:
-            self.run(Close(time.monotonic() + background.EXIT_TIMEOUT_S))
+            self.run(Close(monotonic() + background.EXIT_TIMEOUT_S))
 
     def close_soon(self) -> None:
         """End the session after the unfinished calls, without waiting. For finalizers, which run in any thread or process."""
@@ -178,10 +178,10 @@ class BlockingDriver:
         with self._step_lock:
             try:
                 # Also before sending: a message must not get an unknown outcome on a connection that was closed long ago.
-                now = time.monotonic()
+                now = monotonic()
                 if now >= self._fresh_until:
                     sockets.receive(writer.session)
-                    now = time.monotonic()
+                    now = monotonic()
                 self._fresh_until = 0.0
                 writer.advance(now)
                 if call is not None and call.is_done and call.messages and call.error is None:
@@ -219,11 +219,11 @@ class BlockingDriver:
         done.acquire()
         call.on_done = lambda _: done.release()
         # If no thread can be started, drive the writer here.
-        while not call.is_done and not self._wake_worker() and time.monotonic() < call.deadline:
+        while not call.is_done and not self._wake_worker() and monotonic() < call.deadline:
             done.acquire(timeout=_HANDOVER_S)
             self._drive(call)
         if not call.is_done:
-            done.acquire(timeout=max(0.0, min(call.deadline - time.monotonic(), threading.TIMEOUT_MAX)))
+            done.acquire(timeout=max(0.0, min(call.deadline - monotonic(), threading.TIMEOUT_MAX)))
         while not call.is_done and not done.acquire(timeout=_GRACE_S):
             # The driving thread is stuck, in a signal handler or on a disk. The outcome is certain for a call that has not
             # begun, and "unknown" is correct for a message that has a sequence number.
@@ -268,8 +268,8 @@ class BlockingDriver:
                 # Not in this thread: `logging` holds its lock while it flushes the handlers that wait for this thread.
                 self._emit_log_records(lambda level, text: self.callbacks.put(partial(log_record, level, text)))
             if not self.writer.is_busy:
-                seconds = min(seconds, self._worker_needed_until - time.monotonic())
-                if time.monotonic() >= self._worker_needed_until or not self.writer.session.name:
+                seconds = min(seconds, self._worker_needed_until - monotonic())
+                if monotonic() >= self._worker_needed_until or not self.writer.session.name:
                     return
             wakeup.is_armed = True
             if not self.writer.inbox:

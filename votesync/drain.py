@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import math
 import os
-import time
 from collections.abc import Callable, Iterator
 
 from node_runtime.client import background
 from node_runtime.client.calls import Append, Flush
 from node_runtime.client.places import Locator
+from node_runtime.client.real_time import monotonic
 from node_runtime.client.writer import Writer
 from votesync.exit_hooks import exit_hooks
 from votesync.reports import report_loss
@@ -36,14 +36,14 @@ class Drain:
     def plan_calls(self) -> Iterator[Flush]:
         """Yield the calls to make, each after the previous one has ended. Afterwards, `failure` has the result."""
         writer = self._writer
-        if time.monotonic() < self._given_up_until and not writer.session.is_ready:
+        if monotonic() < self._given_up_until and not writer.session.is_ready:
             return
-        deadline = time.monotonic() + background.EXIT_TIMEOUT_S
+        deadline = monotonic() + background.EXIT_TIMEOUT_S
         while True:
             was_located = self._locator.cached_location is not None
             call = Flush(deadline)
             if not writer.session.has_connected:
-                call.deadline = min(deadline, time.monotonic() + _NO_NODE_S)
+                call.deadline = min(deadline, monotonic() + _NO_NODE_S)
             yield call
             if call.error is None:
                 self.failure = None
@@ -53,11 +53,11 @@ class Drain:
                 self.failure = str(call.error)
                 break
             if not was_located:  # the search has a time limit of its own
-                deadline = time.monotonic() + background.EXIT_TIMEOUT_S
-            elif time.monotonic() >= deadline or self._is_refused_by_all():
+                deadline = monotonic() + background.EXIT_TIMEOUT_S
+            elif monotonic() >= deadline or self._is_refused_by_all():
                 self.failure = f"{call.error}."
                 break
-        self._given_up_until = time.monotonic() + _GIVEN_UP_S
+        self._given_up_until = monotonic() + _GIVEN_UP_S
 
     def _is_refused_by_all(self) -> bool:
         session = self._writer.session
@@ -86,7 +86,7 @@ class Posts:
 
     def add(self, call: Append, log: object) -> None:
         """Note a new post."""
-        if time.monotonic() >= self._report_at:
+        if monotonic() >= self._report_at:
             self.finish()
         exit_hooks.cover_forked_child()
         self.pending[call] = log
@@ -98,7 +98,7 @@ class Posts:
         if _is_acknowledged(call):
             self._unreported.pop(call, None)
         else:
-            self._report_at = min(self._report_at, time.monotonic() + REPORT_AFTER_S)
+            self._report_at = min(self._report_at, monotonic() + REPORT_AFTER_S)
         self.pending.pop(call, None)
 
     def note_told(self, call: Append) -> None:

@@ -23,6 +23,7 @@ from node_runtime.client.calls import Append, AwaitCalls, Call, Cancel, Closed, 
 from node_runtime.client.credentials import AccessError
 from node_runtime.client.places import NoClusterError, Where
 from node_runtime.client.queries import WrittenQuery
+from node_runtime.client.real_time import monotonic
 from node_runtime.client.session import Message
 from node_runtime.client.sockets import run_query
 from node_runtime.client.writer import LogSettings, Writer
@@ -176,8 +177,8 @@ class _AsyncWriter(AsyncDriver):
             self.posts.finish(_LOOP_STOPPED if self.posts.pending else None)
             return
         calls = [*self.posts.pending] if self.posts.needs_drain else []
-        deadline = time.monotonic() + background.EXIT_TIMEOUT_S
-        while calls and time.monotonic() < deadline:
+        deadline = monotonic() + background.EXIT_TIMEOUT_S
+        while calls and monotonic() < deadline:
             time.sleep(background.JOB_POLL_S)
             calls = [call for call in calls if not call.is_done]
         if calls or exit_hooks.have_run:
@@ -197,8 +198,8 @@ class _AsyncWriter(AsyncDriver):
 
     async def _close_with_loop(self) -> None:
         await asyncio.sleep(0)  # other generators are being closed too, and may append
-        deadline = time.monotonic() + background.EXIT_TIMEOUT_S
-        while self._callers and time.monotonic() < deadline:
+        deadline = monotonic() + background.EXIT_TIMEOUT_S
+        while self._callers and monotonic() < deadline:
             await asyncio.sleep(background.JOB_POLL_S)
         await self.close()
 
@@ -401,7 +402,7 @@ class AsyncLog:
             Timeout: Some messages are still not acknowledged.
         """
         driver = self._driver()
-        call = Flush(time.monotonic() + (self.timeout if timeout is None else timeout))
+        call = Flush(monotonic() + (self.timeout if timeout is None else timeout))
         tasks = [*driver.tasks]
         if driver.writer.is_busy:
             await driver.run(call)
@@ -624,12 +625,12 @@ class Log:
             if driver.posts.pending:
                 raise Timeout("cannot wait for posts in a signal handler that has interrupted this log")
             return
-        call = Flush(time.monotonic() + (self._timeout if timeout is None else timeout))
+        call = Flush(monotonic() + (self._timeout if timeout is None else timeout))
         if driver.writer.is_busy or driver.posts.pending:
             driver.run(call)
         if call.error is not None:
             raise call.error
-        driver.callbacks.wait(call.deadline - time.monotonic())
+        driver.callbacks.wait(call.deadline - monotonic())
         driver.posts.finish()
 
     def close(self) -> None:
@@ -669,7 +670,7 @@ def _append_call(texts: Iterable[str], timeout: float) -> Append:
     for text in batch:
         if not isinstance(text, str):
             raise TypeError(f"a message is a str, not {type(text).__name__}")
-    return Append(batch, time.time_ns() // 1000, time.monotonic() + timeout)
+    return Append(batch, time.time_ns() // 1000, monotonic() + timeout)
 
 
 def _post_call(text: str, timeout: float) -> Append:

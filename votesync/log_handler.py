@@ -12,6 +12,7 @@ from functools import partial
 
 from node_runtime.client.calls import Append, Call, Closed
 from node_runtime.client.places import Where
+from node_runtime.client.real_time import monotonic
 from node_runtime.client.writer import LOGGER, LogSettings
 from node_runtime.protocol.formatting import plural
 from votesync.blocking import BlockingDriver, PerProcess
@@ -86,10 +87,10 @@ class _RecordQueue(BlockingDriver):
     def _report_drops(self, write: Callable[[str], None]) -> None:
         """Say that records were dropped, and why: at the first drop, and then once in `DROP_REPORT_INTERVAL_S` at most."""
         has_searched = self.writer.session.name or self.writer.search_error  # before that, the cause is not known
-        if self.dropped == self._reported_drops or not has_searched or time.monotonic() < self._report_drops_at:
+        if self.dropped == self._reported_drops or not has_searched or monotonic() < self._report_drops_at:
             return
         self._reported_drops = self.dropped
-        self._report_drops_at = time.monotonic() + DROP_REPORT_INTERVAL_S
+        self._report_drops_at = monotonic() + DROP_REPORT_INTERVAL_S
         cause = self._last_error or f"the queue is full: {self.writer.explain_delay()}."
         write(f"dropped {plural(self.dropped, 'log record')} so far: {cause}")
 

@@ -10,6 +10,7 @@ from contextlib import closing
 from weakref import WeakSet
 
 from node_runtime.client.places import Locator
+from node_runtime.client.real_time import monotonic
 from node_runtime.errors import ClientProtocolError
 from node_runtime.protocol.messages import MAX_NODES
 from votesync import read_machine as machine
@@ -63,7 +64,7 @@ def read_chunks(locator: Locator, cursor: Cursor, *, follow: bool, timeout: floa
 def start_read(cursor: Cursor, *, follow: bool, timeout: float) -> machine.Steps[None]:
     """Return the steps of a read that uses the real clock and begins at a random node."""
     first_node = secrets.randbelow(MAX_NODES)  # `random` would disturb the sequence of a program that has seeded it
-    return machine.Read(cursor, follow=follow, timeout=timeout, clock=time.monotonic, first_node=first_node).run()
+    return machine.Read(cursor, follow=follow, timeout=timeout, clock=monotonic, first_node=first_node).run()
 
 
 def execute_locally(locator: Locator, action: machine.Locate | machine.ReadFile) -> object:

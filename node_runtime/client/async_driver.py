@@ -7,7 +7,6 @@ import contextlib
 import math
 import socket
 import ssl
-import time
 from collections.abc import AsyncGenerator, Sequence
 from typing import Any, cast
 
@@ -16,6 +15,7 @@ from node_runtime.client.credentials import NO_CREDENTIALS, Access, Credentials,
 from node_runtime.client.failover import ADDRESS_TIMEOUT_S, CONNECT_TIMEOUT_S, Link
 from node_runtime.client.lookups import Lookups
 from node_runtime.client.queries import Query
+from node_runtime.client.real_time import monotonic
 from node_runtime.client.session import Session
 from node_runtime.errors import ClientProtocolError
 from node_runtime.protocol.config import Address
@@ -52,7 +52,7 @@ class _Connection(asyncio.Protocol):
         self._driver._pump_soon()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._driver._session.drop(self._link, time.monotonic())
+        self._driver._session.drop(self._link, monotonic())
         self._driver._pump_soon()
 
     def close(self) -> None:
@@ -77,7 +77,7 @@ class AsyncDriver:
 
     def heard(self, link: Link, reply: dict[str, Any]) -> None:
         """Process one reply of a node."""
-        self._session.receive(link, reply, time.monotonic())
+        self._session.receive(link, reply, monotonic())
 
     def pump(self) -> None:
         """Do what is due: open and close connections, send messages, and set the timer."""
@@ -85,7 +85,7 @@ class AsyncDriver:
         if self._lifetime is None:
             return
         try:
-            now = time.monotonic()
+            now = monotonic()
             self._advance(now)
             self._sync_connections()
             self._send(now)
@@ -166,11 +166,11 @@ class AsyncDriver:
             transport, _ = await loop.create_connection(lambda: connection, sock=sock, ssl=tls, server_hostname=host)
             self._credentials.check(transport)
         except ssl.SSLCertVerificationError:
-            self._session.drop_untrusted(link, time.monotonic())
+            self._session.drop_untrusted(link, monotonic())
         except (OSError, UnicodeError, ClientProtocolError):  # refused, unreachable, an unknown name, or not a node
-            self._session.drop(link, time.monotonic())
+            self._session.drop(link, monotonic())
         else:
-            transport.write(self._session.connected(link, time.monotonic()))
+            transport.write(self._session.connected(link, monotonic()))
         self._pump_soon()
 
     async def _open_socket(self, link: Link) -> socket.socket:
@@ -182,7 +182,7 @@ class AsyncDriver:
             await asyncio.sleep(JOB_POLL_S)
         while addresses:
             family, kind, protocol, _, address = addresses.pop(0)
-            link.deadline = time.monotonic() + CONNECT_TIMEOUT_S
+            link.deadline = monotonic() + CONNECT_TIMEOUT_S
             with contextlib.suppress(OSError), contextlib.ExitStack() as cleanup:
                 sock = cleanup.enter_context(socket.socket(family, kind, protocol))
                 sock.setblocking(False)

@@ -19,6 +19,7 @@ from node_runtime.client.async_driver import AsyncDriver, ask_last_seq
 from node_runtime.client.credentials import NO_CREDENTIALS, Access, Credentials, direct_session
 from node_runtime.client.failover import HelloReply, Link
 from node_runtime.client.history import History
+from node_runtime.client.real_time import monotonic
 from node_runtime.client.session import Message, NodeDisconnected, Session
 from node_runtime.client.writer import LOGGER, describe_event
 from node_runtime.errors import ClientProtocolError, NodeError
@@ -180,7 +181,7 @@ class Client(AsyncDriver):
         reason = "the client was closed before the acknowledgement; the message may still be written"
         try:
             self._give_up(OutcomeUnknownError(reason))
-            unknown = self._session.record_unknown(time.monotonic())
+            unknown = self._session.record_unknown(monotonic())
             if self._history is not None:
                 self._history.flush()
             return unknown
@@ -269,7 +270,7 @@ class Client(AsyncDriver):
     def heard(self, link: Link, reply: dict[str, Any]) -> None:
         """Process one `reply` that a node has sent on the connection `link`. The client calls this method itself."""
         session_state = self._session
-        for message in session_state.receive(link, reply, time.monotonic()):
+        for message in session_state.receive(link, reply, monotonic()):
             ack = Ack(message.seq, message.round, message.offset, link.node)
             future = self._futures.pop(message, None)
             if future is not None and not future.done():

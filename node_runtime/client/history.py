@@ -29,6 +29,7 @@ from typing import Any
 
 from node_runtime import platform
 from node_runtime.client.history_limit import MAX_BYTES, trim_history
+from node_runtime.client.real_time import monotonic, unix_time
 
 _DISK_FULL_RETRY_S = 0.1
 _NUMBERED_EVENTS = ("begin", "fail", "done")
@@ -37,7 +38,7 @@ _CHUNK = 1024 * 1024
 
 def now_mono() -> int:
     """Return CLOCK_MONOTONIC in whole microseconds."""
-    return time.monotonic_ns() // 1000
+    return int(monotonic() * 1e6)
 
 
 def boot_id() -> str:
@@ -96,7 +97,7 @@ class History:
             OSError: The file cannot be written.
         """
         continues = first > 1 or self.size > 0
-        event = {"event": "begin", "from": first, "to": last, "boot": boot_id(), "ts": time.time()}
+        event = {"event": "begin", "from": first, "to": last, "boot": boot_id(), "ts": unix_time()}
         if exclusive:
             event["exclusive"] = True
         self._add_event(event, now_mono())
@@ -192,7 +193,7 @@ class History:
             OSError: The file cannot be written.
         """
         counts = {"acked": acked, "unknown": unknown, "failed": failed}
-        self._add_event({"event": "done", **counts, "complete": complete, "ts": time.time()}, now_mono())
+        self._add_event({"event": "done", **counts, "complete": complete, "ts": unix_time()}, now_mono())
         self.flush()
 
     def flush(self) -> None:
@@ -212,8 +213,8 @@ class History:
             try:
                 data = data[os.write(self._descriptor, data) :]
             except OSError as error:
-                deadline = min(deadline, time.monotonic() + self.patience_s)
-                if error.errno not in platform.DISK_FULL_ERRORS or time.monotonic() >= deadline:
+                deadline = min(deadline, monotonic() + self.patience_s)
+                if error.errno not in platform.DISK_FULL_ERRORS or monotonic() >= deadline:
                     raise OSError(error.errno, error.strerror, str(self._path)) from None
                 time.sleep(_DISK_FULL_RETRY_S)
         if self.size > self._trim_at:

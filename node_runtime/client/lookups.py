@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import socket
-import time
 from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import Any
 
 from node_runtime.client.background import Job
+from node_runtime.client.real_time import monotonic
 from node_runtime.protocol.config import Address
 
 _MAX_AGE_S = 60.0  # of a lookup whose result has not been used
@@ -43,7 +43,7 @@ class Lookups:
                     self._start(address)
 
     def _start(self, address: Address) -> Job[Sequence[Any]]:
-        now = time.monotonic()
+        now = monotonic()
         if address not in self._jobs or now > self._jobs[address][1] + _MAX_AGE_S:
             look_up = partial(socket.getaddrinfo, address.host, address.port, type=socket.SOCK_STREAM)
             self._jobs[address] = (Job(look_up), now)

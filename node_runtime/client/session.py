@@ -7,8 +7,8 @@ without one has an unknown outcome, because it may still be written (invariant 3
 A name may be used by several writers. One that finds another under its name settles the messages that it has sent, and then
 continues under a name of its own (decision 16).
 
-A session that `waits_for_credentials` does not end when a node refuses them. It keeps its messages and opens no connection until
-`set_cluster` gives it credentials again.
+A session that `waits_for_credentials` does not end when a node refuses them. It keeps its messages and opens no connection
+until `set_cluster` gives it credentials again.
 
 A driver keeps a connection open for each of `failover.links`, reports `connected`, `receive` and `drop`, calls `advance` by
 `failover.wake_at`, and sends what `outgoing` returns. Times are seconds of the monotonic clock.

@@ -18,6 +18,7 @@ from node_runtime.client.credentials import Access, Credentials, direct_session
 from node_runtime.client.failover import ADDRESS_TIMEOUT_S, CONNECT_TIMEOUT_S, Link
 from node_runtime.client.lookups import Lookups
 from node_runtime.client.queries import Query
+from node_runtime.client.real_time import monotonic
 from node_runtime.client.session import Session
 from node_runtime.errors import ClientProtocolError, Timeout
 from node_runtime.protocol.config import Address
@@ -125,7 +126,7 @@ class _Connection:
     def _open_tunnel(self, address: TunnelAddress) -> bool:
         """Return whether the tunnel is open. One that opens after its link was dropped is closed with its last reference."""
         if self._tunnel is None:
-            self._link.deadline = time.monotonic() + _TUNNEL_TIMEOUT_S
+            self._link.deadline = monotonic() + _TUNNEL_TIMEOUT_S
             self._tunnel = Job(address.connect)
         if self._tunnel.error is not None:
             raise self._tunnel.error
@@ -153,8 +154,8 @@ class _Connection:
     def _try_address(self) -> bool:
         if self.socket is None:
             family, kind, protocol, _, address = self.addresses.pop(0)
-            self._link.deadline = time.monotonic() + CONNECT_TIMEOUT_S
-            self._next_address_at = time.monotonic() + ADDRESS_TIMEOUT_S
+            self._link.deadline = monotonic() + CONNECT_TIMEOUT_S
+            self._next_address_at = monotonic() + ADDRESS_TIMEOUT_S
             self.socket = socket.socket(family, kind, protocol)
             self.socket.setblocking(False)
             self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -162,7 +163,7 @@ class _Connection:
             if code not in _CONNECTING:
                 raise OSError(code, os.strerror(code))
         if not wait((), (self.socket.fileno(),), 0.0):
-            if self.addresses and time.monotonic() >= self._next_address_at:
+            if self.addresses and monotonic() >= self._next_address_at:
                 raise TimeoutError
             return False
         code = self.socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
@@ -225,10 +226,10 @@ class Sockets:
             try:
                 data = connection.receive()
             except _FAILURES:
-                session.drop(link, time.monotonic())
+                session.drop(link, monotonic())
                 continue
             if data:
-                now = time.monotonic()
+                now = monotonic()
                 for reply in link.parse(data):
                     session.receive(link, reply, now)
 
@@ -261,7 +262,7 @@ class Sockets:
     def reset(self, session: Session) -> None:
         """Drop all links: after an exception, nobody knows which bytes were sent or read."""
         for link in session.failover.links:
-            session.drop(link, time.monotonic())
+            session.drop(link, monotonic())
         self._links = ()
         while self._connections:
             _, connection = self._connections.popitem()
@@ -288,11 +289,11 @@ def _continue_opening(session: Session, link: Link, connection: _Connection) -> 
     try:
         connection.continue_opening()
         if connection.is_open:
-            connection.send(session.connected(link, time.monotonic()))
+            connection.send(session.connected(link, monotonic()))
     except ssl.SSLCertVerificationError:
-        session.drop_untrusted(link, time.monotonic())
+        session.drop_untrusted(link, monotonic())
     except _FAILURES:
-        session.drop(link, time.monotonic())
+        session.drop(link, monotonic())
 
 
 def run_query(session: Query, access: Access, timeout: float) -> int:
@@ -302,9 +303,9 @@ def run_query(session: Query, access: Access, timeout: float) -> int:
     """
     direct_session(session, access)
     sockets = Sockets()
-    deadline = time.monotonic() + timeout
+    deadline = monotonic() + timeout
     try:
-        while (now := time.monotonic()) < deadline:
+        while (now := monotonic()) < deadline:
             session.advance(now)
             sockets.send(session, access.credentials, session.outgoing, now)
             if session.answer is None:

@@ -16,7 +16,6 @@ import math
 import os
 import re
 import sys
-import time
 from collections import deque
 from pathlib import Path
 
@@ -26,6 +25,7 @@ from node_runtime.client.credentials import NO_CREDENTIALS, direct_session
 from node_runtime.client.history import History
 from node_runtime.client.name_lock import NameLock
 from node_runtime.client.places import Locator
+from node_runtime.client.real_time import monotonic, unix_time
 from node_runtime.client.session import Event, NodeConnected, Renamed, Session
 from node_runtime.errors import Timeout
 from node_runtime.protocol.blocks import is_session
@@ -307,7 +307,7 @@ class Writer:
             return True
 
     def _end_session(self) -> None:
-        self._end_history(self.session.record_unknown(time.monotonic()))
+        self._end_history(self.session.record_unknown(monotonic()))
         self.name_lock.release()
         self.session = Session("", 0)
         self._flushed_acks = 0
@@ -461,7 +461,7 @@ def prune_histories(directory: Path, pattern: str, *, in_use_s: float = IN_USE_S
         histories = [(path.stat(), path) for path in directory.glob(pattern)]
         size = sum(status.st_size for status, _ in histories)
         for status, path in sorted(histories, key=lambda history: history[0].st_mtime)[:-1]:
-            if size > MAX_HISTORY_BYTES and (time.time() - status.st_mtime >= in_use_s or _is_finished(path, status.st_size)):
+            if size > MAX_HISTORY_BYTES and (unix_time() - status.st_mtime >= in_use_s or _is_finished(path, status.st_size)):
                 path.unlink()
                 size -= status.st_size
 

@@ -12,7 +12,6 @@ import math
 import os
 import secrets
 import sys
-import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -21,6 +20,7 @@ from typing import Any
 from node_runtime.client.calls import Call, Closed
 from node_runtime.client.history import SessionProgress, read_progress
 from node_runtime.client.places import ClusterLocation, Locator
+from node_runtime.client.real_time import monotonic
 from node_runtime.client.session import Message, Session
 from node_runtime.client.sockets import Sockets, wait
 from node_runtime.client.writer import WINDOW, LogSettings, Writer, prune_histories
@@ -190,7 +190,7 @@ class Sender:
         acked = None
         while True:
             sockets.receive(writer.session)
-            now = time.monotonic()
+            now = monotonic()
             writer.advance(now)
             self._print_warnings()
             if acked != writer.session.acked:

@@ -58,7 +58,7 @@ async def test_invariant_120_the_first_call_after_the_file_has_changed_is_writte
         write_access(access, node, authority, **fields)
         log = open_log(access, session="job")
         for _ in range(3):
-            with pytest.raises(votesync.NotWritten, match="token|authority"):
+            with pytest.raises(votesync.NotWritten, match=r"token|authority"):
                 await asyncio.to_thread(call, log, "refused", LIMIT)
         write_access(access, node, authority)
         await asyncio.to_thread(call, log, "accepted", LIMIT)
