@@ -18,7 +18,7 @@ from functools import lru_cache, partial
 from typing import Any
 
 from node_runtime.client import background
-from node_runtime.client.async_driver import AsyncDriver, run_query_async
+from node_runtime.client.async_driver import AsyncDriver, run_query_async, sleep, time_limit
 from node_runtime.client.calls import Append, AwaitCalls, Call, Cancel, Closed, Flush
 from node_runtime.client.credentials import AccessError
 from node_runtime.client.places import NoClusterError, Where
@@ -200,7 +200,7 @@ class _AsyncWriter(AsyncDriver):
         await asyncio.sleep(0)  # other generators are being closed too, and may append
         deadline = monotonic() + background.EXIT_TIMEOUT_S
         while self._callers and monotonic() < deadline:
-            await asyncio.sleep(background.JOB_POLL_S)
+            await sleep(background.JOB_POLL_S)
         await self.close()
 
     def close_soon(self) -> None:
@@ -366,7 +366,7 @@ class AsyncLog:
         """
         access = self.locator.location().access
         try:
-            async with asyncio.timeout(self.timeout):
+            async with time_limit(self.timeout):
                 return bool(await run_query_async(_written_query(error), access))
         except (TimeoutError, ClientError) as failure:
             await asyncio.to_thread(self.locator.refresh)  # for the next call: the addresses or the token may be new

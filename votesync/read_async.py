@@ -8,6 +8,7 @@ from contextlib import closing, suppress
 from typing import Any
 from weakref import WeakSet
 
+from node_runtime.client.async_driver import sleep, time_limit
 from node_runtime.client.places import Locator
 from node_runtime.errors import ClientProtocolError
 from votesync import read_machine as machine
@@ -106,13 +107,13 @@ class _Driver:
         try:
             if isinstance(action, machine.Receive):
                 assert self._reader is not None
-                async with asyncio.timeout(action.timeout):
+                async with time_limit(action.timeout):
                     return await self._reader.read(RECEIVE_SIZE)
             if isinstance(action, machine.Connect):
-                async with asyncio.timeout(action.timeout):
+                async with time_limit(action.timeout):
                     await self._connect(action)
             elif isinstance(action, machine.Sleep):
-                await asyncio.sleep(action.seconds)
+                await sleep(action.seconds)
             else:
                 self.close()
         except (OSError, ClientProtocolError) as error:

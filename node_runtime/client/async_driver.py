@@ -7,7 +7,10 @@ import contextlib
 import math
 import socket
 import ssl
-from collections.abc import AsyncGenerator, Sequence
+import threading
+import time
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
+from inspect import isbuiltin
 from typing import Any, cast
 
 from node_runtime.client.background import JOB_POLL_S
@@ -19,6 +22,37 @@ from node_runtime.client.real_time import monotonic
 from node_runtime.client.session import Session
 from node_runtime.errors import ClientProtocolError
 from node_runtime.protocol.config import Address
+
+
+def call_later(seconds: float, callback: Callable[[], object]) -> asyncio.TimerHandle | threading.Timer:
+    """Like `loop.call_later`. If a test has replaced the loop's clock, a thread waits; cancelling that may come too late."""
+    loop = asyncio.get_running_loop()
+    if isbuiltin(time.monotonic):
+        return loop.call_later(seconds, callback)
+    timer = threading.Timer(seconds, lambda: loop.is_closed() or loop.call_soon_threadsafe(callback))
+    timer.daemon = True
+    timer.start()
+    return timer
+
+
+@contextlib.asynccontextmanager
+async def time_limit(seconds: float) -> AsyncIterator[None]:
+    """Like `asyncio.timeout`, but also while a test freezes the time."""
+    is_running = True
+    async with asyncio.timeout(None) as limit:
+        timer = call_later(seconds, lambda: limit.reschedule(0) if is_running else None)
+        try:
+            yield
+        finally:
+            is_running = False
+            timer.cancel()
+
+
+async def sleep(seconds: float) -> None:
+    """Like `asyncio.sleep`, but also while a test freezes the time."""
+    elapsed = asyncio.Event()
+    call_later(seconds, elapsed.set)
+    await elapsed.wait()
 
 
 class _Connection(asyncio.Protocol):
@@ -71,7 +105,7 @@ class AsyncDriver:
         self._connections: dict[Link, _Connection] = {}
         self._lookups = Lookups()
         self._lifetime: AsyncGenerator[None, None] | None = None  # while the driver runs
-        self._timer: asyncio.TimerHandle | None = None
+        self._timer: asyncio.TimerHandle | threading.Timer | None = None
         self._timer_at = math.inf
         self._is_pump_scheduled = False
 
@@ -179,7 +213,7 @@ class AsyncDriver:
         Raises: OSError, UnicodeError.
         """
         while (addresses := self._lookups.resolve(link.address)) is None:
-            await asyncio.sleep(JOB_POLL_S)
+            await sleep(JOB_POLL_S)
         while addresses:
             family, kind, protocol, _, address = addresses.pop(0)
             link.deadline = monotonic() + CONNECT_TIMEOUT_S
@@ -187,7 +221,7 @@ class AsyncDriver:
                 sock = cleanup.enter_context(socket.socket(family, kind, protocol))
                 sock.setblocking(False)
                 sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                async with asyncio.timeout(ADDRESS_TIMEOUT_S if addresses else None):
+                async with time_limit(ADDRESS_TIMEOUT_S) if addresses else contextlib.nullcontext():
                     await asyncio.get_running_loop().sock_connect(sock, address)
                 cleanup.pop_all()
                 return sock
@@ -208,7 +242,7 @@ class AsyncDriver:
             if self._timer is not None:
                 self._timer.cancel()
             self._timer_at = wake_at
-            self._timer = asyncio.get_running_loop().call_later(max(0.0, wake_at - now), self._timer_fired)
+            self._timer = call_later(max(0.0, wake_at - now), self._timer_fired)
 
     def _timer_fired(self) -> None:
         self._timer_at = math.inf

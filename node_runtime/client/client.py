@@ -9,13 +9,14 @@ A message without an acknowledgement may still be written, so its outcome is unk
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import time
 from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
-from node_runtime.client.async_driver import AsyncDriver, ask_last_seq
+from node_runtime.client.async_driver import AsyncDriver, ask_last_seq, time_limit
 from node_runtime.client.credentials import NO_CREDENTIALS, Access, Credentials, direct_session
 from node_runtime.client.failover import HelloReply, Link
 from node_runtime.client.history import History
@@ -206,7 +207,7 @@ class Client(AsyncDriver):
         """
         future: asyncio.Future[Ack] = asyncio.get_running_loop().create_future()
         try:
-            async with asyncio.timeout(timeout):
+            async with contextlib.nullcontext() if timeout is None else time_limit(timeout):
                 await self.post(text, stamp, future)
                 return await future
         except TimeoutError:

@@ -41,6 +41,9 @@ CALLS = {
     "flush": ("log.post('a', timeout=3600), log.flush()", "Timeout"),
     "is_written": ("log.is_written(votesync.Unknown('', 's', 1))", "Timeout"),
     "read": ("next(log.read())", "Timeout"),
+    "async append": ("asyncio.run(async_log.append('a'))", "NotWritten"),
+    "async is_written": ("asyncio.run(async_log.is_written(votesync.Unknown('', 's', 1)))", "Timeout"),
+    "async read": ("asyncio.run(async_log.read().asend(None))", "Timeout"),
 }
 
 
@@ -51,6 +54,7 @@ with freezegun.freeze_time("2020-01-01"):
     from node_runtime.client import background
     background.EXIT_TIMEOUT_S = 0.05
     log = votesync.open(sys.argv[1], timeout=0.1)
+    async_log = votesync.open_async(sys.argv[1], timeout=0.1)
     for call in sys.argv[2:]:
         try:
             eval(call)
