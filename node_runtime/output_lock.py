@@ -152,7 +152,11 @@ def _decode_byte(offset: int) -> tuple[int, int]:
 
 
 def _is_in_conflict(own_byte: int, other_byte: int) -> bool:
-    """Return whether the holders of two bytes belong to different clusters. A file system may list a process's own lock too."""
+    """Return whether another locked byte shows that a second cluster uses the file.
+
+    It does if its holder has another cluster's name, or this node's id: a copy of the project has the same name, but a cluster
+    has only one node 2. Some file systems also list this node's own byte, which is no conflict.
+    """
     own_node, own_cluster = _decode_byte(own_byte)
     other_node, other_cluster = _decode_byte(other_byte)
     return other_byte != own_byte and (other_node == own_node or other_cluster != own_cluster)

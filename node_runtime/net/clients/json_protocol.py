@@ -357,7 +357,10 @@ class JsonHandler:
         replies.submitted(append)
 
     def _refuse_if_taken(self, request: dict[str, Any]) -> None:
-        """Raise ClientProtocolError if a valid request appends to the session that this connection has lost."""
+        """Refuse an append to the session that another writer has taken over from this connection (see `_claim`).
+
+        Raises: ClientProtocolError, also if the request is invalid.
+        """
         append = read_append(request, self._node, [])
         if append.session == self._lost_session:
             why = f"another writer has taken over session {append.session}; continue in a new session"
