@@ -222,10 +222,11 @@ class Read:
         Raises: NodeFailed, LogReplaced.
         """
         credentials = access.credentials
-        if credentials.cluster_id and credentials.nodes_tell_id and credentials.tls is None:
-            yield from self._check_identity(address, access, patience)
         offset = self._cursor.start
         request = _encode_request(access, offset, follow=self._follow)
+        awaits_id = credentials.nodes_tell_id and credentials.tls is None
+        if awaits_id:  # a node without an identity would serve the read, and only `hello` shows that
+            request = hello_request("reader", access.cluster, credentials.token) + request
         _raise_if_failed((yield Connect(address, credentials, request, patience)))
         rest = b""
         while True:
@@ -237,6 +238,11 @@ class Read:
                 raise NodeFailed(FailureCause.UNREACHABLE, "not a votesync node")
             for line in lines:
                 reply = self._decode_reply(line)
+                if awaits_id:
+                    if "cluster_id" not in reply:  # a node with another one refuses the read itself
+                        raise NodeFailed(FailureCause.OTHER_CLUSTER, UNIDENTIFIED_NODE)
+                    awaits_id = False
+                    continue
                 if "end" in reply:
                     self._check_end(offset)
                     self._damage = None
@@ -252,16 +258,6 @@ class Read:
             if lines:
                 patience = max(patience, min(NODE_TIMEOUT_S, self._time_limit()))
                 self._locate_pause = _MIN_LOCATE_PAUSE_S
-
-    def _check_identity(self, address: Address, access: Access, patience: float) -> Steps[None]:
-        """Raise NodeFailed unless the node tells the cluster's identity. A node that has none would serve any reader."""
-        credentials = access.credentials
-        request = hello_request("reader", access.cluster, credentials.token, cluster_id=credentials.cluster_id)
-        _raise_if_failed((yield Connect(address, credentials, request, patience)))
-        line = _raise_if_failed((yield Receive(patience)))
-        yield Disconnect()
-        if self._decode_reply(line).get("cluster_id") != credentials.cluster_id:
-            raise NodeFailed(FailureCause.OTHER_CLUSTER, UNIDENTIFIED_NODE)
 
     def _decode_reply(self, line: bytes) -> dict[str, Any]:
         """Return a successful reply.
