@@ -28,7 +28,6 @@ from node_runtime.protocol.client_lines import append_requests, hello_request
 from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import MAX_SESSION, NodeId
 
-_AUTH_ERROR_CODES = frozenset({"no_token", "wrong_token"})  # the error codes for missing or wrong credentials
 UNIDENTIFIED_NODE = "the node there does not tell the cluster's identity, so it may be another project's; see `votesync access`"
 
 _MAX_BATCH = 200  # messages per call of `outgoing`: the node works on these while the client encodes the next ones
@@ -295,12 +294,8 @@ class Session:
             self.drop(link, now)
         elif is_ok is False and self._writer is not None and reply.get("code") in ("conflict", "session_taken"):
             self._lose_number(link, str(reply["code"]), seq, now)
-        elif is_ok is False and str(reply.get("code")) in _AUTH_ERROR_CODES:
-            self.last_rejection = (reply["code"], str(reply.get("error")))
-            self.drop(link, now)
-            self._refuse_credentials(ClientProtocolError(reply["code"], f"the node refused this client: {reply.get('error')}"))
         elif is_ok is False and reply.get("retry") is False and "code" in reply:
-            self._refuse(str(reply["code"]), str(reply.get("error")), seq, now)
+            self._refuse(link, str(reply["code"]), str(reply.get("error")), seq, now)
         else:
             if "code" in reply:
                 self.last_rejection = (str(reply["code"]), str(reply.get("error")))
@@ -397,8 +392,13 @@ class Session:
         if self._is_name_shared and self._invoked == self.acked_seq:
             self.rename()
 
-    def _refuse(self, code: str, text: str, seq: int | None, now: float) -> None:
-        """End the session: the refused number stays unused, so no later message can be accepted either."""
+    def _refuse(self, link: Link, code: str, text: str, seq: int | None, now: float) -> None:
+        """Process a final refusal. That of a message ends the session: its number stays unused, so no later one can follow."""
+        if code in ("no_token", "wrong_token"):
+            self.last_rejection = (code, text)
+            self.drop(link, now)
+            self._refuse_credentials(ClientProtocolError(code, f"the node refused this client: {text}"))
+            return
         for message in self.pending:
             if seq and message.seq == seq:
                 message.is_refused = True
