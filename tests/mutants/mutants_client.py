@@ -1,4 +1,4 @@
-"""Mutants for invariant 58 in the client library: every call that returned has its own line in the file."""
+"""Mutants for the client library: each call has its own line in the file (invariant 58), and new credentials are used (120)."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from tests.mutants.mutant import Mutant
 WRITERS = "tests/simulation/test_writers.py"
 SESSION = "tests/unit/node/client/test_session.py"
 BEHAVIORS = "tests/component/node/client/test_log_behaviors.py"
+CREDENTIALS = "tests/component/node/client/test_log_credentials.py"
 INTAKE = "tests/unit/node/core/test_intake.py"
 
 MUTANTS = (
@@ -73,5 +74,13 @@ MUTANTS = (
         "writer=writer, follows_leader=False",
         "follows_leader=False",
         (f"{BEHAVIORS}::test_invariant_58_overlapping_writers_of_one_name_and_text_get_a_line_each",),
+    ),
+    Mutant(
+        "a call fails for its credentials before they are looked up again",
+        "120",
+        "client/writer.py",
+        "            if call.was_refused:\n",
+        "            if True:\n",
+        (f"{CREDENTIALS}::test_invariant_120_the_first_call_after_the_file_has_changed_is_written",),
     ),
 )
