@@ -18,11 +18,12 @@ from functools import lru_cache, partial
 from typing import Any
 
 from node_runtime.client import background
-from node_runtime.client.async_driver import AsyncDriver, run_query_async
+from node_runtime.client.async_driver import AsyncDriver, run_query_async, sleep, time_limit
 from node_runtime.client.calls import Append, AwaitCalls, Call, Cancel, Closed, Flush
 from node_runtime.client.credentials import AccessError
 from node_runtime.client.places import NoClusterError, Where
 from node_runtime.client.queries import WrittenQuery
+from node_runtime.client.real_time import monotonic
 from node_runtime.client.session import Message
 from node_runtime.client.sockets import run_query
 from node_runtime.client.writer import LogSettings, Writer
@@ -176,8 +177,8 @@ class _AsyncWriter(AsyncDriver):
             self.posts.finish(_LOOP_STOPPED if self.posts.pending else None)
             return
         calls = [*self.posts.pending] if self.posts.needs_drain else []
-        deadline = time.monotonic() + background.EXIT_TIMEOUT_S
-        while calls and time.monotonic() < deadline:
+        deadline = monotonic() + background.EXIT_TIMEOUT_S
+        while calls and monotonic() < deadline:
             time.sleep(background.JOB_POLL_S)
             calls = [call for call in calls if not call.is_done]
         if calls or exit_hooks.have_run:
@@ -197,9 +198,9 @@ class _AsyncWriter(AsyncDriver):
 
     async def _close_with_loop(self) -> None:
         await asyncio.sleep(0)  # other generators are being closed too, and may append
-        deadline = time.monotonic() + background.EXIT_TIMEOUT_S
-        while self._callers and time.monotonic() < deadline:
-            await asyncio.sleep(background.JOB_POLL_S)
+        deadline = monotonic() + background.EXIT_TIMEOUT_S
+        while self._callers and monotonic() < deadline:
+            await sleep(background.JOB_POLL_S)
         await self.close()
 
     def close_soon(self) -> None:
@@ -365,9 +366,12 @@ class AsyncLog:
         """
         access = self.locator.location().access
         try:
-            async with asyncio.timeout(self.timeout):
+            async with time_limit(self.timeout):
                 return bool(await run_query_async(_written_query(error), access))
-        except TimeoutError:
+        except (TimeoutError, ClientError) as failure:
+            await asyncio.to_thread(self.locator.refresh)  # for the next call: the addresses or the token may be new
+            if isinstance(failure, ClientError):
+                raise
             raise Timeout(f"no node answered within {self.timeout} s") from None
 
     def read(self, *, follow: bool = False, after: int | Entry | None = None) -> AsyncIterator[Entry]:
@@ -398,7 +402,7 @@ class AsyncLog:
             Timeout: Some messages are still not acknowledged.
         """
         driver = self._driver()
-        call = Flush(time.monotonic() + (self.timeout if timeout is None else timeout))
+        call = Flush(monotonic() + (self.timeout if timeout is None else timeout))
         tasks = [*driver.tasks]
         if driver.writer.is_busy:
             await driver.run(call)
@@ -580,7 +584,12 @@ class Log:
         Raises:
             Timeout: No node has answered within the timeout of the log.
         """
-        return bool(run_query(_written_query(error), self._settings.locator.location().access, self._timeout))
+        locator = self._settings.locator
+        try:
+            return bool(run_query(_written_query(error), locator.location().access, self._timeout))
+        except ClientError:
+            locator.refresh()  # for the next call: the addresses or the token may be new
+            raise
 
     def read(self, *, follow: bool = False, after: int | Entry | None = None) -> Iterator[Entry]:
         """Read the entries of all writers in log order, including every message that was acknowledged so far.
@@ -616,12 +625,12 @@ class Log:
             if driver.posts.pending:
                 raise Timeout("cannot wait for posts in a signal handler that has interrupted this log")
             return
-        call = Flush(time.monotonic() + (self._timeout if timeout is None else timeout))
+        call = Flush(monotonic() + (self._timeout if timeout is None else timeout))
         if driver.writer.is_busy or driver.posts.pending:
             driver.run(call)
         if call.error is not None:
             raise call.error
-        driver.callbacks.wait(call.deadline - time.monotonic())
+        driver.callbacks.wait(call.deadline - monotonic())
         driver.posts.finish()
 
     def close(self) -> None:
@@ -661,7 +670,7 @@ def _append_call(texts: Iterable[str], timeout: float) -> Append:
     for text in batch:
         if not isinstance(text, str):
             raise TypeError(f"a message is a str, not {type(text).__name__}")
-    return Append(batch, time.time_ns() // 1000, time.monotonic() + timeout)
+    return Append(batch, time.time_ns() // 1000, monotonic() + timeout)
 
 
 def _post_call(text: str, timeout: float) -> Append:
