@@ -161,10 +161,10 @@ def test_every_command_is_tried():
     assert tried == COMMANDS.keys()
 
 
-@pytest.mark.parametrize(("engine", "seed"), [*(("local", seed) for seed in range(12)), ("docker", 6), ("docker", 7)])
-def test_the_files_and_the_nodes_of_the_user_are_left_alone(request, tmp_path, engine, seed):
-    image = request.getfixturevalue("base_image") if engine == "docker" else "python:3.12-slim"
-    project = Project(tmp_path / "home", seed, engine, image)
+@pytest.mark.parametrize(("engine_name", "seed"), [*(("local", seed) for seed in range(12)), ("docker", 6), ("docker", 7)])
+def test_the_files_and_the_nodes_of_the_user_are_left_alone(request, tmp_path, engine_name, seed):
+    image = request.getfixturevalue("base_image") if engine_name == "docker" else "python:3.12-slim"
+    project = Project(tmp_path / "home", seed, engine_name, image)
     try:
         project.run("down -v")
         has_started = project.run("up").returncode == 0
@@ -182,5 +182,5 @@ def test_the_files_and_the_nodes_of_the_user_are_left_alone(request, tmp_path, e
         assert not has_started or not (project.directory / "shared_data" / "output.txt").exists(), "--fresh has moved it"
     finally:
         votesync(project.directory, "down", "--no-keep", *project.engine, code=None, **project.environment)
-        if engine == "docker":
+        if engine_name == "docker":
             wipe(project.environment["COMPOSE_PROJECT_NAME"])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import math
 import time
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any, NamedTuple
@@ -102,7 +102,7 @@ def start_cluster(
         save_draft(draft)
         if fresh:
             _start_fresh(rollout, moves, rollback=rollback)
-            rollout.after_undo = partial(restore_files, is_fresh_start=True)
+            rollout.after_undo = partial(_undo_fresh_start, rollout, moves, restore_files)
         else:
             removal.discard_recovery_plan(project)
             separate_hard_links(engine, project, before)
@@ -372,6 +372,11 @@ def _start_fresh(rollout: Rollout, moves: list[removal.Move], *, rollback: bool)
     for line in rollout.engine.discard_remote_data(project):
         print_progress(line)
     create_mounted_directories(project)
+
+
+def _undo_fresh_start(rollout: Rollout, moves: list[removal.Move], restore_files: Callable[..., None]) -> None:
+    is_undone = not rollout.engine.capabilities.has_remote_files and removal.undo_fresh_start(rollout.project, moves)
+    restore_files(is_fresh_start=not is_undone)
 
 
 def execute_plan(

@@ -108,3 +108,15 @@ def test_a_script_in_a_standalone_project_gets_votesync_and_its_own_node_runtime
     version, file = python("script.py", order, cwd=directory).stdout.split()
     assert version == {"5b816d0": "0.7.0", "adc70a9": "0.9.0"}[release]
     assert file == str(directory / "node_runtime" / "__init__.py")
+
+
+def test_a_fresh_start_whose_nodes_end_before_they_write_is_undone(run, tmp_path):
+    write_nodes_from_one(tmp_path)
+    run("up")
+    run("send hello")
+    run("down")
+    output = (tmp_path / "shared_data" / "output.txt").read_bytes()
+    (tmp_path / "node.py").write_text("raise SystemExit(3)\n", "utf-8")
+    assert "repeat --fresh" in run("up --fresh", code=1)
+    assert (tmp_path / "shared_data" / "output.txt").read_bytes() == output
+    assert not list(tmp_path.glob("shared_data/*-20*"))

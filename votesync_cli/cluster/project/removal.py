@@ -138,6 +138,24 @@ def start_fresh(project: ComposeProject, moves: list[Move]) -> None:
         )
 
 
+def undo_fresh_start(project: ComposeProject, moves: list[Move]) -> bool:
+    """Move everything back, unless the new cluster has written anything in its place. Return whether it is back.
+
+    Raises: EnvironmentFault.
+    """
+    members = project.state_dir / "data" / MEMBERS_FILE  # `up` itself writes that one
+    if any(source != members for source, _ in plan_fresh_start(project)):
+        return False
+    delete_data(project, members)
+    for source, target in moves:
+        delete_data(project, source)
+        with translate_os_errors(source):
+            target.rename(source)
+    if moves:
+        print_progress("Moved the old data back, since the new nodes have written nothing. To try again, repeat --fresh.")
+    return True
+
+
 def _list_kept_places(project: ComposeProject) -> list[str]:
     """Return the names of all places with content to which nodes of the user's can write."""
     nodes = [node for node in project.nodes if not node.runs_votesync]
