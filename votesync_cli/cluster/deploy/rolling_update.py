@@ -89,17 +89,12 @@ def _wait_for_members(run: Rollout, working: Set[str], absent: set[str], *, wait
     for _ in run.poll():
         members = _current_members(run.query_nodes())
         awaited = [member for member in members if member.service not in absent]
-        unhealthy = [member for member in awaited if not member.is_healthy]
-        lagging = unhealthy
-        if not unhealthy:
-            # The target is set only once, since clients keep writing.
-            target_round = target_round or max(member.get("decided", 0) for member in awaited)
-            lagging = [member for member in awaited if member.get("decided", 0) < target_round]
-            if not lagging:
-                return members
+        lagging, target_round = _find_lagging(awaited, target_round)
+        if not lagging:
+            return members
         if wait:
             run.check_alive("node")
-            is_stuck = any(member.status and member.service in updated for member in unhealthy)
+            is_stuck = any(member.status and not member.is_healthy and member.service in updated for member in lagging)
             if progress.update(members) or run.is_upgrade or not is_stuck:
                 give_up_at = time.monotonic() + REJOIN_SECONDS
                 continue
@@ -117,6 +112,14 @@ def _wait_for_members(run: Rollout, working: Set[str], absent: set[str], *, wait
         " or add --no-wait to recreate the others anyway (docs/guides/upgrades.md)."
     )
     raise TimedOut(_describe_absence(lagging[0]), prepend_fault_hint(hint, members))
+
+
+def _find_lagging(members: Sequence[NodeStatus], target_round: int) -> tuple[list[NodeStatus], int]:
+    """Return the members that are unhealthy, or else those behind the target round, and that round."""
+    if unhealthy := [member for member in members if not member.is_healthy]:
+        return unhealthy, target_round
+    target_round = target_round or max(member.get("decided", 0) for member in members)  # only once: clients keep writing
+    return [member for member in members if member.get("decided", 0) < target_round], target_round
 
 
 def _describe_absence(member: NodeStatus) -> str:
