@@ -59,6 +59,7 @@ class ServiceState:
     "" without a healthcheck. `config_hash` identifies the configuration that the service was started with; it is "" if that is
     unknown. `oom_killed` is True if it ran out of memory. `is_recorded` is False if the service runs but the engine has
     lost its record of it. With several hosts, `host` is the one that it runs on, and `problem` says what is wrong there.
+    If recreating it would not help, `remedy` says what does.
 
     `is_misplaced` is True if it uses other directories than the project's, because those were moved, restored or deleted.
     `has_other_files` is True if these are known to be other files, not the project's under an old path.
@@ -79,6 +80,7 @@ class ServiceState:
     is_recorded: bool = True
     host: str | None = None
     problem: str = ""
+    remedy: str = ""
     is_misplaced: bool = False
     has_other_files: bool = False
     cluster_id: str | None = None
@@ -184,6 +186,13 @@ class Engine(Protocol):
         Empty if there is only this machine.
         """
         return {}
+
+    def restore_records(self, project: ComposeProject, *, takes_over: bool = False) -> bool:
+        """Write what other hosts know of the cluster into its directory. Return True if the project has to be read again.
+
+        Raises an error if the directory's keys, tokens or nodes contradict the cluster's, unless it `takes_over`.
+        """
+        return False
 
     def discard_remote_data(self, project: ComposeProject, names: Collection[str] | None = None) -> Sequence[str]:
         """Erase the data that these services (default: all) have on other hosts, so that `create` starts them empty.
