@@ -29,7 +29,7 @@ class UnmetCondition:
         names = ", ".join(node.service for node in self.nodes[:3]) + (" …" if len(self.nodes) > 3 else "")
         match self.condition:
             case "leader":
-                return "a leader"
+                return f"{names} to find a leader"
             case "agreement":
                 return "the nodes to agree on a leader"
             case "answer":

@@ -79,7 +79,7 @@ def test_only_changes_of_this_run_are_rolled_back(engine, project):
     with pytest.raises(TimedOut) as caught:
         up(engine, project, limit=0.5)
     assert caught.value.exit_code == 124
-    assert "timed out waiting for a leader" in caught.value.message
+    assert "to find a leader" in caught.value.message
     assert engine.services.keys() == before.keys()
     assert engine.services["cluster_sync_1"] == before["cluster_sync_1"]
     assert engine.services["cluster_sync_2"].state == "exited"

@@ -46,7 +46,7 @@ def test_one_node_alone_is_a_cluster():
     ("answer", "lack", "text"),
     [
         (None, "answer", "n2 to answer"),
-        (status(None), "leader", "a leader"),
+        (status(None), "leader", "n2 to find a leader"),
         (status(up=0), "majority", "n2 to reach a majority of the nodes"),
         (status(healthy=False, why="it recovers"), "health", "n2 to become healthy (it recovers)"),
         (status(healthy=False), "health", "n2 to become healthy"),
