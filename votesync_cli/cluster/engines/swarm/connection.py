@@ -33,6 +33,7 @@ class SupervisorConnection:
         self._connection = connection
         self._stream = connection.makefile("rb")
         self._title = title
+        self.key = peer_identity(connection).key.hex() if isinstance(connection, ssl.SSLSocket) else ""  # its fingerprint
 
     def ask(self, op: str, body: bytes = b"", timeout: float = 5.0, **request: object) -> SupervisorReply:
         """Send a request and wait for its reply; `timeout` is how many seconds the supervisor may work on it.
@@ -83,25 +84,23 @@ def connect_supervisor(
 
     Raises: EnvironmentFault if it cannot be reached, or has the certificate of another service.
     """
-    try:
-        connection = socket.create_connection((address, port), CONNECT_TIMEOUT)
-    except OSError as error:
-        raise EnvironmentFault(
-            f"{title} cannot be reached at {address}:{port} ({error.strerror or error}).", f"Is the host up? {_advise_doctor()}"
-        ) from None
-    with connection:
+    with contextlib.ExitStack() as stack:
         try:
-            sock = context.wrap_socket(connection) if context is not None else connection
-        except OSError as error:
+            sock = stack.enter_context(socket.create_connection((address, port), CONNECT_TIMEOUT))
+            sock.settimeout(_REPLY_MARGIN)
+            if context is not None:
+                sock = stack.enter_context(context.wrap_socket(sock))
+        except ssl.SSLCertVerificationError as error:
             raise EnvironmentFault(
                 f"{title} and this machine do not trust each other ({error}).",
-                f"Use the directory that it was started from."
-                f" If its keys are lost: {format_command('down')}, then {format_command('up')}.",
+                f"Restore its .votesync/tls. If that is lost: {format_command('down')}, then {format_command('up')}.",
             ) from None
-        with sock:
-            if isinstance(sock, ssl.SSLSocket) and expected not in {None, peer_identity(sock)[1:3]}:
-                raise EnvironmentFault(f"At {address}:{port}, a service other than {title} answers.", _advise_doctor())
-            yield SupervisorConnection(sock, title)
+        except OSError as error:
+            problem = f"{title} cannot be reached at {address}:{port} ({error.strerror or error})."
+            raise EnvironmentFault(problem, f"Is the host up? {_advise_doctor()}") from None
+        if isinstance(sock, ssl.SSLSocket) and expected not in {None, peer_identity(sock)[1:3]}:
+            raise EnvironmentFault(f"At {address}:{port}, a service other than {title} answers.", _advise_doctor())
+        yield SupervisorConnection(sock, title)
 
 
 def _advise_doctor() -> str:
