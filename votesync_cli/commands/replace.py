@@ -44,6 +44,7 @@ def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutO
                 f"To start {service.display_name} again, run {format_command(f'restart {service.id}')}.",
             )
 
+        engine.restore_records(project)
         diagnose_project(engine, project).require(Intent.START)
         wait_until_replaceable(engine, project, service.id, min(timeout, SETTLE_SECONDS))
         observed = next((current for current in engine.observe(project) if current.service == service.name), None)
@@ -55,13 +56,11 @@ def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutO
             """Recreate the service with an empty journal, once the cluster has removed it from the members."""
             if removed_id != service.id:
                 return
-            exists = any(current.service == service.name for current in engine.observe(project))
-            if exists:
+            if any(current.service == service.name for current in engine.observe(project)):
                 recorder.save_final_log(engine, project, begun, service.name)
             for line in engine.discard_remote_data(project, [service.name]):
                 print_progress(line)
-            if exists:
-                engine.remove(project, service.name)
+            engine.remove(project, service.name)
             journals.retire_journal(project, service.name, removed_id)
             create_mounted_directories(project)
             print_progress(f"Creating {service.name}")
@@ -73,6 +72,5 @@ def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutO
             )
             with recorder.open_run_afterwards(engine, project, {}, begun):
                 change_members(engine, project, poll_for(timeout), recreate_node, lost=[service.id])
-    return Said(
-        "replace", f"Replaced {service.display_name}.", {"project": project.name, "service": service.name, "id": service.id}
-    )
+    facts = {"project": project.name, "service": service.name, "id": service.id}
+    return Said("replace", f"Replaced {service.display_name}.", facts)

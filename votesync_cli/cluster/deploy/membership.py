@@ -129,7 +129,10 @@ def change_members(
             current_ids = {member["node"] for member in members["members"]}
             if members["joining"] is not None and members["joining"] not in wanted:
                 current_ids.add(members["joining"])  # so that it is retired when its addition is cancelled
-            _retire_removed_nodes(project, previous_ids - current_ids, retire)
+            for removed in sorted(previous_ids - current_ids):
+                if project.is_secured:
+                    authority_of(project).renew(removed)  # for the next node with this id
+                retire(removed)
             previous_ids = current_ids
             still_lost &= current_ids
             step = next_member_change(members, wanted, still_lost, cannot_lead)
@@ -160,14 +163,6 @@ def _explain_timeout(engine: Engine, project: ComposeProject, progress: str, ref
         refusal = refusal or "no leader answers"
     reason = f" ({add_project_flags(refusal.rstrip('.'))})" if refusal else ""
     return TimedOut(f"The change of members is not complete: {progress or 'waiting for a leader'}{reason}.", hint)
-
-
-def _retire_removed_nodes(project: ComposeProject, node_ids: Collection[int], retire: Callable[[int], None]) -> None:
-    """Retire removed nodes, and issue a new certificate for the next node with each of their ids."""
-    for node in sorted(node_ids):
-        if project.is_secured:
-            authority_of(project).renew(node)
-        retire(node)
 
 
 def _fetch_members(engine: Engine, project: ComposeProject) -> Mapping[str, Any] | None:

@@ -22,6 +22,7 @@ from votesync_cli.progress import print_progress, report_activity
 if TYPE_CHECKING:
     from votesync_cli.cluster.engines.base import Engine
     from votesync_cli.cluster.engines.docker.engine import DockerEngine
+    from votesync_cli.cluster.engines.swarm.engine import SwarmEngine
     from votesync_cli.cluster.project.services import ComposeProject
 
 _MAX_NAME_LENGTH = 255 - len("last-engine-")  # characters of a project's name that fit into the name of a file
@@ -44,7 +45,7 @@ def _connect_local() -> Engine:
     return LocalEngine()
 
 
-def _connect_swarm() -> Engine:
+def _connect_swarm() -> SwarmEngine:
     with importing():
         from votesync_cli.cluster.engines.swarm.engine import SwarmEngine
         from votesync_cli.cluster.engines.swarm.manager import SwarmManager
@@ -81,11 +82,25 @@ def select(name: str, project: ComposeProject) -> Engine:
 
     Raises: UsageError, EnvironmentFault.
     """
-    if name != "auto":
-        return connect_engine(name)
-    if (in_use := recorded_engine(project)) is not None:
-        return connect_engine(in_use)
-    return _select_automatically(project)
+    chosen = find_engine(project) if name == "auto" else name
+    try:
+        return connect_engine(chosen) if chosen else _select_automatically(project)
+    except EnvironmentFault as error:
+        if chosen == "swarm":  # without Docker, the project would be another cluster
+            with importing():
+                from votesync_cli.cluster.engines.swarm.supervisors import suggest_other_manager
+            error.hint = suggest_other_manager(project, error.hint)
+        raise
+
+
+def find_engine(project: ComposeProject) -> str | None:
+    """Return the recorded engine. Record the swarm first if it has the cluster of a directory that is a restored backup."""
+    has_run = recorded_engine(project) or _last_engine_file(project).exists() or any(project.state_dir.glob("data/*/state"))
+    if not has_run and project.nodes and project.has_copies and project.is_secured:
+        with contextlib.suppress(VotesyncError), contextlib.closing(_connect_swarm()) as swarm:  # there may be no swarm
+            if swarm.has_cluster(project):
+                record_engine(project, swarm.name)
+    return recorded_engine(project)
 
 
 def _select_automatically(project: ComposeProject) -> Engine:

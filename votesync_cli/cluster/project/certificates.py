@@ -143,9 +143,8 @@ def open_authority(state_dir: Path, cluster: str) -> CertificateAuthority:
         cert, key = _create_certificate(cluster, "authority")
         _create_directory(authority.ca_file.parent, {CA: cert, KEY: key})
     if not authority.token_file.exists():
-        _create_directory(
-            authority.clients_dir, {CA: _read(authority.ca_file), TOKEN: f"{secrets.token_urlsafe(32)}\n".encode()}
-        )
+        token = f"{secrets.token_urlsafe(32)}\n"
+        _create_directory(authority.clients_dir, {CA: _read(authority.ca_file), TOKEN: token.encode()})
         shutil.rmtree(authority.monitoring_dir, ignore_errors=True)  # it was derived from the previous token
         shutil.rmtree(authority.read_token_file.parent, ignore_errors=True)  # a revoked access file contains both tokens
     if not authority.read_token_file.exists():

@@ -98,6 +98,11 @@ _TRANSLATIONS = (
         "Remove it (docker network rm {name}), or give the project another name (-p NAME).",
     ),
     _Translation(
+        r"swarm does not have a leader",
+        "More than half of the swarm's managers have to be up for this, and they are not.",
+        "Bring them back. If they are gone for good, see docs/guides/recovery.md.",
+    ),
+    _Translation(
         r"this node is not a swarm manager",
         "This Docker Engine manages a swarm, but creates no network for it, as happens after `--force-new-cluster`.",
         "Restart Docker on its host: sudo systemctl restart docker.",

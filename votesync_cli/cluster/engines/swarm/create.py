@@ -9,7 +9,8 @@ import io
 import math
 import zipfile
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from pathlib import Path
 from typing import Any
 
 from docker.types import ConfigReference, SecretReference
@@ -46,6 +47,12 @@ class Placement:
 def service_name(project: ComposeProject, service: str) -> str:
     """Return a service's name in the swarm, as `docker stack deploy` would choose it."""
     return f"{project.name}_{service}"
+
+
+def hash_settings(service: Service) -> str:
+    """Return a service's `config_hash` without the paths and the user of this machine, which a swarm does not use."""
+    build = service.build and replace(service.build, context=Path("/"))
+    return replace(service, build=build, volumes=(), user="").config_hash
 
 
 def _environment(project: ComposeProject, service: Service, placement: Placement, run: str) -> dict[str, str]:
@@ -105,7 +112,7 @@ def _container_spec(
         "Env": [f"{name}={value}" for name, value in _environment(project, service, placement, run).items()],
         "User": "0:0",
         "Mounts": [
-            {"Type": "volume", "Source": labels.volume_name(project, service.name, placement.label), "Target": STATE_DIR},
+            {"Type": "volume", "Source": f"{service_name(project, service.name)}_{placement.label}", "Target": STATE_DIR},
             {"Type": "tmpfs", "Target": "/tmp"},
         ],
         "StopGracePeriod": math.ceil(service.stop_grace_period) * SECOND,
@@ -133,6 +140,7 @@ def _labels(project: ComposeProject, service: Service, placement: Placement) -> 
         labels.PROJECT: project.name,
         labels.SERVICE: service.name,
         **votesync_labels(service),
+        labels.SETTINGS: hash_settings(service),
         labels.PORT: str(placement.port),
         labels.AUTHORITY: placement.authority,
         labels.CLIENT_PORT: next((str(port.published) for port in service.ports), ""),

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
+from votesync_cli.advice import quote_word
 from votesync_cli.cluster.engines.docker.labels import HASH, ID, ROLE
 from votesync_cli.cluster.engines.swarm import labels
 from votesync_cli.cluster.engines.swarm.labels import Host
@@ -16,7 +17,7 @@ class SwarmService:
     """One service of the swarm. `state` is running, restarting or dead, and `problem` says why it does not run.
 
     The supervisor listens on `port` of `address`, and trusts `authority`; clients find a node on `client_port`, if
-    that is published. `container` is the beginning of the container's id.
+    that is published. `container` is the beginning of the container's id. `record` is for its `labels.RECORD` marker.
     """
 
     service: str
@@ -31,14 +32,21 @@ class SwarmService:
     client_port: str = ""
     problem: str = ""
     container: str | None = None
+    record: Mapping[str, str] = field(default_factory=dict)
+    settings_hash: str = ""
+    is_on_manager: bool = False
+    has_lost_host: bool = False  # its host was drained or removed
 
     @classmethod
     def from_api(cls, item: Mapping[str, Any], tasks: Sequence[Mapping[str, Any]], host: Host | None) -> SwarmService:
         """Build it from an item of `GET /services` and its tasks, newest first. `host` is the host with its volume."""
         spec = item["Spec"]
         service_labels = spec["Labels"]
-        image = str(spec["TaskTemplate"]["ContainerSpec"]["Image"])
-        state, problem = _state_and_problem(tasks, host.name if host is not None else "any host", image)
+        container = spec["TaskTemplate"]["ContainerSpec"]
+        volume_id = spec["TaskTemplate"]["Placement"]["Constraints"][0].partition("==")[2]
+        if host is not None and volume_id not in host.labels.values():
+            host = None  # it was placed again after its host had been removed, but the service still names the old one
+        state, problem = _state_and_problem(tasks, host, str(container["Image"]), str(service_labels[ROLE]))
         status = tasks[0]["Status"] if tasks else {}
         container_id = str((status.get("ContainerStatus") or {}).get("ContainerID") or "")
         return cls(
@@ -54,6 +62,10 @@ class SwarmService:
             authority=str(service_labels.get(labels.AUTHORITY, "")),
             problem=problem,
             container=container_id[:12] or None,
+            record=_read_record(container),
+            settings_hash=str(service_labels.get(labels.SETTINGS, "")),
+            is_on_manager=host is not None and host.is_manager,
+            has_lost_host=host is None or host.availability != "active",
         )
 
     @property
@@ -62,11 +74,25 @@ class SwarmService:
         return f"{self.service} on {self.host}" if self.host else self.service
 
 
-def _state_and_problem(tasks: Sequence[Mapping[str, Any]], host: str, image: str) -> tuple[str, str]:
+def _read_record(container: Mapping[str, Any]) -> dict[str, str]:
+    variables = dict(variable.split("=", 1) for variable in container["Env"])
+    secrets = {secret["File"]["Name"].rpartition("/")[2]: secret["SecretName"] for secret in container["Secrets"]}
+    tokens = f"{secrets['token']} {secrets.get('read_token', '')}"
+    cluster = {labels.FIRST: str(variables.get("PEERS", "").count("=")), labels.GENERATION: variables.get("GENERATION") or "0"}
+    return cluster | {labels.TOKENS: tokens, labels.KEY: secrets["key.pem"]}
+
+
+def _state_and_problem(tasks: Sequence[Mapping[str, Any]], host: Host | None, image: str, role: str) -> tuple[str, str]:
+    if host is None:
+        return "dead", "its host is no longer in the swarm."
     if tasks and tasks[0]["Status"]["State"] == "running":
         return "running", ""
+    if host.availability != "active":
+        command = f"docker node update --availability active {quote_word(host.name)}"
+        state = "dead" if role == "node" else "restarting"  # `wait` would take a dead client for one that has ended
+        return state, f"{host.name} is set to {host.availability}. To use that host again, run `{command}`."
     failure = next((str(task["Status"]["Err"]) for task in tasks if task["Status"].get("Err")), "")
     if "No such image" in failure:
-        return "dead", f"{host} has no image {image}. Load it there: docker save {image} | ssh {host} docker load"
+        return "dead", f"{host.name} has no image {image}. Load it there: docker save {image} | ssh {host.name} docker load"
     detail = f": {failure}" if failure else ""
-    return "restarting", f"The swarm has not started it on {host} yet{detail}"
+    return "restarting", f"The swarm has not started it on {host.name} yet{detail}"

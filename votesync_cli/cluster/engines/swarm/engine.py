@@ -12,6 +12,7 @@ import secrets
 import shutil
 import socket
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -27,12 +28,13 @@ from votesync_cli.cluster.engines.base import (
     already_exists_error,
 )
 from votesync_cli.cluster.engines.polling import query_in_parallel
-from votesync_cli.cluster.engines.swarm import CAPABILITIES, labels, mirror, placement, recovery
+from votesync_cli.cluster.engines.swarm import CAPABILITIES, labels, mirror, placement, preflight, recovery
 from votesync_cli.cluster.engines.swarm.create import (
     CODE_PATH,
     SECRETS_DIR,
     MountedFile,
     Placement,
+    hash_settings,
     service_request,
     zipped_code,
 )
@@ -40,12 +42,14 @@ from votesync_cli.cluster.engines.swarm.deployed import SwarmService
 from votesync_cli.cluster.engines.swarm.first_start import JOURNAL_LOST, FirstStarts
 from votesync_cli.cluster.engines.swarm.logs import keep_logs_in_sync, log_copy_path, sync_logs
 from votesync_cli.cluster.engines.swarm.manager import HEARTBEAT_VARIABLE, SwarmManager
-from votesync_cli.cluster.engines.swarm.preflight import check_swarm_project
 from votesync_cli.cluster.engines.swarm.supervisors import Supervisors, local_directory
 from votesync_cli.cluster.engines.tunnels import start_tunnel
 from votesync_cli.cluster.project.certificates import authority_of
+from votesync_cli.cluster.project.recovery import generation_of
 from votesync_cli.cluster.project.services import ComposeProject, Service
+from votesync_cli.cluster.project.spec import node_service_name
 from votesync_cli.errors import CommandFailed, EnvironmentFault, VotesyncError
+from votesync_cli.progress import print_progress
 
 _LOG_TAIL_BYTES = 64 * 1024  # how much of the end of a log `last_lines` reads
 _CLIENT_PORT_OFFSET = 100  # between the supervisor ports of node 0 and client 0
@@ -61,6 +65,7 @@ class SwarmEngine(Engine):
         self.manager = manager
         self.supervisors = Supervisors(manager)
         self.first_starts = FirstStarts(manager, self.supervisors)
+        self._has_created = False  # then a rollback may remove the nodes that run now
 
     def close(self) -> None:
         """Wait until new nodes have been started, and close the connections."""
@@ -74,20 +79,48 @@ class SwarmEngine(Engine):
 
         Raises: EnvironmentFault.
         """
-        check_swarm_project(self.manager, self.supervisors, project)
+        preflight.check_swarm_project(project)
+        self.restore_records(project)
         self.manager.set_heartbeat(project, os.environ.get(HEARTBEAT_VARIABLE, ""))
         placement.place_services(self.manager, self.supervisors, project)
         self.manager.ensure_network(project)
+        for service in self.supervisors.list_services(project).values():
+            if service.has_lost_host and service.state == "restarting":
+                print_progress(f"warning: {service.service} does not run: {service.problem}")
+
+    def has_cluster(self, project: ComposeProject) -> bool:
+        """Return whether the swarm has journals with the project's name and keys. Mention those that have only one of them."""
+        markers = self.manager.read_markers(labels.HAS_JOURNAL)
+        owners = {marker[labels.HAS_JOURNAL]: marker.get(labels.AUTHORITY) for marker in markers}
+        with_keys = [name for name, authority in owners.items() if authority == authority_of(project).fingerprint]
+        if project.name not in with_keys:
+            for name in with_keys or owners.keys() & {project.name}:
+                print_progress(f"note: The swarm has a cluster named {name}. If you mean it, add --engine swarm -p {name}.")
+        return project.name in with_keys
+
+    def restore_records(self, project: ComposeProject, *, takes_over: bool = False) -> bool:
+        return preflight.restore_records(self.manager, self.supervisors, project, takes_over=takes_over)
 
     def describe_placement(self, project: ComposeProject) -> Mapping[str, str]:
         return placement.describe_placement(self.manager, self.supervisors, project)
 
     def observe(self, project: ComposeProject) -> Sequence[ServiceState]:
         """Return all services of the project in the swarm, as their supervisors see them."""
-        services, _ = query_in_parallel(
-            self.supervisors.list_services(project).values(), lambda service: self._observe_service(project, service)
-        )
-        return sorted(services.values(), key=lambda service: (service.role == "client", service.id))
+        services = self.supervisors.list_services(project)
+        states, _ = query_in_parallel(services, lambda name: self._observe_service(project, services[name]))
+        nodes = [state for state in states.values() if state.role == "node"]
+        for node in nodes:
+            if node.state == "dead" and (services[node.service].has_lost_host or JOURNAL_LOST in node.problem):
+                states[node.service] = replace(node, remedy=self._advise_replacement(project, node, nodes))
+        return sorted(states.values(), key=lambda service: (service.role == "client", service.id))
+
+    def _advise_replacement(self, project: ComposeProject, lost: ServiceState, nodes: Sequence[ServiceState]) -> str:
+        """Return how to continue without a node's journal. A replacement needs a majority that runs."""
+        if 2 * sum(node.state == "dead" for node in nodes) >= len(project.nodes):
+            return f"To continue with what is left, run {format_command('recover')}."
+        has_majority = 2 * sum(node.state == "running" for node in nodes) > len(project.nodes)
+        start = "" if has_majority and not self._has_created else f"{format_command('up --no-wait')}, then "
+        return f"To put a new node in its place, run {start}{format_command(f'replace {lost.id}')}."
 
     def discard_remote_data(self, project: ComposeProject, names: Collection[str] | None = None) -> Sequence[str]:
         """Erase the files of existing services, and forget the volumes of all. They get new volumes, perhaps on other hosts.
@@ -96,9 +129,7 @@ class SwarmEngine(Engine):
         only after its output file has been copied to this machine.
         """
         for name in names or ():
-            self.manager.add_marker(
-                project, name, labels.MEMBER_REMOVED
-            )  # recorded first, because a node with an empty journal must not vote
+            self.manager.add_marker(project, name, labels.MEMBER_REMOVED)  # first: a node with an empty journal must not vote
         existing = [name for name in self.supervisors.list_services(project) if names is None or name in names]
         not_copied = mirror.fetch_outputs(self.supervisors, project, existing)
         erasable = [name for name in existing if name not in not_copied]
@@ -163,13 +194,22 @@ class SwarmEngine(Engine):
         label = host.labels[labels.placement_label(project, service.name)]
         location = Placement(label, port, self.manager.ensure_network(project), authority_of(project).fingerprint)
         run = secrets.token_hex(4)
+        is_node = service.role == "node" and bool(service.command)
+        if is_node and self._may_be_revoked(project, service):
+            authority_of(project).renew(service.id)
         image = project.base_image or project.image
         request = service_request(project, service, location, self._mounted_files(project, service), image=image, run=run)
-        is_new = service.role == "node" and bool(service.command) and service.name not in self.manager.list_markers(project)
+        self._has_created = True
         self.manager.create(service.name, request)
         self.supervisors.clear_cache(project)
-        if is_new:
+        if is_node and service.name not in self.manager.list_markers(project):
             self.first_starts.start_in_background(project, service.name, run)
+
+    def _may_be_revoked(self, project: ComposeProject, node: Service) -> bool:
+        """Return whether the cluster may refuse the key that this directory has for a node."""
+        has_predecessor = generation_of(node) > 0 or node.name in self.manager.list_markers(project, labels.MEMBER_REMOVED)
+        key = labels.file_name(project, "key.pem", Path(authority_of(project).node_certificate(node.id).key).read_bytes())
+        return has_predecessor and not self.manager.read_markers(f"{labels.KEY}={key}")  # records go with the node's journal
 
     def start(self, project: ComposeProject, name: str) -> None:
         """Start a service that has ended; nothing happens if it is running.
@@ -201,10 +241,12 @@ class SwarmEngine(Engine):
 
     def remove(self, project: ComposeProject, name: str) -> None:
         """Remove a service. Its process ends first, so that the next one finds the journal unlocked."""
-        if name in self.supervisors.list_services(project):
+        if service := self.supervisors.list_services(project).get(name):
             with contextlib.suppress(VotesyncError):  # its host may be permanently gone
                 self._stop_and_fetch_histories(project, name)
                 self.first_starts.undo_start(project, name)
+            if name in self.manager.list_markers(project):
+                self.manager.add_marker(project, name, labels.RECORD, **service.record)
             self.manager.remove(project, name)
             self.supervisors.clear_cache(project)
 
@@ -272,7 +314,11 @@ class SwarmEngine(Engine):
     def admin_request(
         self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0
     ) -> dict[str, object]:
-        """Ask the node's admin socket, through its supervisor."""
+        """Ask the node's admin socket, through its supervisor. A removal revokes the key that the node really has."""
+        if "key" in request:  # the directory's may be an older one
+            removed = node_service_name(int(str(request["remove"])))
+            with contextlib.suppress(VotesyncError), self.supervisors.connect(project, removed) as link:
+                request = request | {"key": link.key}
         answer = self.supervisors.ask(project, name, "admin", timeout=timeout, request=request)["answer"]
         assert isinstance(answer, dict)
         return answer
@@ -283,13 +329,10 @@ class SwarmEngine(Engine):
         is_client = service.role == "client"
         keys = authority.client_certificate(service.id) if is_client else authority.node_certificate(service.id)
         files = [self.manager.ensure_file(project, "code", zipped_code(project), CODE_PATH, is_secret=False)]
-        secret_files = {"ca.pem": keys.ca, "cert.pem": keys.cert, "key.pem": keys.key, "token": str(authority.token_file)}
-        if service.role == "node":
-            secret_files["read_token"] = str(authority.read_token_file)
-        for name, path in secret_files.items():
-            files.append(
-                self.manager.ensure_file(project, name, Path(path).read_bytes(), f"{SECRETS_DIR}/{name}", is_secret=True)
-            )
+        tokens = [authority.token_file] if is_client else [authority.token_file, authority.read_token_file]
+        for path in (*map(Path, (keys.ca, keys.cert, keys.key)), *tokens):
+            target = f"{SECRETS_DIR}/{path.name}"
+            files.append(self.manager.ensure_file(project, path.name, path.read_bytes(), target, is_secret=True))
         return files
 
     def _observe_service(self, project: ComposeProject, service: SwarmService) -> ServiceState:
@@ -302,14 +345,9 @@ class SwarmEngine(Engine):
                 with self.supervisors.connect(project, service.service) as link:
                     info = link.ask("look").header
                     state = str(info["state"])
-                    if (
-                        state == "created"
-                        and service.role == "node"
-                        and self.first_starts.has_had_journal(project, service.service)
-                    ):
+                    if state == "created" and self.first_starts.has_had_journal(project, service.service):
                         info = link.ask("look").header  # ask again: its first start may have just completed
                         state = str(info["state"])
-                        problem = ""
                         if state == "created":
                             state = "dead"
                             problem = f"{JOURNAL_LOST}."
@@ -319,13 +357,15 @@ class SwarmEngine(Engine):
             except VotesyncError as error:
                 health = "unhealthy"
                 problem = "" if info else error.message  # only a supervisor that does not answer counts as a problem
+        # `config_hash` depends on the directory that the service was created from.
+        hashes = {hash_settings(each): each.config_hash for each in project.services if each.name == service.service}
         return ServiceState(
             service=service.service,
             role=service.role,
             id=service.id,
             state=state,
             health=health,
-            config_hash=service.config_hash,
+            config_hash=hashes.get(service.settings_hash, service.config_hash),
             pid=info.get("pid"),
             container=service.container,
             exit_code=info.get("exit_code"),

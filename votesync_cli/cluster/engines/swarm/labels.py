@@ -6,6 +6,7 @@ and lets the next `up` find the same volume. To move a service by hand, move the
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -19,8 +20,14 @@ SERVICE = "io.votesync.service"
 PORT = "io.votesync.port"  # the port of the service's supervisor (`node_runtime.supervisor`), its parent process
 CLIENT_PORT = "io.votesync.client-port"  # the client port that the service's host publishes
 AUTHORITY = "io.votesync.authority"  # the CA whose certificates the service's supervisor accepts
+SETTINGS = "io.votesync.settings"  # the hash of a service's settings that is the same in every directory
 HAS_JOURNAL = "io.votesync.mark"  # on a Docker config object: a node has a journal, wherever that is now
 MEMBER_REMOVED = "io.votesync.left"  # on a Docker config object: a member was removed, so the next node with its id is new
+RECORD = "io.votesync.record"  # on a Docker config object: what a removed node ran with, in the following labels
+FIRST = "io.votesync.first"  # the number of nodes that the cluster began with
+GENERATION = "io.votesync.generation"
+TOKENS = "io.votesync.tokens"  # the names of the secrets with the tokens
+KEY = "io.votesync.key"  # the name of the secret with the key
 # On the swarm, if votesync changed how often hosts report to the managers: "<original> <requested>", in nanoseconds.
 # Each project that needs the change adds the label `<HEARTBEAT>.<project>`.
 HEARTBEAT = "io.votesync.heartbeat"
@@ -39,6 +46,7 @@ class Host:
     is_manager: bool
     labels: Mapping[str, str]
     is_unknown: bool = False  # its state in the swarm is "unknown": a newly elected manager has not heard from it yet
+    availability: str = "active"  # or "drain" or "pause", with which it starts no container
 
     @classmethod
     def from_api(cls, node: Mapping[str, Any]) -> Host:
@@ -61,6 +69,7 @@ class Host:
             is_manager=spec.get("Role") == "manager",
             labels=labels,
             is_unknown=status.get("State") == "unknown",
+            availability=str(spec.get("Availability")),
         )
 
 
@@ -74,9 +83,9 @@ def placement_label(project: ComposeProject, service: str) -> str:
     return f"votesync.{project.name}.{service}"
 
 
-def volume_name(project: ComposeProject, service: str, volume_id: str) -> str:
-    """Return the name of a service's volume. `volume_id` is the value of its placement label."""
-    return f"{project.name}_{service}_{volume_id}"
+def file_name(project: ComposeProject, name: str, data: bytes) -> str:
+    """Return the name of the config or secret with this content. A secret cannot be read back, so only this identifies it."""
+    return f"votesync_{name}_{hashlib.sha256(project.name.encode() + data).hexdigest()[:16]}"
 
 
 def host_of(project: ComposeProject, service: str, hosts: Iterable[Host]) -> Host | None:

@@ -7,7 +7,6 @@ retried for a while.
 from __future__ import annotations
 
 import copy
-import hashlib
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any
@@ -31,9 +30,7 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import EnvironmentFault, UsageError
 from votesync_cli.progress import print_progress
 
-_RECOMMENDED_HEARTBEAT = (
-    120  # recommended seconds between a host's heartbeats; after three missed ones, its containers are replaced
-)
+_RECOMMENDED_HEARTBEAT = 120  # seconds between a host's heartbeats; after three missed ones, its containers are replaced
 HEARTBEAT_VARIABLE = "VOTESYNC_SWARM_HEARTBEAT"
 _POLL = 0.5  # seconds between two attempts
 ELECTION_TIMEOUT = 30.0  # seconds in which the managers elect a leader
@@ -111,9 +108,8 @@ class SwarmManager:
             swarm_labels |= {labels.HEARTBEAT: f"{original} {requested}", f"{labels.HEARTBEAT}.{project.name}": ""}
             spec["Dispatcher"] = {"HeartbeatPeriod": requested}
 
-        print_progress(
-            f"Hosts of the swarm report every {seconds} s, until {format_command('down')} restores what was set before"
-        )
+        down = format_command("down")
+        print_progress(f"Hosts of the swarm report every {seconds} s, until {down} restores what was set before")
         self._change_swarm(change)
 
     def restore_heartbeat(self, project: ComposeProject) -> None:
@@ -134,12 +130,10 @@ class SwarmManager:
 
         def attempt() -> None:
             swarm = self._api.inspect_swarm()
-            spec = copy.deepcopy(swarm["Spec"]) | {"Labels": dict(swarm["Spec"].get("Labels") or {})}
+            before = swarm["Spec"] | {"Labels": swarm["Spec"].get("Labels") or {}}
+            spec = copy.deepcopy(before)
             change(spec)
-            if (spec["Labels"], _heartbeat_period(spec)) != (
-                swarm["Spec"].get("Labels") or {},
-                _heartbeat_period(swarm["Spec"]),
-            ):
+            if spec != before:
                 self._api.update_swarm(swarm["Version"]["Index"], swarm_spec=spec)
 
         self._call_with_retries("change the swarm's heartbeat", attempt)
@@ -190,61 +184,48 @@ class SwarmManager:
         """Return the id of the project's overlay network, which is created if there is none."""
         if networks := self._list("networks", labels.swarm_filter(project)):
             return str(networks[0]["Id"])
+        name = network_name(project)
         settings = {"driver": "overlay", "attachable": True, "labels": {labels.PROJECT: project.name}, "check_duplicate": True}
-        return str(
-            self._call_with_retries("create the network", lambda: self._api.create_network(network_name(project), **settings))[
-                "Id"
-            ]
-        )
+        network = self._call_with_retries("create the network", lambda: self._api.create_network(name, **settings))
+        return str(network["Id"])
 
     def ensure_file(self, project: ComposeProject, name: str, data: bytes, target: str, *, is_secret: bool) -> MountedFile:
         """Return a config or a secret with this content, and create it if needed. Both are immutable in a swarm."""
-        full_name = f"votesync_{name}_{hashlib.sha256(project.name.encode() + data).hexdigest()[:16]}"
+        full_name = labels.file_name(project, name, data)
         kind = "secret" if is_secret else "config"
         create = self._api.create_secret if is_secret else self._api.create_config
-
-        def find_ids() -> list[str]:
-            return [
-                str(item["ID"]) for item in self._list(f"{kind}s", {"name": full_name}) if item["Spec"]["Name"] == full_name
-            ]
-
-        if not (ids := find_ids()):
-            self._create_once(f"store a {kind}", lambda: create(full_name, data, labels={labels.PROJECT: project.name}))
-            ids = find_ids()
+        self._create_once(f"store a {kind}", lambda: create(full_name, data, labels={labels.PROJECT: project.name}))
+        ids = [str(item["ID"]) for item in self._list(f"{kind}s", {"name": full_name}) if item["Spec"]["Name"] == full_name]
         file_id = ids[0] if ids else full_name  # without an id, the swarm will report the missing file
         if is_secret:
             return SecretReference(file_id, full_name, target, mode=0o400)
         return ConfigReference(file_id, full_name, target)
 
-    def list_markers(self, project: ComposeProject, kind: str = labels.HAS_JOURNAL) -> dict[str, str]:
-        """Return the nodes that were once started with an empty journal, each with the id of the config that records this.
+    def list_markers(self, project: ComposeProject, kind: str = labels.HAS_JOURNAL) -> set[str]:
+        """Return the nodes that have had a journal, or with `labels.MEMBER_REMOVED` those that left the members."""
+        return {marker[labels.SERVICE] for marker in self.read_markers(f"{kind}={project.name}")}
 
-        With `labels.MEMBER_REMOVED`, return the nodes that were removed from the members instead.
+    def read_markers(self, *filters: str) -> list[dict[str, str]]:
+        """Return the labels of the markers that match these filters (`label` or `label=value`), the oldest first."""
+        configs = sorted(self._list("configs", {"label": list(filters)}), key=lambda item: item["Version"]["Index"])
+        return [item["Spec"]["Labels"] for item in configs]
+
+    def add_marker(self, project: ComposeProject, name: str, kind: str = labels.HAS_JOURNAL, **record: str) -> None:
+        """Record that a node has a journal, with `labels.MEMBER_REMOVED` that it left the members, or else its `record`.
+
+        The managers keep the marker, whatever happens to the node's host.
         """
-        configs = self._list("configs", {"label": [f"{kind}={project.name}"]})
-        return {item["Spec"]["Labels"][labels.SERVICE]: item["ID"] for item in configs}
-
-    def journal_owners(self, project: ComposeProject) -> set[str]:
-        """Return the fingerprints of the CAs whose nodes have left journals under this project name."""
-        configs = self._list("configs", {"label": [f"{labels.HAS_JOURNAL}={project.name}"]})
-        return {str(item["Spec"]["Labels"].get(labels.AUTHORITY) or "") for item in configs} - {""}
-
-    def add_marker(self, project: ComposeProject, name: str, kind: str = labels.HAS_JOURNAL) -> None:
-        """Record that a node has a journal, or with `labels.MEMBER_REMOVED` that it was removed from the members.
-
-        The managers keep the record, whatever happens to the node's host.
-        """
-        marker_labels = {kind: project.name, labels.SERVICE: name, labels.AUTHORITY: authority_of(project).fingerprint}
-        config_name = f"votesync_{kind.rpartition('.')[2]}_{hashlib.sha256(f'{project.name} {name}'.encode()).hexdigest()[:16]}"
+        marker_labels = {kind: project.name, labels.SERVICE: name, labels.AUTHORITY: authority_of(project).fingerprint} | record
+        config_name = labels.file_name(project, kind.rpartition(".")[2], f" {name}{record or ''}".encode())
         self._create_once(f"mark {name}", lambda: self._api.create_config(config_name, name.encode(), labels=marker_labels))
 
     def remove_markers(self, project: ComposeProject, names: Collection[str] | None = None) -> None:
         """Allow these nodes to start with an empty journal again. Without `names`, allow all of them, as a new cluster."""
-        kinds = [labels.MEMBER_REMOVED, labels.HAS_JOURNAL] if names is None else [labels.HAS_JOURNAL]
-        for kind in kinds:
-            for name, config_id in self.list_markers(project, kind).items():
-                if names is None or name in names:
-                    self._remove(f"unmark {name}", self._api.remove_config, config_id)
+        kinds = [labels.MEMBER_REMOVED] if names is None else []
+        for kind in (*kinds, labels.RECORD, labels.HAS_JOURNAL):
+            for item in self._list("configs", {"label": [f"{kind}={project.name}"]}):
+                if names is None or item["Spec"]["Labels"][labels.SERVICE] in names:
+                    self._remove("remove a marker", self._api.remove_config, item["ID"])
 
     def create(self, name: str, request: Mapping[str, Any]) -> None:
         """Create a service."""

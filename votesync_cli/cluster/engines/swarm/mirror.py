@@ -71,10 +71,8 @@ def copy_histories(directory: Path, project: ComposeProject) -> None:
         target = project.shared_dir / HISTORY_DIR / source.name
         with translate_os_errors(target), contextlib.suppress(FileNotFoundError):  # it has just been pruned
             status = source.stat()
-            if not target.exists() or (target.stat().st_size, target.stat().st_mtime_ns) != (
-                status.st_size,
-                status.st_mtime_ns,
-            ):
+            copied = target.stat() if target.exists() else None
+            if copied is None or (copied.st_size, copied.st_mtime_ns) != (status.st_size, status.st_mtime_ns):
                 with source.open("rb") as stream, replace_atomically(target) as temporary:
                     temporary.write_bytes(stream.read(status.st_size))
                     _set_modification_time(temporary, status.st_mtime_ns)

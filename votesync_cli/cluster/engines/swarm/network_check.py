@@ -54,13 +54,8 @@ def check_hosts(image: str) -> Mapping[str, Sequence[str]]:
             engine.discard_remote_data(project)
             engine.teardown(project)
     down = "it is down, or cannot reach port 2377/tcp of a manager (`docker node ls`)"
-    by_host = {}
-    for host in hosts:
-        if host.is_ready:
-            by_host[host.name] = [problem for name, problem in problems if name == host.name]
-        else:
-            by_host[host.name] = [down]
-    return by_host
+    problems += [(host.name, down) for host in hosts if not host.is_ready]
+    return {host.name: [problem for name, problem in problems if name == host.name] for host in hosts}
 
 
 def _probe_project(directory: Path, count: int, image: str) -> ComposeProject:

@@ -6,10 +6,12 @@ import secrets
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 
+from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.polling import poll_for
 from votesync_cli.cluster.engines.swarm.labels import Host, host_of, placement_label
 from votesync_cli.cluster.engines.swarm.manager import ELECTION_TIMEOUT, SwarmManager
 from votesync_cli.cluster.engines.swarm.supervisors import Supervisors
+from votesync_cli.cluster.project.project_files import HISTORY_DIR, translate_os_errors
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.progress import print_progress
@@ -47,10 +49,21 @@ def place_services(manager: SwarmManager, supervisors: Supervisors, project: Com
         if not any(host.is_unknown for host in hosts):
             break
     assigned = choose_hosts(project, hosts, supervisors.unreachable_hosts(project))
+    for history in project.shared_dir.glob(f"{HISTORY_DIR}/*.jsonl"):
+        if history.stem in assigned:  # the history in its new volume would be copied over this one
+            with translate_os_errors(history):
+                history.rename(history.with_suffix(f".{secrets.token_hex(4)}.jsonl"))
     for host in sorted(hosts, key=lambda host: host.name):
         if names := [name for name in assigned if assigned[name] is host]:
             print_progress(f"Placing {', '.join(names)} on {host.name}{reason}")
             manager.label_host(host.id, {placement_label(project, name): secrets.token_hex(4) for name in names})
+            new = [node for node in project.nodes if node.name in names]
+            count = len(new) + sum(host_of(project, node.name, hosts) is host for node in project.nodes)
+            if new and count > 1 and 2 * count >= len(project.nodes):
+                print_progress(
+                    f"warning: {host.name} has {count} of the {len(project.nodes)} nodes, so the cluster stops if it fails."
+                    f" Once another host is ready, move a node there: {format_command(f'replace {new[-1].id}')}."
+                )
 
 
 def remove_placement(manager: SwarmManager, project: ComposeProject, names: Collection[str] | None) -> set[str]:

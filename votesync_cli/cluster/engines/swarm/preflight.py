@@ -1,18 +1,24 @@
-"""Checks before `up` that a project can run in this swarm."""
+"""Checks before `up` that a project can run in this swarm, and reads from the swarm what its directory lacks."""
 
 from __future__ import annotations
 
-from votesync_cli.advice import format_command
+from votesync_cli.advice import format_command, quote_word
+from votesync_cli.cluster.engines.swarm import labels
 from votesync_cli.cluster.engines.swarm.manager import SwarmManager
 from votesync_cli.cluster.engines.swarm.supervisors import Supervisors
+from votesync_cli.cluster.project import journals, recovery
 from votesync_cli.cluster.project.certificates import authority_of
-from votesync_cli.cluster.project.project_files import MEMBERS_FILE
+from votesync_cli.cluster.project.compose.document import ComposeDocument
+from votesync_cli.cluster.project.compose.file import read_text
+from votesync_cli.cluster.project.project_files import MEMBERS_FILE, write_file
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.errors import EnvironmentFault
+from votesync_cli.cluster.project.spec import node_service_name
+from votesync_cli.errors import CheckFailed, EnvironmentFault
+from votesync_cli.result import plural
 
 
-def check_swarm_project(manager: SwarmManager, supervisors: Supervisors, project: ComposeProject) -> None:
-    """Raise EnvironmentFault unless the compose file suits several hosts, and no other project has the same name."""
+def check_swarm_project(project: ComposeProject) -> None:
+    """Raise EnvironmentFault unless the compose file suits several hosts."""
     if any(service.role == "links" or service.is_custom_node for service in project.services):
         raise EnvironmentFault(
             "Only votesync's own nodes run on several hosts.", "Use --engine docker or --engine local for this cluster."
@@ -28,15 +34,51 @@ def check_swarm_project(manager: SwarmManager, supervisors: Supervisors, project
         raise EnvironmentFault(f"Docker Swarm publishes ports on all addresses of a host, not on {addresses[0]} only.", hint)
     if not project.is_secured:
         raise EnvironmentFault("Nodes on several hosts always use TLS and a token.", hint)
-    fingerprint = authority_of(project).fingerprint
-    if any(service.authority != fingerprint for service in supervisors.list_services(project).values()):
+
+
+def restore_records(manager: SwarmManager, supervisors: Supervisors, project: ComposeProject, *, takes_over: bool) -> bool:
+    """See `Engine.restore_records`. The services say what the nodes run with, and markers say it while there are none."""
+    nodes = [service for service in supervisors.list_services(project).values() if service.role == "node"]
+    records = manager.read_markers(f"{labels.HAS_JOURNAL}={project.name}")
+    records += manager.read_markers(f"{labels.RECORD}={project.name}")
+    records += [{labels.AUTHORITY: node.authority, **node.record} for node in nodes]
+    if not records:
+        return False
+    recorded = journals.initial_member_count(project.state_dir)  # None unless this directory has operated a cluster
+    stored = ComposeDocument((project.file.name, read_text(project.file))).settings if project.file.exists() else {}
+    first = int(records[-1].get(labels.FIRST) or recorded or stored.get("first") or stored.get("nodes") or len(project.nodes))
+    founders = set(map(node_service_name, range(first))) - manager.list_markers(project, labels.MEMBER_REMOVED)
+    count = len(founders | manager.list_markers(project))
+    if not takes_over:
+        _check_credentials(project, records, is_running=bool(nodes), is_restored=recorded is None)
+        has_other_size = first != recorded and count not in {stored.get("nodes"), len(project.nodes)}
+        if has_other_size or (first == recorded and count > len(project.nodes) and not project.members_changed):
+            problem = f"The cluster has {plural(count, 'node')}, which {project.file.name} does not describe."
+            raise CheckFailed(problem, f"Run {format_command(f'up --nodes {count}')}.")
+    generation = max(int(records[-1].get(labels.GENERATION, 0)), recovery.current_generation(project))
+    has_other_cluster = any(project.state_dir.glob("data/*/state"))  # its nodes run on this machine
+    if has_other_cluster or (first, generation) == (recorded, recovery.current_generation(project)):
+        return False
+    recovery.record_generation(project, generation)
+    write_file(project.state_dir / "data" / MEMBERS_FILE, f"{count} {first}\n")
+    return True
+
+
+def _check_credentials(project: ComposeProject, records: list[dict[str, str]], *, is_running: bool, is_restored: bool) -> None:
+    """Check the directory against the last record. One that is in use may have new tokens, and after `down` new keys."""
+    authority = authority_of(project)
+    if records[-1].get(labels.AUTHORITY, "") not in {"", authority.fingerprint} and (is_running or is_restored):
         raise EnvironmentFault(
-            f"A project named {project.name} already runs in this swarm, started from another directory.",
-            f"Give this one another name (-p NAME), or remove the other one: {format_command('down --engine swarm')}.",
+            f"A project named {project.name} is in this swarm, started from another directory or with other keys.",
+            "If that is another project, give this one another name (-p NAME). Otherwise restore .votesync/tls. If that is"
+            f" lost, run {format_command('down')}, then {format_command('up')}: the cluster continues with new keys.",
         )
-    has_run = (project.state_dir / "data" / MEMBERS_FILE).exists()  # then only the keys were lost (docs/guides/hosts.md)
-    if not has_run and manager.journal_owners(project) - {fingerprint}:
-        raise EnvironmentFault(
-            f"A project named {project.name} has its journals in this swarm, started from another directory.",
-            "Give this one another name: -p NAME.",
+    files = authority.token_file, authority.read_token_file
+    tokens = {labels.file_name(project, file.name, file.read_bytes()) for file in files}
+    used = [set(record[labels.TOKENS].split()) for record in records if labels.TOKENS in record]
+    if used and not used[-1] <= tokens and (is_restored or tokens in used):
+        raise CheckFailed(
+            "The cluster's tokens were replaced after this copy of .votesync/tls was made.",
+            f"Restore a later copy, or replace them again: run `rm -r {quote_word(authority.clients_dir)}`,"
+            f" {format_command('down')} and {format_command('up')}.",
         )

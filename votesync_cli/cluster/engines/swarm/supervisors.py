@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import json
+import os
+import re
+import socket
 import ssl
 import threading
 import time
@@ -14,8 +17,9 @@ from typing import Any
 
 from node_runtime import tls
 from votesync_cli.cluster.engines.base import no_such_service_error
+from votesync_cli.cluster.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT
 from votesync_cli.cluster.engines.polling import query_in_parallel
-from votesync_cli.cluster.engines.swarm.connection import SupervisorConnection, connect_supervisor
+from votesync_cli.cluster.engines.swarm.connection import CONNECT_TIMEOUT, SupervisorConnection, connect_supervisor
 from votesync_cli.cluster.engines.swarm.deployed import SwarmService
 from votesync_cli.cluster.engines.swarm.manager import SwarmManager
 from votesync_cli.cluster.project.certificates import authority_of
@@ -23,6 +27,7 @@ from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import EnvironmentFault
 
+_SERVICES = "services.json"  # the last answer of the managers
 _MANAGER_TIMEOUT = 60.0  # seconds to wait for managers that are electing a leader
 _SHORT_MANAGER_TIMEOUT = 3.0  # the same, if their last answer is saved locally
 
@@ -30,6 +35,19 @@ _SHORT_MANAGER_TIMEOUT = 3.0  # the same, if their last answer is saved locally
 def local_directory(project: ComposeProject) -> Path:
     """Return where this machine keeps the list of the services and the copies of their logs."""
     return project.state_dir / "swarm" / project.name
+
+
+def suggest_other_manager(project: ComposeProject, hint: str) -> str:
+    """Change the hint for a manager that does not answer, so that it names one on which a service of the project does."""
+    user = "".join(re.findall(r"^ssh://([\w.-]+@)", os.environ.get("DOCKER_HOST", "")))
+    address = "HOST"
+    for service in _load_services(project):
+        if service.is_on_manager:
+            with contextlib.suppress(OSError), socket.create_connection((service.address, service.port), CONNECT_TIMEOUT):
+                address = service.address
+                break
+    start, found, _ = hint.partition(WITHOUT_DOCKER_HINT)
+    return f"{start}or use another manager: `export DOCKER_HOST=ssh://{user}{address}`." if found else hint
 
 
 class Supervisors:
@@ -47,8 +65,7 @@ class Supervisors:
 
         Raises: EnvironmentFault.
         """
-        path = local_directory(project) / "services.json"
-        saved = _load_services(path)
+        saved = _load_services(project)
         try:
             services = self._manager.list_services(project, _SHORT_MANAGER_TIMEOUT if saved else _MANAGER_TIMEOUT)
         except EnvironmentFault:
@@ -56,8 +73,8 @@ class Supervisors:
                 raise
             services = saved
         with self._save_lock:
-            if services != _load_services(path):
-                write_file(path, json.dumps([asdict(service) for service in services], indent=1) + "\n")
+            if services != _load_services(project):
+                write_file(local_directory(project) / _SERVICES, json.dumps(list(map(asdict, services)), indent=1) + "\n")
         self._cache[project.name] = by_name = {service.service: service for service in services}
         return by_name
 
@@ -113,7 +130,7 @@ class Supervisors:
         return self._contexts[project.state_dir]
 
 
-def _load_services(path: Path) -> list[SwarmService]:
+def _load_services(project: ComposeProject) -> list[SwarmService]:
     with contextlib.suppress(OSError, ValueError, TypeError):
-        return [SwarmService(**row) for row in json.loads(path.read_text("utf-8"))]
+        return [SwarmService(**row) for row in json.loads((local_directory(project) / _SERVICES).read_bytes())]
     return []

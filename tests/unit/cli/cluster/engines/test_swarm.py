@@ -82,13 +82,17 @@ def test_invariant_76_a_node_is_marked_as_left_before_its_journal_may_start_over
     assert "stays on its host" in notes[0]
 
 
+def store(name, data, labels):
+    raise APIError("409", explanation=f"rpc error: code = AlreadyExists desc = secret {name} already exists")
+
+
 def stored(filters):
     return [{"ID": "x1", "Spec": {"Name": filters["name"]}}]
 
 
 def test_a_service_gets_code_keys_and_one_volume_on_its_host(project):
     node = project.nodes[2]
-    manager = SwarmManager(SimpleNamespace(configs=stored, secrets=stored, create_config=None, create_secret=None))
+    manager = SwarmManager(SimpleNamespace(configs=stored, secrets=stored, create_config=store, create_secret=store))
     files = [manager.ensure_file(project, name, b"", f"/{name}", is_secret=name == "key") for name in ("code", "key")]
     request = service_request(project, node, Placement("0123", 9002, "net"), files, image="python:3.12-slim", run="ab")
     task, container = request["task_template"], request["task_template"]["ContainerSpec"]
@@ -113,7 +117,13 @@ def test_a_service_gets_code_keys_and_one_volume_on_its_host(project):
 def item(image="python:3.12-slim"):
     fields = {"service": "cluster_sync_1", "role": "node", "id": "0", "config-hash": "h", "port": "9000"}
     labels = {f"io.votesync.{name}": value for name, value in fields.items()}
-    return {"ID": "x", "Spec": {"Labels": labels, "TaskTemplate": {"ContainerSpec": {"Image": image}}}}
+    secrets = [{"File": {"Name": f"/run/secrets/votesync/{name}"}, "SecretName": name} for name in ("token", "key.pem")]
+    container = {"Image": image, "Env": [], "Secrets": secrets}
+    placement = {"Constraints": ["node.labels.votesync.demo.cluster_sync_1==0123"]}
+    return {"ID": "x", "Spec": {"Labels": labels, "TaskTemplate": {"ContainerSpec": container, "Placement": placement}}}
+
+
+PLACED = host(1, {"votesync.demo.cluster_sync_1": "0123"})
 
 
 def task(state, error=""):
@@ -134,7 +144,7 @@ def task(state, error=""):
     ],
 )
 def test_why_a_service_does_not_run(tasks, state, problem):
-    service = SwarmService.from_api(item(), tasks, host(1))
+    service = SwarmService.from_api(item(), tasks, PLACED)
     assert service.state == state
     assert problem in service.problem
     assert bool(service.problem) == bool(problem)
@@ -151,15 +161,6 @@ def test_a_manager_that_leads_has_its_address_from_the_managers():
     assert (Host.from_api(node).address, Host.from_api(node).swarm_address) == ("10.0.0.1", "10.0.0.1")
     node["Spec"] = {**node["Spec"], "Labels": {"votesync.address": "203.0.113.7"}}
     assert (Host.from_api(node).address, Host.from_api(node).swarm_address) == ("203.0.113.7", "10.0.0.1")
-
-
-def test_the_journals_of_a_namesake_are_not_taken_over(tmp_path):
-    project = generated(tmp_path, cluster="demo", nodes=3, copies=True, listen="0.0.0.0")
-    manager = SimpleNamespace(
-        list_services=lambda *_: [], journal_owners=lambda _: {"another"}
-    )  # nothing runs, but their journals are left
-    with pytest.raises(EnvironmentFault, match="from another directory"):
-        SwarmEngine(manager).prepare(project)
 
 
 @pytest.mark.parametrize(
@@ -246,6 +247,6 @@ def test_services_are_remembered_while_the_managers_have_no_majority(project):
     def leaderless(*_):
         raise EnvironmentFault("The swarm does not have a leader.", "Wait.")
 
-    service = SwarmService.from_api(item(), [task("running")], host(1))
+    service = SwarmService.from_api(item(), [task("running")], PLACED)
     for deployed in lambda *_: [service], leaderless:
         assert Supervisors(SimpleNamespace(list_services=deployed)).list_services(project) == {"cluster_sync_1": service}
