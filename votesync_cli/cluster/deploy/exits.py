@@ -55,9 +55,8 @@ def explain_exit(engine: Engine, project: ComposeProject, service: ServiceState,
             f"Raise its `mem_limit` in the compose file, or free some memory, and run {format_command('up')} again.",
         )
     if service.problem:
-        return EnvironmentFault(
-            f"{service.service} cannot start: {service.problem}", f"Then run {format_command(command)} again."
-        )
+        hint = service.remedy or f"Then run {format_command(command)} again."
+        return EnvironmentFault(f"{service.service} cannot start: {service.problem}", hint)
     lines = last_lines(engine, project, service.service)
     lines = [line for line in lines if votelog.decode(line) is None] or lines  # events would bury the reason
     excerpt = "".join(f"\n  {service.service} | {line}" for line in lines) or " (none)"

@@ -73,7 +73,7 @@ def query_node_statuses(engine: Engine, project: ComposeProject, timeout: float)
     nodes = []
     for node in observed:
         status = None
-        problem = node.problem or no_response_reason(node.state)
+        problem = f"{node.problem} {node.remedy}".strip() or no_response_reason(node.state)
         if node.oom_killed:
             problem = "killed for lack of memory; raise its `mem_limit` in the compose file, or free some memory"
         if node.state == "running":
