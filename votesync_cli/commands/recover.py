@@ -83,6 +83,7 @@ def _read_recoverable(engine: Engine, project: ComposeProject) -> Remains:
 
     Raises: CheckFailed for any other cluster (invariant 112); VotesyncError.
     """
+    engine.restore_records(project)
     observed = engine.observe(project)
     diagnosis = diagnose_project(engine, project, observed=observed)
     diagnosis.require(Intent.DISCARD)

@@ -40,6 +40,8 @@ def remove_project(
     """
     lock = selection.project_lock(project, 10.0) if project.state_dir.is_dir() else contextlib.nullcontext()
     with lock, open_engine(global_options, project) as engine:
+        if project.nodes:
+            engine.restore_records(project, takes_over=True)  # so that `up` can continue the journals, even with new keys
         return remove_cluster(engine, project, record=record, volumes=volumes)
 
 

@@ -33,7 +33,7 @@ from votesync_cli.cluster.project.recovery import discard_plan
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import node_service_name, parse_node_service_name
 from votesync_cli.cluster.project.state import Intent, ProjectState, describe_older_than_edit
-from votesync_cli.errors import CheckFailed, CommandFailed, Interrupted, TimedOut, VotesyncError
+from votesync_cli.errors import CheckFailed, CommandFailed, EnvironmentFault, Interrupted, TimedOut, VotesyncError
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.draft import (
@@ -87,6 +87,9 @@ def start_cluster(
     draft = draft_compose_file(global_options, options, force=force, fresh=fresh)
     project = draft.project
     with open_engine(global_options, project) as engine, selection.project_lock(project):
+        if not fresh and engine.restore_records(project):
+            draft = draft_compose_file(global_options, options, force=force)
+            project = draft.project
         if timeout is None:
             rollout = Rollout(engine, project, time.monotonic() + PATIENCE_SECONDS, patience=PATIENCE_SECONDS)
         else:
@@ -301,8 +304,11 @@ def previous_project(global_options: GlobalOptions, project: ComposeProject) -> 
 def refuse_outage(steps: Sequence[Operation], before: Sequence[ServiceState]) -> None:
     """Refuse to replace nodes while another one cannot answer: the cluster could lose its majority.
 
-    Raises: CommandFailed.
+    Raises: CommandFailed, EnvironmentFault.
     """
+    for service in before:
+        if service.remedy and any((step.kind, step.service) == ("recreate", service.service) for step in steps):
+            raise EnvironmentFault(f"{service.service} cannot start: {service.problem}", service.remedy)
     unreachable = {service.service: service.problem for service in before if service.role == "node" and service.problem}
     recreated = [step.service for step in steps if step.kind == "recreate" and step.role == "node"]
     if unreachable and any(service not in unreachable for service in recreated):

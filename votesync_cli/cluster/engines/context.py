@@ -16,6 +16,7 @@ from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, ComposeSo
 from votesync_cli.cluster.project.compose.validation import NoNodeService
 from votesync_cli.cluster.project.first_members import load_project
 from votesync_cli.cluster.project.ownership import require_own_state
+from votesync_cli.cluster.project.project_files import MEMBERS_FILE
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import CommandFailed, UsageError, VotesyncError
 from votesync_cli.global_options import GlobalOptions
@@ -114,12 +115,17 @@ def open_project(global_options: GlobalOptions) -> Iterator[tuple[Engine, Compos
     """
     project = read_project(global_options)
     with open_engine(global_options, project) as engine:
+        try:
+            if not (project.state_dir / "data" / MEMBERS_FILE).exists() and engine.restore_records(project):
+                project = read_project(global_options)
+        except VotesyncError as error:  # commands that create nodes refuse, but the others can go on
+            print_progress(f"note: {error.message} {error.hint}")
         yield engine, project
 
 
 def is_remote(global_options: GlobalOptions, project: ComposeProject) -> bool:
     """Return whether the services may keep their files on other machines."""
-    return selection.find_capabilities(global_options.engine or selection.recorded_engine(project)).has_remote_files
+    return selection.find_capabilities(global_options.engine or selection.find_engine(project)).has_remote_files
 
 
 def running_nodes(engine: Engine, project: ComposeProject) -> list[Service]:
