@@ -310,8 +310,8 @@ class OneService:
     def list_services(self, project: ComposeProject, timeout: float) -> list[SwarmService]:
         return self.services
 
-    def list_markers(self, project: ComposeProject, kind: str) -> set[str]:
-        return set()
+    def list_markers(self, project: ComposeProject, kind: str = "") -> set[str]:
+        return set() if kind else self.marked
 
     def add_marker(self, project: ComposeProject, name: str, *_: str) -> None:
         self.marked.add(name)

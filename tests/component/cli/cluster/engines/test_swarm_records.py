@@ -1,0 +1,279 @@
+"""What the swarm engine reads from the swarm for a restored backup, and what it advises when a host fails."""
+
+import json
+import shutil
+import socket
+import threading
+from dataclasses import asdict, replace
+
+import pytest
+from docker.errors import APIError
+
+from node_runtime import tls
+from tests.support.cli import votesync
+from tests.support.projects import generated
+from votesync_cli.cluster.deploy.plan import effective_operations, plan
+from votesync_cli.cluster.engines.swarm import labels
+from votesync_cli.cluster.engines.swarm.connection import connect_supervisor
+from votesync_cli.cluster.engines.swarm.deployed import SwarmService
+from votesync_cli.cluster.engines.swarm.engine import SwarmEngine
+from votesync_cli.cluster.engines.swarm.manager import SwarmManager
+from votesync_cli.cluster.engines.swarm.placement import place_services
+from votesync_cli.cluster.engines.swarm.supervisors import local_directory, suggest_other_manager
+from votesync_cli.cluster.project import journals, recovery
+from votesync_cli.cluster.project.certificates import authority_of
+from votesync_cli.errors import CheckFailed, EnvironmentFault
+from votesync_cli.operations.start import refuse_outage
+
+
+class Swarm:
+    """The objects of a swarm of three hosts. These have no address and start nothing, so no supervisor is asked."""
+
+    def __init__(self):
+        self.objects = {"configs": {}, "secrets": {}, "services": {}}
+        self.hosts = {name: {"Availability": "active", "Labels": {}} for name in ("vm1", "vm2", "vm3")}
+        self.index = 0
+
+    def __getattr__(self, name):
+        verb, _, kind = name.rpartition("_")
+        if verb == "remove":
+            return self.objects[f"{kind}s"].pop
+        return lambda filters: [item for item in self.objects[kind].values() if self._matches(item["Spec"], filters)]
+
+    def _matches(self, spec, filters):
+        present = {*spec["Labels"], *(f"{name}={value}" for name, value in spec["Labels"].items())}
+        return present.issuperset(filters.get("label", ())) and filters.get("name", spec["Name"]) == spec["Name"]
+
+    def _add(self, kind, name, **spec):
+        if name in self.objects[kind]:
+            raise APIError("409", explanation="already exists")
+        self.index += 1
+        self.objects[kind][name] = {"ID": name, "Version": {"Index": self.index}, "Spec": {"Name": name, **spec}}
+
+    def create_config(self, name, data, labels):
+        self._add("configs", name, Labels=labels)
+
+    def create_secret(self, name, data, labels):
+        self._add("secrets", name, Labels=labels)
+
+    def create_service(self, name, labels, task_template, **_):
+        self._add("services", name, Labels=labels, TaskTemplate=task_template)
+
+    def networks(self, filters):
+        return [{"Id": "net"}]
+
+    def tasks(self, filters):
+        return []
+
+    def nodes(self):
+        return [self.inspect_node(name) for name in self.hosts]
+
+    def inspect_node(self, name):
+        return {"ID": name, "Version": {"Index": 0}, "Spec": self.hosts[name], "Status": {"State": "ready"}}
+
+    def update_node(self, name, version, spec):
+        self.hosts[name] = spec
+
+
+def describe(directory, nodes=3, **settings):
+    directory.mkdir(exist_ok=True)
+    return generated(directory, nodes, copies=True, listen="0.0.0.0", **settings)
+
+
+@pytest.fixture
+def swarm():
+    return Swarm()
+
+
+@pytest.fixture
+def engine(swarm):
+    return SwarmEngine(SwarmManager(swarm))
+
+
+@pytest.fixture
+def project(engine, tmp_path):
+    """A project whose services exist, and whose nodes have journals."""
+    project = describe(tmp_path / "first", clients=3)
+    start(engine, project)
+    return project
+
+
+def start(engine, project):
+    for node in project.nodes:
+        engine.manager.add_marker(project, node.name)
+    for service in project.services:
+        engine.create(project, service)
+    journals.record_member_count(project)
+
+
+def stop(engine, project):
+    engine.restore_records(project, takes_over=True)
+    for service in project.services:
+        engine.remove(project, service.name)
+
+
+def back_up(project, nodes=3, **settings):
+    backup = describe(project.directory.with_name("backup"), nodes, clients=3, **settings)
+    shutil.copytree(project.state_dir / "tls", backup.state_dir / "tls")
+    return backup
+
+
+def get_changes(engine, project):
+    return [(step.kind, step.service) for step in effective_operations(plan(project, engine.observe(project)))]
+
+
+def test_only_settings_recreate_a_service_and_no_directory_or_user(engine, project):
+    assert get_changes(engine, back_up(project, uid=1234, gid=1234)) == []
+    changed = describe(project.directory.with_name("changed"), clients=3, round_window_ms=20.0)
+    assert get_changes(engine, changed) == [("recreate", node.name) for node in project.nodes]
+
+
+def test_a_swarm_is_found_by_name_and_keys_and_mentioned_if_only_one_fits(engine, project, tmp_path, progress):
+    backup = back_up(project)
+    progress.clear()
+    assert engine.has_cluster(backup)
+    assert not engine.has_cluster(describe(tmp_path / "unrelated", cluster="unrelated"))
+    assert progress == []
+    assert not engine.has_cluster(replace(backup, name="renamed"))
+    assert not engine.has_cluster(describe(tmp_path / "namesake"))
+    assert progress == ["note: The swarm has a cluster named demo. If you mean it, add --engine swarm -p demo."] * 2
+
+
+@pytest.mark.parametrize("is_down", [False, True])
+def test_the_first_members_and_the_generation_are_read_from_the_swarm(engine, tmp_path, is_down):
+    project = describe(tmp_path / "first", 4, first=3, generation=2)
+    start(engine, project)
+    if is_down:
+        stop(engine, project)
+    backup = back_up(project, 4)
+    assert engine.restore_records(backup)
+    assert (journals.initial_member_count(backup.state_dir), recovery.current_generation(backup)) == (3, 2)
+    assert not engine.restore_records(backup)
+
+
+@pytest.mark.parametrize("nodes", [2, 4])
+def test_a_backup_with_another_number_of_nodes_is_refused(engine, project, nodes):
+    with pytest.raises(CheckFailed, match="has 3 nodes") as caught:
+        engine.restore_records(back_up(project, nodes))
+    assert caught.value.hint == "Run `votesync up --nodes 3`."
+
+
+@pytest.mark.parametrize("directory", ["clients", "readers"])
+@pytest.mark.parametrize("is_whole_directory", [False, True])
+def test_old_tokens_are_refused_and_new_ones_accepted(engine, project, directory, is_whole_directory):
+    backup = back_up(project)
+    if is_whole_directory:
+        journals.record_member_count(backup)
+    shutil.rmtree(project.state_dir / "tls" / directory)
+    assert not engine.restore_records(project)
+    stop(engine, project)
+    start(engine, project)
+    with pytest.raises(CheckFailed, match="tokens were replaced"):
+        engine.restore_records(backup)
+
+
+@pytest.mark.parametrize("is_down", [False, True])
+def test_the_journals_of_a_namesake_are_taken_over_only_after_its_down(engine, project, tmp_path, is_down):
+    if is_down:
+        stop(engine, project)
+    namesake = describe(tmp_path / "namesake", clients=3)
+    with pytest.raises(EnvironmentFault, match="from another directory"):
+        engine.prepare(namesake)
+    stop(engine, namesake)
+    assert not engine.restore_records(namesake)
+
+
+def test_a_replaced_node_gets_only_a_key_that_the_swarm_confirms(engine, project):
+    backup = back_up(project)
+    engine.discard_remote_data(project, ["cluster_sync_3"])
+    engine.remove(project, "cluster_sync_3")
+    engine.manager.add_marker(project, "cluster_sync_3")
+    engine.create(project, project.nodes[2])
+
+    def recreate_and_compare(directory):
+        before = [authority_of(directory).key_fingerprint(node) for node in range(3)]
+        stop(engine, directory)
+        start(engine, directory)
+        return [authority_of(directory).key_fingerprint(node) == key for node, key in enumerate(before)]
+
+    assert recreate_and_compare(project) == [True, True, True]
+    assert recreate_and_compare(backup) == [True, True, False]
+    assert recreate_and_compare(backup) == [True, True, True]
+
+
+def test_no_marker_outlives_the_journals(swarm, engine, project):
+    stop(engine, project)
+    assert engine.manager.read_markers(labels.RECORD)
+    engine.discard_remote_data(project)
+    assert [name.split("_")[1] for name in swarm.objects["configs"]] == ["code"]
+
+
+@pytest.mark.parametrize(
+    ("drained", "commands"),
+    [(["vm3"], "`votesync up --no-wait`, then `votesync replace 2`."), (["vm2", "vm3"], "`votesync recover`.")],
+)
+def test_up_refuses_at_once_while_the_host_of_a_node_is_drained(swarm, engine, project, drained, commands):
+    for host in drained:
+        swarm.hosts[host]["Availability"] = "drain"
+    observed = engine.observe(project)
+    with pytest.raises(EnvironmentFault, match=f"`docker node update --availability active {drained[0]}`") as caught:
+        refuse_outage(plan(project, observed), observed)
+    assert caught.value.hint.endswith(commands)
+
+
+@pytest.mark.parametrize("is_placed_again", [False, True])
+def test_the_client_of_a_removed_host_is_recreated_and_keeps_its_history(swarm, engine, project, is_placed_again):
+    history = project.shared_dir / "history" / "client_3.jsonl"
+    history.parent.mkdir(parents=True)
+    history.write_text("copied before\n", "utf-8")
+    del swarm.hosts["vm3"]
+    if is_placed_again:
+        place_services(engine.manager, engine.supervisors, project)
+    assert get_changes(engine, project) == [("recreate", "cluster_sync_3"), ("recreate", "client_3")]
+    engine.remove(project, "client_3")
+    engine.create(project, project.service("client_3"))
+    assert get_changes(engine, project) == [("recreate", "cluster_sync_3")]
+    assert [(path == history, path.read_text("utf-8")) for path in history.parent.iterdir()] == [(False, "copied before\n")]
+
+
+@pytest.mark.parametrize(("hosts", "nodes", "count"), [(3, 3, 0), (3, 5, 0), (1, 1, 0), (2, 2, 0), (2, 3, 2), (3, 4, 2)])
+def test_a_host_whose_loss_would_leave_no_majority_is_named(swarm, engine, tmp_path, progress, hosts, nodes, count):
+    swarm.hosts = dict(list(swarm.hosts.items())[:hosts])
+    place_services(engine.manager, engine.supervisors, describe(tmp_path, nodes))
+    warnings = [line.partition(",")[0] for line in progress if line.startswith("warning")]
+    assert warnings == ([f"warning: vm1 has {count} of the {nodes} nodes"] if count else [])
+
+
+def test_a_manager_that_is_off_is_no_reason_to_run_without_docker(tmp_path):
+    (tmp_path / "demo").mkdir()
+    votesync(tmp_path / "demo", "generate", "--engine", "swarm")
+    (tmp_path / "demo" / ".votesync" / "engine-demo").write_text("swarm\n", "utf-8")
+    error = votesync(tmp_path / "demo", "up", code=4, DOCKER_HOST=f"unix://{tmp_path}/off").stderr
+    assert "local" not in error
+    assert "another manager: `export DOCKER_HOST=ssh://HOST`" in error
+
+
+def test_a_handshake_that_is_cut_off_is_no_reason_to_remove_the_cluster(tmp_path):
+    keys = authority_of(describe(tmp_path)).operator_certificate()
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        threading.Thread(target=lambda: server.accept()[0].close()).start()
+        connecting = connect_supervisor(*server.getsockname(), "node", tls.client_context(keys.ca, keys))
+        with pytest.raises(EnvironmentFault, match="cannot be reached") as caught, connecting:
+            pass
+    assert "down" not in caught.value.hint
+
+
+def test_the_suggested_manager_is_one_that_answers(tmp_path, monkeypatch):
+    project = describe(tmp_path)
+    monkeypatch.setenv("DOCKER_HOST", "ssh://you@vm1")
+    with socket.socket() as off, socket.create_server(("127.0.0.1", 0)) as on:
+        off.bind(("127.0.0.1", 0))
+        worker = SwarmService("cluster_sync_1", "node", 0, "", "vm1", "127.0.0.1", on.getsockname()[1], "running")
+        silent = replace(worker, port=off.getsockname()[1], is_on_manager=True)
+        answering = replace(worker, address="localhost", is_on_manager=True)
+        local_directory(project).mkdir(parents=True)
+        (local_directory(project) / "services.json").write_text(
+            json.dumps([*map(asdict, (worker, silent, answering))]), "utf-8"
+        )
+        hint = suggest_other_manager(project, "Start it, or run without Docker: --engine local. DOCKER_HOST points there.")
+    assert hint == "Start it, or use another manager: `export DOCKER_HOST=ssh://you@localhost`."
