@@ -32,7 +32,7 @@ class SwarmService:
     client_port: str = ""
     problem: str = ""
     container: str | None = None
-    record: Mapping[str, str] = field(default_factory=dict)
+    record: Mapping[str, str] = field(default_factory=dict, hash=False)
     settings_hash: str = ""
     is_on_manager: bool = False
     has_lost_host: bool = False  # its host was drained or removed

@@ -150,6 +150,10 @@ def test_why_a_service_does_not_run(tasks, state, problem):
     assert bool(service.problem) == bool(problem)
 
 
+def test_a_service_can_be_the_key_of_a_parallel_query():
+    assert len({SwarmService.from_api(item(), [task("running")], PLACED) for _ in range(2)}) == 1
+
+
 def test_a_manager_that_leads_has_its_address_from_the_managers():
     node = {
         "ID": "x",
