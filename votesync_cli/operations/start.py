@@ -373,7 +373,7 @@ def _start_fresh(rollout: Rollout, moves: list[removal.Move], *, rollback: bool)
     project = rollout.project
     if not rollout.engine.capabilities.has_remote_files:  # other hosts are prepared for the data that they have
         with _preparing(rollout, rollback=rollback, is_new_project=True):
-            rollout.engine.prepare(project)
+            rollout.prepare()
     removal.start_fresh(project, moves)
     for line in rollout.engine.discard_remote_data(project):
         print_progress(line)
@@ -438,7 +438,7 @@ def _prepare_engine(rollout: Rollout, before: Sequence[ServiceState]) -> None:
     selection.record_engine(rollout.project, rollout.engine.name)
     record_cluster_id(rollout.project, before)
     with _preparing(rollout, rollback=False, is_new_project=False):
-        rollout.engine.prepare(rollout.project)
+        rollout.prepare()
     stop_all(rollout.engine, rollout.project, _find_misplaced_nodes(before))
 
 

@@ -49,6 +49,13 @@ class Rollout:
     is_upgrade: bool = False
     patience: float | None = None
     _progress: ClusterProgress = field(default_factory=ClusterProgress)
+    _is_prepared: bool = False
+
+    def prepare(self) -> None:
+        """Let the engine create what all services need, unless it has done so for this run. Raises: VotesyncError."""
+        if not self._is_prepared:
+            self.engine.prepare(self.project)
+            self._is_prepared = True
 
     def poll(self) -> Iterator[None]:
         """Return an iterator for a polling loop. It pauses between the iterations, and ends at the deadline."""

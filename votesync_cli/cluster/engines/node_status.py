@@ -58,7 +58,7 @@ def ask_if_started(engine: Engine, project: ComposeProject, name: str, timeout: 
     if is_listening is None:
         time.sleep(_UNSEEN_START_SECONDS)
     if is_listening is False:
-        return {"ok": True, "healthy": False, "why": f"it does not listen on its PORT {node.client_port}"}
+        return {"ok": True, "healthy": False, "why": "it does not listen on its PORT"}
     return {"ok": True, "healthy": True, "why": ""}
 
 

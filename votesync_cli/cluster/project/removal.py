@@ -148,7 +148,8 @@ def undo_fresh_start(project: ComposeProject, moves: list[Move]) -> bool:
         return False
     delete_data(project, members)
     for source, target in moves:
-        delete_data(project, source)
+        if source.exists():  # an empty directory
+            delete_data(project, source)
         with translate_os_errors(source):
             target.rename(source)
     if moves:

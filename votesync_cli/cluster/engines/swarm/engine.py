@@ -75,6 +75,9 @@ class SwarmEngine(Engine):
 
     # --- the project as a whole ---
 
+    def check_start(self, project: ComposeProject) -> None:
+        preflight.check_swarm_project(project)
+
     def prepare(self, project: ComposeProject) -> None:
         """Give each service a host, and create the network.
 
