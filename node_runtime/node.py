@@ -158,12 +158,12 @@ class Node:
             self._loop.call_soon(self._process_inbox)
         self._inbox.append(new_received((sender, message)))
 
-    def on_link(self, peer: NodeId, up: bool) -> None:
+    def on_link(self, peer: NodeId, up: bool, closed_because: str) -> None:
         """Log that the link to a peer came up or went down, and tell the core."""
         if up:
             self.events.add("peer_up", peer=peer)
         else:
-            self.events.add("peer_down", peer=peer, reason="connection lost")
+            self.events.add("peer_down", peer=peer, reason=closed_because or "connection lost", closed=bool(closed_because))
         self.enqueue_input(LinkChanged(peer, up, self.transport.level_of(peer)))
 
     def on_link_busy(self, peer: NodeId, busy: bool) -> None:

@@ -339,12 +339,20 @@ class PeerUp(ClusterEvent):
 
 
 class PeerDown(ClusterEvent):
-    """The link to `peer` went down."""
+    """The link to `peer` went down. If this node has `closed` it itself, the peer may well be healthy."""
 
     peer: int
     reason: str = ""
-    phrase = "lost node {e.peer}{because}"
+    closed: bool = False
     past = "{who} lost node {e.peer}"
+
+    @property
+    def is_routine(self) -> bool:
+        return self.closed
+
+    @property
+    def phrase(self) -> str:
+        return "closed the link to node {e.peer}{because}" if self.closed else "lost node {e.peer}{because}"
 
     @property
     def occurrence(self) -> Hashable:

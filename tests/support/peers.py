@@ -53,6 +53,7 @@ class Peer:
         self.busy: list[tuple[NodeId, bool]] = []
         self.refused: list[str] = []
         self.errors: list[str] = []  # why each of our links went down
+        self.closed: list[NodeId] = []  # the peers whose links we closed ourselves
         self.transport = Transport(self.config, self, journal=journal, sweep_seconds=sweep_seconds)
 
     async def __aenter__(self) -> Peer:
@@ -65,8 +66,10 @@ class Peer:
     def on_message(self, sender: NodeId, message: PeerMessage) -> None:
         self.messages.append((sender, message))
 
-    def on_link(self, peer: NodeId, up: bool) -> None:
+    def on_link(self, peer: NodeId, up: bool, closed_because: str) -> None:
         self.links.append((peer, up))
+        if closed_because:
+            self.closed.append(peer)
         if not up:
             self.errors.append(self.transport.links()[peer].error)
 

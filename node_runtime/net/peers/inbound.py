@@ -40,8 +40,8 @@ class PeerEvents(Protocol):
     def on_message(self, sender: NodeId, message: PeerMessage) -> None:
         """Handle a complete, validated message from a peer."""
 
-    def on_link(self, peer: NodeId, up: bool) -> None:
-        """Handle the link to a peer coming up or going down. Anything queued on it is lost."""
+    def on_link(self, peer: NodeId, up: bool, closed_because: str) -> None:
+        """Handle a link coming up, or going down with its queues. `closed_because` is empty unless this node closed it."""
 
     def on_link_busy(self, peer: NodeId, busy: bool) -> None:
         """Handle the link to a peer becoming too busy for more bulk data, or ceasing to be."""
@@ -61,10 +61,10 @@ class EventReporter:
         self._events = events
         self._closed = False
 
-    def link_changed(self, peer: NodeId, up: bool) -> None:
+    def link_changed(self, peer: NodeId, up: bool, closed_because: str = "") -> None:
         """Report that a link came up or went down."""
         if not self._closed:
-            asyncio.get_running_loop().call_soon(self._events.on_link, peer, up)
+            asyncio.get_running_loop().call_soon(self._events.on_link, peer, up, closed_because)
 
     def busy_changed(self, peer: NodeId, busy: bool) -> None:
         """Report that a link is too busy for more bulk data, or no longer is."""

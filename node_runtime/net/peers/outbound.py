@@ -109,9 +109,9 @@ class PeerLink:
     def sweep(self) -> None:
         """Close the link if it has queued data but makes no progress, or if the peer has changed its protocol version."""
         if self.connections is not None and self.uses_early_protocol != (self.peer in self.context.early_peers):
-            self._take_down("the peer speaks another version now")
+            self._take_down("the peer speaks another version now", is_lost=False)
         if any(connection.is_stalled() for connection in self.connections or ()):
-            self._take_down("the peer does not read")
+            self._take_down("the peer does not read", is_lost=True)
 
     def close(self) -> None:
         """Close both connections once the written data is sent."""
@@ -207,7 +207,7 @@ class PeerLink:
     def on_connection_lost(self, connection: OutboundConnection, error: str) -> None:
         """Take the link down if the connection that has closed is one of its current two."""
         if self.connections is not None and connection in self.connections:
-            self._take_down(error)
+            self._take_down(error, is_lost=True)
 
     def report_refusal(self, problem: str) -> None:
         """Report that the other side does not behave like a peer, or does not accept this node as one."""
@@ -220,13 +220,13 @@ class PeerLink:
                 connection.check_certificate()
         except PeerProtocolError as error:
             self.report_refusal(str(error))
-            self._take_down(str(error))
+            self._take_down(str(error), is_lost=False)
 
     def expect_journal(self, journal: bytes) -> None:
         """Accept only the node with this journal id as the peer, and disconnect from one that it replaced (invariant 88)."""
         self._expected_journal = journal
         if self.connections is not None and self._is_replaced(self._connected_journal):
-            self._take_down("the node has been replaced")
+            self._take_down("a list of members names another journal for it", is_lost=False)
 
     def _is_replaced(self, journal: bytes) -> bool:
         return ANY_JOURNAL not in (journal, self._expected_journal) and journal != self._expected_journal
@@ -310,15 +310,15 @@ class PeerLink:
         self.context.reporter.link_changed(self.peer, True)
         return self._went_down
 
-    def _take_down(self, error: str) -> None:
-        """Take the link down, and drop the queues of both connections."""
+    def _take_down(self, error: str, *, is_lost: bool) -> None:
+        """Take the link down, and drop the queues of both connections. Unless the peer `is_lost`, it was still answering."""
         connections = self.connections or ()
         self.connections = None
         self.is_needed = False
         self.error = error
         _abort_all(connections)
         self._busy = False
-        self.context.reporter.link_changed(self.peer, False)
+        self.context.reporter.link_changed(self.peer, False, "" if is_lost else error)
         if not self._went_down.done():
             self._went_down.set_result(None)
 

@@ -14,6 +14,7 @@ from node_runtime.protocol.faults import FaultRule
 from votesync_cli.evidence.votelog import events
 from votesync_cli.evidence.votelog.active_faults import ActiveFault, ActiveFaults, FaultHistory, Link
 from votesync_cli.evidence.votelog.events import Event
+from votesync_cli.evidence.votelog.lost_nodes import LostNodes
 from votesync_cli.evidence.votelog.text import PRE_CANDIDATE
 
 ProcessState = Literal["running", "paused", "down", "unknown"]
@@ -186,6 +187,7 @@ class ClusterTracker:
         self._nodes = {number: NodeState() for number in nodes}
         self._last: dict[int, int] = {}  # the last round of each log; kept apart because it changes with every round
         self._faults = ActiveFaults()
+        self._lost = LostNodes()
         self._stored_ids: dict[int, frozenset[str]] = {}  # of the faults on the disk of a node that is down, if they were read
         self._logged_voters = tuple(self._nodes)  # for nodes that log no `state`
         self._logged_learners: tuple[int, ...] = ()
@@ -195,6 +197,7 @@ class ClusterTracker:
 
     def apply(self, event: Event) -> bool:
         """Apply one event. Return False if it changed nothing, or only `decided` or the `last_round` of its node."""
+        self._lost.apply(event)
         match event:
             case events.Fault() | events.Heal():
                 absent = [number for number, node in self._nodes.items() if node.process in ("down", "paused")]
@@ -339,7 +342,7 @@ class ClusterTracker:
 
     def _apply_to_others(self, event: Event) -> None:
         match event:
-            case events.PeerDown() if self._process_of(event.peer) == "running":
+            case events.PeerDown() if event.peer in self._lost.since and self._process_of(event.peer) == "running":
                 self.set_process(event.peer, "unknown")
             case events.PeerUp() if self._process_of(event.peer) == "unknown":
                 self.set_process(event.peer, "running")

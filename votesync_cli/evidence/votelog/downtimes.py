@@ -13,7 +13,8 @@ from math import inf
 from operator import attrgetter
 from typing import NamedTuple
 
-from votesync_cli.evidence.votelog.events import Event, Fault, Heal, Members, PeerDown, Start, Stop
+from votesync_cli.evidence.votelog.events import Event, Fault, Heal, Members, Start, Stop
+from votesync_cli.evidence.votelog.lost_nodes import LostNodes
 from votesync_cli.evidence.votelog.recording import ManualStop, Recording
 from votesync_cli.evidence.votelog.text import format_duration
 
@@ -117,17 +118,14 @@ def find_node_downtimes(recording: Recording, end: int) -> list[Downtime]:
 
 def _find_silences(events: Iterable[Event]) -> Iterator[_Silence]:
     last_events: dict[int, Event] = {}
-    lost_at: dict[int, int] = {}  # since the last event of that node
+    lost = LostNodes()
     for event in events:
         if isinstance(event, Start) and event.node in last_events:
-            yield _Silence(last_events[event.node], event.t, lost_at.get(event.node))
-        elif isinstance(event, PeerDown):
-            lost_at.setdefault(event.peer, event.t)
+            yield _Silence(last_events[event.node], event.t, lost.since.get(event.node))
         last_events[event.node] = event
-        if lost_at.get(event.node, event.t) < event.t:
-            del lost_at[event.node]
+        lost.apply(event)
     for node, last_event in last_events.items():
-        yield _Silence(last_event, None, lost_at.get(node))
+        yield _Silence(last_event, None, lost.since.get(node))
 
 
 def _assign_stop(stop: ManualStop, silences: Sequence[_Silence]) -> bool:

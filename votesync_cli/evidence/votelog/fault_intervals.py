@@ -11,7 +11,8 @@ from operator import attrgetter
 from typing import Literal, NamedTuple
 
 from node_runtime.protocol.faults import FaultRule, Injection
-from votesync_cli.evidence.votelog.events import Event, Fault, Heal, PeerDown, Start, Stop
+from votesync_cli.evidence.votelog.events import Event, Fault, Heal, Start, Stop
+from votesync_cli.evidence.votelog.lost_nodes import LostNodes
 from votesync_cli.evidence.votelog.recording import Recording
 
 
@@ -129,31 +130,28 @@ def _find_logged_intervals(recording: Recording, end: int) -> Iterator[FaultInte
     active: dict[int, dict[Injection | None, Fault]] = defaultdict(dict)  # by node: the first report of each fault
     healed: set[Injection | None] = set()
     last_events: dict[int, Event] = {}
-    lost_at: dict[int, int] = {}  # when another node first reported a node as lost, since that node's last event
+    lost = LostNodes()
     for event in recording.events:
         faults = active[event.node]
         match event:
             case Start() if last_event := last_events.get(event.node):
-                down_at = lost_at.get(event.node, last_event.t)
+                down_at = lost.since.get(event.node, last_event.t)
                 yield from (_fault_interval(fault, down_at) for fault in active.pop(event.node).values())
             case Fault():
                 faults.setdefault(event.detail.injection, event)
             case Heal(detail=FaultRule(injection=injection)) if injection in faults and _is_last_rule(event, injection):
                 healed.add(injection)
                 yield _fault_interval(faults.pop(injection), event.t)
-            case PeerDown():
-                lost_at.setdefault(event.peer, event.t)
         last_events[event.node] = event
-        if lost_at.get(event.node, event.t) < event.t:
-            del lost_at[event.node]
+        lost.apply(event)
 
     has_run_ended = bool(last_events) and isinstance(recording.events[-1], Stop)
     still_paused = {node for _, until, node in recording.paused if until >= end}  # these are reported as lost, too
     for node, last_event in last_events.items():
-        is_down = isinstance(last_event, Stop) or (node in lost_at and node not in still_paused)
+        is_down = isinstance(last_event, Stop) or (node in lost.since and node not in still_paused)
         for injection, fault in active[node].items():
             is_open = not is_down or (has_run_ended and isinstance(last_event, Stop) and injection not in healed)
-            yield _fault_interval(fault, end if is_open else lost_at.get(node, last_event.t))._replace(is_open=is_open)
+            yield _fault_interval(fault, end if is_open else lost.since.get(node, last_event.t))._replace(is_open=is_open)
 
 
 def _is_last_rule(heal: Heal, injection: Injection | None) -> bool:

@@ -34,6 +34,7 @@ from votesync_cli.evidence.votelog.clocks import Clocks, measure_zero
 from votesync_cli.evidence.votelog.cluster_state import ClusterState, ProcessState
 from votesync_cli.evidence.votelog.downtimes import RECORDING_DELAY_US
 from votesync_cli.evidence.votelog.events import Election, Event, Members, PeerDown, RoundEvent, Start, State, Vote, Written
+from votesync_cli.evidence.votelog.lost_nodes import LostNodes
 from votesync_cli.evidence.votelog.recording import (
     ManualAction,
     ManualStop,
@@ -249,15 +250,15 @@ class RoundFeed:
 
     def _date_crashes(self) -> None:
         """Let each node that the engine reports as down be down since a peer lost it, which may be seconds earlier."""
-        lost_at: dict[int, int] = {}
+        lost = LostNodes()
         crashes = set()
         for item in self.builder.items:
-            if isinstance(item, PeerDown):
-                lost_at.setdefault(item.peer, item.t)
-            if isinstance(item, Event) or item.process == "paused":
-                lost_at.pop(item.node, None)
+            if isinstance(item, Event):
+                lost.apply(item)
+            elif item.process == "paused":  # it was frozen when it was lost, and went down only later
+                lost.since.pop(item.node, None)
             elif item.process == "down" and item not in self._crashes:
-                t = lost_at.get(item.node, item.t)
+                t = lost.since.get(item.node, item.t)
                 if 0 < item.t - t < MAX_CRASH_DELAY_US:
                     crashes.add(ProcessChange(t, item.node, "down"))
         if withdrawn := self._crashes - crashes:

@@ -10,7 +10,8 @@ from typing import NamedTuple
 
 from votesync_cli.evidence.votelog.downtimes import MemberList, find_node_downtimes, find_voters, list_members
 from votesync_cli.evidence.votelog.elections import find_elections
-from votesync_cli.evidence.votelog.events import Event, Leader, PeerDown, Start, StepDown, Stop
+from votesync_cli.evidence.votelog.events import Event, Leader, Start, StepDown, Stop
+from votesync_cli.evidence.votelog.lost_nodes import LostNodes
 from votesync_cli.evidence.votelog.recording import Recording
 from votesync_cli.evidence.votelog.rounds import RoundState, RoundTrace, RoundView
 from votesync_cli.evidence.votelog.timing import find_round_span, list_holds
@@ -188,27 +189,23 @@ def find_leadership_periods(events: Sequence[Event]) -> Iterator[LeadershipPerio
     """Yield who led when. A period ends when the leader steps down, stops, is lost by another node, or is succeeded."""
     leader: Leader | None = None
     last_seen = 0  # the time of the leader's last event
-    lost_at = 0  # when another node first reported it as lost since then, or 0
+    lost = LostNodes()
     for event in events:
         if leader is not None and (why := _find_end_reason(leader, event)):
-            if why == CONNECTION_LOST or (lost_at > 0 and isinstance(event, Leader)):
-                yield LeadershipPeriod(leader.node, leader.term, leader.t, lost_at or last_seen, CONNECTION_LOST)
+            if why == CONNECTION_LOST or (leader.node in lost.since and isinstance(event, Leader)):
+                end = lost.since.get(leader.node, last_seen)
+                yield LeadershipPeriod(leader.node, leader.term, leader.t, end, CONNECTION_LOST)
             else:
                 yield LeadershipPeriod(leader.node, leader.term, leader.t, event.t, why)
             leader = None
         if isinstance(event, Leader) and (leader is None or event.term > leader.term):
             leader = event
-        if leader is None:
-            continue
-        if event.node == leader.node:
+        if leader is not None and event.node == leader.node:
             last_seen = event.t
-            lost_at = 0
-        elif isinstance(event, PeerDown) and event.peer == leader.node:
-            lost_at = lost_at or event.t
+        lost.apply(event)
     if leader is not None:
-        yield LeadershipPeriod(
-            leader.node, leader.term, leader.t, lost_at or events[-1].t, CONNECTION_LOST if lost_at else RUN_ENDED
-        )
+        why = CONNECTION_LOST if leader.node in lost.since else RUN_ENDED
+        yield LeadershipPeriod(leader.node, leader.term, leader.t, lost.since.get(leader.node, events[-1].t), why)
 
 
 def _end_at_downtimes(periods: Sequence[LeadershipPeriod], outline: Recording) -> Iterator[LeadershipPeriod]:

@@ -213,6 +213,8 @@ async def test_invariant_88_a_former_node_at_the_old_address_is_passed_over():
             one.say(1, vote(1))
             await eventually(lambda: successor.messages)
         assert not former.messages
+        await eventually(lambda: one.links.count((1, False)) == 2)
+        assert one.closed == [1], "it has closed the link to the former node, and lost the successor"
 
 
 async def test_invariant_89_a_node_of_the_first_release_is_spoken_to_in_its_own_version():

@@ -63,7 +63,8 @@ def test_every_event_of_the_log_has_a_wording(kind):
 def test_an_event_has_the_logged_fields():
     event = LogReader().read(line(1.5, "peer_down", peer=2, reason="closed"))
     assert isinstance(event, PeerDown)
-    assert event.to_json() == {"event": "peer_down", "node": 0, "term": 1, "ts": 1.5, "peer": 2, "reason": "closed"}
+    own_fields = {"peer": 2, "reason": "closed", "closed": False}
+    assert event.to_json() == {"event": "peer_down", "node": 0, "term": 1, "ts": 1.5, **own_fields}
 
 
 @pytest.mark.parametrize("broken", BROKEN)
