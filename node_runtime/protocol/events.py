@@ -695,13 +695,13 @@ class Level(ClusterEvent):
 
 
 class NoQuorum(ClusterEvent):
-    """A node rejected `waiting` messages because there is no majority."""
+    """A node rejected `waiting` messages that were not written in time. It does not know why."""
 
     waiting: int
 
     @property
     def phrase(self) -> str:
-        return f"had no majority and rejected {plural(self.waiting, 'waiting message')}"
+        return f"rejected {plural(self.waiting, 'message')} that had waited too long"
 
 
 class Refused(ClusterEvent):

@@ -272,7 +272,8 @@ class ClusterTracker:
 
     def _build_node_state(self, number: int, newest_term: int) -> NodeState:
         node = replace(self._nodes[number], last=self._last.get(number))
-        if node.process == "down":
+        is_outdated = node.process == "unknown" and (node.term or 0) < newest_term  # nobody knows what it believes now
+        if node.process == "down" or is_outdated:
             node = replace(node, role=None, leader=None)
         # Without `state`, only a leader logs that it has adopted a higher term.
         if not node.logs_state and not node.is_leader and (node.term or 0) < newest_term:

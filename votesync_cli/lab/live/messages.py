@@ -129,7 +129,7 @@ class MessageSender:
             message.offset = reply.get("offset")
             message.state = "written"
         elif reply.get("retry", True):
-            message.reason = "Not confirmed: no majority answered in time. It may still be written."
+            message.reason = "Not confirmed in time. It may still be written."
         else:
             message.reason = f"Not written: {reply.get('error')}."
 

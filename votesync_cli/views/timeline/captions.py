@@ -5,7 +5,7 @@ A caption has at most two sentences, so whatever needs several returns a list, w
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
 from votesync_cli.evidence.votelog.cluster_state import ClusterState
 from votesync_cli.evidence.votelog.events import Ballot
@@ -46,6 +46,8 @@ def summarize_state(state: ClusterState) -> str:
         return f"{size}, all down"
     if len(state.leaders) > 1:
         return f"{size}, {spell_number(len(state.leaders))} leaders"
+    if state.leaders and state.nodes[state.leaders[0]].process == "unknown":
+        return f"{size}, the leader is silent"
     if state.leaders:
         return f"{size}, node {state.leaders[0]} leads term {state.nodes[state.leaders[0]].term}"
     return size if _may_have_unknown_leader(state) else f"{size}, no leader"
@@ -78,14 +80,14 @@ def _describe_ability(state: ClusterState) -> str:
     if not state.has_majority:
         return f"A majority needs {describe_share(state.majority, state)} nodes, so nothing can be decided."
     if not state.leaders:
-        if _may_have_unknown_leader(state):
-            return ""
-        return "Nothing is decided until a leader is elected."
+        return "" if _may_have_unknown_leader(state) else "Nothing is decided until a leader is elected."
     leader, *former = state.leaders
     if former:
         return (
             f"Node {former[0]} still thinks that it leads term {state.nodes[former[0]].term}, but it cannot decide any rounds."
         )
+    if state.nodes[leader].process == "unknown":
+        return f"Nothing is decided until node {leader} answers, or another leader is elected."
     if not can_decide(state):
         return f"Node {leader} still leads, but it cannot get a majority."
     reachable = [node for node in state.reachable_voters(leader) if state.nodes[node].process == "running"]
@@ -155,12 +157,27 @@ def _name_timers(nodes: list[int], state: ClusterState) -> str:
     return f"the election timers of {format_nodes(nodes)} are"
 
 
-def describe_no_majority(reporters: Iterable[int], state: ClusterState) -> str:
-    """Return one sentence on all nodes that cannot reach a majority, when the first of them have rejected messages."""
-    cut_off = [node for node in state.voters_in_state("running") if state.has_majority_on([node]) is False]
-    nodes = sorted({*reporters, *cut_off})
-    has = "has" if len(nodes) == 1 else "have"
-    return f"{capitalize(format_nodes(nodes))} {has} no majority, so the messages that wait there are rejected."
+def describe_rejections(reporters: Sequence[int], state: ClusterState) -> Iterator[str]:
+    """Yield a sentence on each reason why these nodes have rejected messages. It names all nodes that lack the same."""
+    lacks = {node: _find_lack(node, state) for node in sorted({*reporters, *state.voters_in_state("running")})}
+    for lack in dict.fromkeys(lacks[node] for node in reporters):
+        nodes = [node for node in lacks if lacks[node] == lack and (lack or node in reporters)]
+        has = "has" if len(nodes) == 1 else "have"
+        if lack:
+            yield f"{capitalize(format_nodes(nodes))} {has} no {lack}, so the messages that wait there are rejected."
+        else:
+            yield f"Messages have waited too long at {format_nodes(nodes)}, and are rejected."
+
+
+def _find_lack(node: int, state: ClusterState) -> str:
+    """Return `majority` or `leader` if a node is known to have none, or else an empty string."""
+    reachable = state.reachable_voters(node)
+    leaders = [leader for leader in state.leaders if leader in reachable]
+    if not state.voters or any(len(state.reachable_voters(leader)) >= state.majority for leader in leaders):
+        return ""
+    if len(reachable) < state.majority:
+        return "majority"
+    return "" if leaders or _may_have_unknown_leader(state) else "leader"
 
 
 def describe_stuck(first: Ballot, last_round: int, state: ClusterState) -> list[str]:

@@ -134,7 +134,7 @@ def _describe_note(moment: Moment, state: ClusterState) -> Description:
     logged = [change.event for change in moment.changes if isinstance(change.event, ClusterEvent)]
     nodes = sorted({event.node for event in logged})
     if isinstance(logged[0], events.NoQuorum):
-        return Description("note", nodes, [captions.describe_no_majority(nodes, state)], logged[0].term)
+        return Description("note", nodes, [*captions.describe_rejections(nodes, state)], logged[0].term)
     lines: dict[str, list[EventLine]] = {}
     for line in merge_reports(logged):
         lines.setdefault(_find_statement(line.event), []).append(line)
@@ -240,7 +240,7 @@ class MomentFinder:
     def _add_note(self, event: ClusterEvent) -> None:
         statement = _find_statement(event)
         last_statement, first_node = self._noted.get(event.kind, ("", event.node))
-        # A node reports that it has no majority for each batch of messages, but anything else only when it happens again.
+        # A node reports each batch of messages that it rejects, but anything else only when it happens again.
         is_told = statement == last_statement and (event.node != first_node or isinstance(event, events.NoQuorum))
         if not is_told:
             self._noted[event.kind] = (statement, event.node)
