@@ -64,7 +64,7 @@ function drawPicture(picture) {
   if (player.view === "ring") {
     ring.draw(picture, marks);
     if (data.isCustom) stepList.draw(scene, snapshot.started);
-    else logs.draw(snapshot, marks);
+    else logs.draw(picture, marks);
     legend.draw(picture);
   } else {
     lanes.draw(scene, snapshot.t);

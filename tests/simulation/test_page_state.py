@@ -51,9 +51,8 @@ class PageShowsTheTruth(Checker):
             node: [point for point in rows.progress if point.node == node] for node in (DECIDED, *range(len(world.nodes)))
         }
         for t, state in self._states.items():
-            self._expect(
-                look_up(rows.frames, t).content | {"caption": "", "headline": ""}, describe_frame(state), f"the frame at {t}"
-            )
+            without_caption = look_up(rows.frames, t).content | {"caption": "", "headline": "", "namedRounds": []}
+            self._expect(without_caption, describe_frame(state), f"the frame at {t}")
             rounds = {number: node.last for number, node in state.nodes.items()} | {DECIDED: state.decided}
             for node, index in rounds.items():
                 point = look_up(tracks[node], t)

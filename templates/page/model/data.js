@@ -126,6 +126,7 @@
  * @property {string} summary
  * @property {string} caption
  * @property {string} headline the first sentence of the caption
+ * @property {number[]} namedRounds the rounds that the caption names
  * @property {string} outlook
  */
 

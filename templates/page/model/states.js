@@ -43,6 +43,7 @@ const UNKNOWN_FRAME = {
   summary: "",
   caption: "",
   headline: "",
+  namedRounds: [],
   outlook: "",
 };
 

@@ -4,6 +4,7 @@ import { indexesOf, termAt } from "../model/states.js";
 import { $, createShape, findElement, setAttributes } from "./dom.js";
 
 /** @import { Marks } from "../control/lesson.js" */
+/** @import { Picture } from "../control/player.js" */
 /** @import { Snapshot } from "../model/animation.js" */
 /** @import { Attributes } from "./dom.js" */
 
@@ -113,10 +114,11 @@ export const logs = {
   width: 0,
 
   /**
-   * @param {Snapshot} snapshot
+   * @param {Picture} picture
    * @param {Marks} marks
    */
-  draw(snapshot, marks) {
+  draw({ scene, snapshot }, marks) {
+    const namedRounds = scene.kind === "round" ? [scene.number] : snapshot.namedRounds;
     const nodes = snapshot.members.map((id) => snapshot.nodes[id]);
     const style = getComputedStyle(this.svg);
     const scale = Number(style.getPropertyValue("--scale"));
@@ -135,6 +137,7 @@ export const logs = {
       fields,
       marks.nodes,
       marks.cells,
+      namedRounds,
     ]);
     if (key === this.drawnKey) return;
     this.drawnKey = key;
@@ -142,8 +145,9 @@ export const logs = {
     const height = Math.ceil(LOG_TOP + rowHeight * nodes.length);
     setAttributes(this.svg, { height: height * scale, viewBox: `0 0 ${width} ${height}` });
     const lastRounds = nodes.map(({ last }) => last ?? 0);
-    const markedRound = Math.min(marks.cells?.round ?? 0, Math.max(...lastRounds));
-    const ends = [...new Set([...lastRounds, markedRound])].filter((round) => round > 0).sort((a, b) => b - a);
+    // What a lesson marks or the caption names is drawn like the end of a log, so that it is never omitted.
+    const subjects = [marks.cells?.round ?? 0, ...namedRounds].map((round) => Math.min(round, Math.max(...lastRounds)));
+    const ends = [...new Set([...lastRounds, ...subjects])].filter((round) => round > 0).sort((a, b) => b - a);
     // Older versions do not log the fields, and a lesson about the rounds needs their space.
     const wantsFields = nodes.some(({ followers }) => followers) && style.getPropertyValue("--fields") !== "0";
     const fieldWidth = Math.max(MIN_FIELD_WIDTH, String(Math.max(...lastRounds) + 1).length * FIELD_DIGIT_WIDTH + 4);

@@ -243,6 +243,26 @@ def test_each_log_shows_its_last_round_although_all_end_at_different_rounds(open
         assert cell.bounding_box()["width"] > 15
 
 
+def test_the_logs_show_the_round_that_the_caption_names(open_page, tmp_path):
+    maker = FakeCluster(3)
+    maker.round(0)
+
+    def report(node, term, last, terms, decided):
+        role = {"role": "follower" if node else "leader", "leader": 0, "followers": {}}
+        log = {"last": last, "terms": terms, "decided": decided, "voters": [0, 1, 2], "learners": []}
+        maker.log_event(node, "state", after=1_000_000, term=term, **role, **log)
+
+    report(2, 1, 63, [[1, 1]], 62)
+    for node in range(3):
+        report(node, 2, 99, [[1, 1], [63, 2]], 99)
+    page = open_page(make_page(tmp_path, maker).as_uri())
+    page.evaluate("votesync.player.goTo(votesync.run.moments.at(-1))")
+    expect(page.locator("#say")).to_contain_text("overwrites the undecided round 63 of node 2")
+    expect(page.locator('#logs [data-log="2"] .cell[data-round="63"] text')).to_have_text("2")
+    expect(page.locator("#logs .number").get_by_text("63")).to_be_visible()
+    expect(page.locator('#logs [data-log="2"] .cell').last).to_have_attribute("data-round", "99")
+
+
 def test_a_click_on_a_message_in_flight_shows_what_it_carries(open_page, made):
     page = open_page(made.as_uri())
     go_to(page, 2)

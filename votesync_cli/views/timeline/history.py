@@ -21,7 +21,7 @@ from votesync_cli.evidence.votelog.text import PRE_CANDIDATE
 from votesync_cli.views.timeline import captions
 from votesync_cli.views.timeline.election_messages import ElectionMessage
 from votesync_cli.views.timeline.fault_captions import describe_links, describe_own_faults, describe_sides, list_faults
-from votesync_cli.views.timeline.state_moments import Moment, MomentFinder
+from votesync_cli.views.timeline.state_moments import Description, Moment, MomentFinder
 
 DECIDED = -1  # in place of a node, in a point of progress: the last round that is known to be decided
 UNKNOWN = -1  # in place of a round
@@ -230,7 +230,7 @@ class StateHistory:
             return  # before the part of the run that is shown
         start = max(moment.start, self.origin)
         arrows = [_place_in_moment(message, start) for message in moment.list_messages()]
-        kind, nodes, sentences, term = moment.describe(self._state)
+        kind, nodes, sentences, term, _ = moment.describe(self._state)
         won_at = next((change.event.t - start for change in moment.changes if isinstance(change.event, events.Leader)), None)
         row = MomentRow(start - self.origin, now, kind, nodes, term, " ".join(sentences), arrows, won_at)
         moments = self._rows.moments
@@ -271,7 +271,7 @@ def describe_frame(state: ClusterState, moment: Moment | None = None, origin: in
 
     The page shows either the `caption`, or the `headline`, which is its first sentence, followed by the `outlook`.
     """
-    sentences = moment.describe(state).sentences if moment else []
+    description = moment.describe(state) if moment else Description("", (), ())
     return {
         "nodes": {
             number: _describe_node(node, describe_own_faults(number, state), origin) for number, node in state.nodes.items()
@@ -289,8 +289,9 @@ def describe_frame(state: ClusterState, moment: Moment | None = None, origin: in
         "canDecide": captions.can_decide(state),
         "isDown": captions.is_down(state),
         "summary": captions.summarize_state(state),
-        "caption": " ".join(sentences[:2]),
-        "headline": " ".join(sentences[:1]),
+        "caption": " ".join(description.sentences[:2]),
+        "headline": " ".join(description.sentences[:1]),
+        "namedRounds": list(description.rounds),
         "outlook": captions.describe_outlook(state),
     }
 

@@ -56,12 +56,16 @@ class Change(NamedTuple):
 
 
 class Description(NamedTuple):
-    """How the page shows a moment. `kind` is election, tie, down, paused, fault, up, heal, log, stuck or note."""
+    """How the page shows a moment. `kind` is election, tie, down, paused, fault, up, heal, log, stuck or note.
+
+    `rounds` are those that the sentences name, and that the logs therefore have to show.
+    """
 
     kind: str
     nodes: Sequence[int]
     sentences: Sequence[str]
     term: int = 0
+    rounds: Sequence[int] = ()
 
 
 @dataclass(slots=True)
@@ -72,12 +76,14 @@ class Moment:
     end: int
     before: ClusterState
     changes: list[Change]
-    remarks: list[str] = field(default_factory=list)  # on simultaneous changes of other topics
+    remarks: list[Description] = field(default_factory=list)  # on simultaneous changes of other topics
 
     def describe(self, state: ClusterState) -> Description:
         """Describe the moment as it appears in a state."""
         description = TOPICS[self.changes[0].topic](self, state)
-        return description._replace(sentences=[*description.sentences, *self.remarks])
+        parts = [description, *self.remarks]
+        sentences = [sentence for part in parts for sentence in part.sentences]
+        return description._replace(sentences=sentences, rounds=[number for part in parts for number in part.rounds])
 
     def list_messages(self) -> list[ElectionMessage]:
         """Return each message once, with its arrival if that is logged."""
@@ -121,13 +127,14 @@ def _describe_recovery(moment: Moment, state: ClusterState) -> Description:
 def _describe_logs(moment: Moment, _: ClusterState) -> Description:
     dropped = {change.node: change.dropped for change in moment.changes if change.dropped}
     caught_up = {change.node for change in moment.changes if not change.dropped}
-    return Description("log", sorted({*dropped, *caught_up}), captions.describe_log_changes(dropped, caught_up))
+    named = sorted({number for rounds in dropped.values() for number in (rounds[0], rounds[-1])})
+    return Description("log", sorted({*dropped, *caught_up}), captions.describe_log_changes(dropped, caught_up), rounds=named)
 
 
 def _describe_stuck(moment: Moment, state: ClusterState) -> Description:
     ballots = [change.event for change in moment.changes if isinstance(change.event, events.Ballot)]
     first = ballots[0]
-    return Description("stuck", [first.node], captions.describe_stuck(first, ballots[-1].round, state), first.term)
+    return Description("stuck", [first.node], captions.describe_stuck(first, ballots[-1].round, state), first.term, [first.round])
 
 
 def _describe_note(moment: Moment, state: ClusterState) -> Description:
@@ -228,7 +235,7 @@ class MomentFinder:
             major = [change for change in of_topic if not change.is_minor]
             if moment is not None:
                 if major:
-                    moment.remarks += Moment(t, t, before, major).describe(after).sentences
+                    moment.remarks.append(Moment(t, t, before, major).describe(after))
             elif of_topic and self.newest is not None and self.newest.is_continued_by(t, of_topic):
                 moment = self.newest
                 moment.end = t

@@ -116,6 +116,7 @@ def test_a_split_brain_is_told_from_the_cut_to_the_overwritten_round():
     assert [arrow.sender for arrow in script.rows.moments[2].arrows] == [0, 1], "the ballot, and the only vote"
     assert healed == "A fault is healed: partition 0,1 / 2,3,4."
     assert overwritten.startswith("The leader overwrites the undecided round 4 of nodes 0 and 1.")
+    assert script.rows.frames[-1].content["namedRounds"] == [4]
 
 
 def test_a_fault_ends_with_the_first_heal_but_remains_at_a_node_that_has_missed_that_command():
