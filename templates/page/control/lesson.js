@@ -73,7 +73,8 @@ export const lesson = {
    */
   findEarlierStep(picture) {
     if (!picture || picture.ms >= picture.animation.length) return undefined;
-    return this.step?.earlier?.find(({ until = -Infinity }) => picture.scene.end <= until);
+    const end = Math.min(picture.scene.end, run.lastTimeOf(picture.scene)); // a round may outlast its leader
+    return this.step?.earlier?.find(({ until = -Infinity }) => end <= until);
   },
 
   get sentence() {

@@ -64,9 +64,10 @@ export function explainRound(round, message = null) {
     sentences.push(`${sender} sent it to node ${message.node}.`, `It is in round ${round.number}${line}.`);
   }
   const size = capitalize(countText(round.count ?? 0, "message"));
+  const duration = round.end > round.start ? ` after ${formatDuration(round.end - round.start)}` : ""; // if a log tells
   sentences.push(
     "Within a round, messages are sorted by time.",
-    `${size}, proposed by node ${round.leader ?? "?"}, ${round.state} after ${formatDuration(round.end - round.start)}.`,
+    `${size}, proposed by node ${round.leader ?? "?"}, ${round.state}${duration}.`,
   );
   const violations = run.violations
     .filter((violation) => violation.round === round.number)

@@ -93,6 +93,7 @@ class RoundTrace:
     """All events of one round, including votes that cover several rounds.
 
     `winner` is the proposal that was decided, or most likely was. It is None if another round replaced it.
+    `finished_by` is the event that tells when the round was in the file: its own `written`, or the `repair` of a later leader.
     """
 
     round: int
@@ -104,6 +105,7 @@ class RoundTrace:
     written: list[Written] = field(default_factory=list)
     winner: Proposal | None = None
     state: RoundState = "open"
+    finished_by: Event | None = None
 
     def supporters(self, proposal: Proposal) -> set[int]:
         """Return the nodes whose own logs show that they voted for this version."""
@@ -326,6 +328,9 @@ class RoundAssembler:
         trace.winner = None if self._is_lost(index, winner) else winner
         if ending is not None:
             trace.state = "written"
+            # The `written` of a later round shows that this one is in the file, but not since when.
+            is_timely = not isinstance(ending, Written)
+            trace.finished_by = next(iter(trace.written), ending if is_timely else None)
         elif winner.decided is not None:
             trace.state = "decided"
         else:

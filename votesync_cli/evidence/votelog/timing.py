@@ -100,7 +100,7 @@ def proposed_at(proposal: Proposal) -> int | None:
 
 
 def find_round_span(trace: RoundTrace) -> RoundSpan | None:
-    """Return the time span of a round, or None if its start is unknown."""
+    """Return the time from the proposal of a round to its last known stage, or None if its start is unknown."""
     winner = trace.winner
     if winner is None:
         return None
@@ -109,12 +109,8 @@ def find_round_span(trace: RoundTrace) -> RoundSpan | None:
         start = min((vote.t for vote in trace.votes if vote.ok), default=None)
     if start is None:
         return None
-    if trace.written:
-        end = trace.written[0].t
-    elif winner.decided:
-        end = winner.decided.t
-    else:
-        end = start
+    last_event = trace.finished_by or winner.decided
+    end = last_event.t if last_event else start
     count = winner.ballot.count if winner.ballot else None
     return RoundSpan(trace.round, start, max(start, end), trace.state, winner.leader, count)
 

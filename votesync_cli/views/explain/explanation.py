@@ -251,9 +251,8 @@ def _round_steps(trace: RoundTrace, block_hold: TurnHold | None) -> Iterator[Exp
             yield ExplainedStep(hold.stale_write.t, "wrote", hold.writer, f"{wrote} {harmless}")
         elif hold.is_exact or hold == block_hold:
             yield ExplainedStep(hold.end, "wrote", hold.writer, wrote, hold.is_exact)
-    if trace.written:
-        report = trace.written[0]
-        text = f"node {report.node} learned that round {report.round} was fully written"
+    if report := trace.finished_by:
+        text = f"node {report.node} learned that round {trace.round} was fully written"
         yield ExplainedStep(report.t, "written", report.node, text)
 
 
@@ -317,10 +316,8 @@ def _disruption_steps(recording: Recording, start: int, end: int) -> Iterator[Ex
 # --- what it waited for ---
 
 
-def _list_waits(
-    message: SentMessage | None, trace: RoundTrace | None, hold: TurnHold | None, elections_and_stalls: Sequence[Event]
-) -> Iterator[Wait]:
-    """Yield the time between consecutive stages, each with a reason."""
+def _list_stages(message: SentMessage | None, trace: RoundTrace | None, hold: TurnHold | None) -> list[tuple[str, int]]:
+    """Return the name and the time of each stage that is logged."""
     winner = trace.winner if trace else None
     grants = trace.grants if trace else []
     regrant_times = [grant.t for grant in grants if hold and grant.attempt == hold.grant.attempt and grant.t > grants[0].t]
@@ -333,16 +330,23 @@ def _list_waits(
         ("turn", hold.start if hold and hold.turn > 0 else None),  # turn 0 has no turns to wait for
         ("wrote", hold.end if hold else None),
         ("acked", message.answered_at if message and message.outcome == "ok" else None),
-        ("written", trace.written[0].t if message is None and trace and trace.written else None),
+        ("written", trace.finished_by.t if message is None and trace and trace.finished_by else None),
     ]
-    logged = [(name, t) for name, t in stages if t is not None]
+    return [(name, t) for name, t in stages if t is not None]
+
+
+def _list_waits(
+    message: SentMessage | None, trace: RoundTrace | None, hold: TurnHold | None, elections_and_stalls: Sequence[Event]
+) -> Iterator[Wait]:
+    """Yield the time between consecutive stages, each with a reason."""
+    logged = _list_stages(message, trace, hold)
     # A stage may be logged after a later one. It counts as no later than that, so that the waits add up to the whole time.
     timed = [(name, min(t for _, t in logged[index:])) for index, (name, _) in enumerate(logged)]
     for (before, start), (name, end) in itertools.pairwise(timed):
         meanwhile = [event for event in elections_and_stalls if start < event.t <= end]
         if (before, name) == ("sent", "acked"):
             text = "for its acknowledgement"
-        elif name == "acked" and before != "wrote":  # no log has the stages in between
+        elif name in ("acked", "written") and before != "wrote":  # no log has the stages in between
             text = f"to be {'decided and ' if before == 'proposed' else ''}written{_describe_election(meanwhile)}"
         else:
             text = _describe_wait(name, trace, hold, meanwhile)
@@ -378,7 +382,7 @@ def _describe_wait(stage: str, trace: RoundTrace | None, hold: TurnHold | None, 
             return f"for node {hold.writer} to receive the permission and write"
         case "acked":
             return "for the acknowledgement to reach its client"
-    return "for the leader to learn that it was written"
+    return f"for the leader to learn that it was written{during_election}"
 
 
 def _describe_deciding_vote(trace: RoundTrace | None) -> str:

@@ -22,7 +22,8 @@ from votesync_cli.views.stats import Distribution, compute_distribution, count_i
 class ClientStats(NamedTuple):
     """One session. `wait` is the time from the first attempt to send a message to its acknowledgement, in microseconds.
 
-    `resent` counts retries, `open` messages without an answer.
+    `resent` counts retries, `open` messages without an answer, and `late` those of the `acked` messages whose
+    acknowledgement came after the file was read, which happens while a cluster writes.
     """
 
     session: str
@@ -33,6 +34,7 @@ class ClientStats(NamedTuple):
     resent: int
     wait: Distribution | None
     mean: float | None
+    late: int = 0
 
 
 @dataclass(slots=True)
@@ -98,7 +100,8 @@ def _summarize_session(name: str, history: SessionHistory, waits: array[int]) ->
     mean = sum(waits) / len(waits) if waits else None
     failed = len(history.failed)
     unanswered = max(0, sent - acked - failed)
-    return ClientStats(name, sent, acked, failed, unanswered, len(history.resends), compute_distribution(waits), mean)
+    resent = len(history.resends)
+    return ClientStats(name, sent, acked, failed, unanswered, resent, compute_distribution(waits), mean, len(history.late))
 
 
 # --- fairness ---

@@ -36,6 +36,7 @@ class Reason(NamedTuple):
 
     kind: str
     text: str
+    is_slowest: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,11 +128,12 @@ def _list_reasons(
         if violation.round is not None:
             yield violation.round, Reason("violation", f"verify: violation of {violation.rule}: {violation.text}")
     yield from failures
-    finished = [round_ for round_ in rounds if round_.state in ("written", "decided")]
+    finished = [round_ for round_ in rounds if round_.has_known_end]
     finished.sort(key=lambda round_: -round_.duration_us)
     for rank, round_ in enumerate(finished[:SLOWEST_ROUNDS]):
         which = ("the slowest round", "the second slowest round", "the third slowest round")[rank]
-        yield round_.round, Reason("slow", f"{which}: {format_duration(round_.duration_us)} from proposal to end")
+        text = f"{which}: {format_duration(round_.duration_us)} from proposal to end"
+        yield round_.round, Reason("slow", text, is_slowest=rank == 0)
 
 
 def find_failures(trace: RoundTrace) -> Iterator[Reason]:
@@ -171,7 +173,7 @@ def draw_highlights(highlights: Sequence[Highlight], votes: VoteLogIndex, violat
     """Return the highlights, the most interesting ones with a diagram and the others with the reason why they have none."""
     results = {highlight: highlight for highlight in highlights}
     bytes_left = MAX_DIAGRAM_BYTES
-    for position, highlight in enumerate(sorted(highlights, key=lambda highlight: (highlight.rank, highlight.start))):
+    for position, highlight in enumerate(sorted(highlights, key=_rank_for_drawing)):
         if position >= MAX_DRAWN:
             results[highlight] = replace(highlight, undrawn=f"only the {MAX_DRAWN} most interesting moments are drawn")
             continue
@@ -187,6 +189,12 @@ def draw_highlights(highlights: Sequence[Highlight], votes: VoteLogIndex, violat
         else:
             results[highlight] = replace(highlight, undrawn=f"{len(diagram.points):,} events are too many for a diagram here")
     return list(results.values())
+
+
+def _rank_for_drawing(highlight: Highlight) -> tuple[bool, int, int]:
+    """Return a key that puts the slowest round right after the violations. Many elections would leave it no diagram."""
+    is_essential = any(reason.kind == "violation" or reason.is_slowest for reason in highlight.reasons)
+    return not is_essential, highlight.rank, highlight.start
 
 
 def _is_detail(event: Event | None) -> bool:

@@ -211,7 +211,7 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
         wait=compute_distribution(waits),
         wait_histogram=log_histogram(waits),
         quorum=compute_distribution(round_.quorum_us for round_ in stats.rounds if round_.quorum_us is not None),
-        round_duration=compute_distribution(round_.duration_us for round_ in stats.rounds if round_.state == "written"),
+        round_duration=compute_distribution(round_.duration_us for round_ in stats.rounds if round_.is_write_logged),
         per_round=compute_distribution(round_.messages for round_ in stats.rounds),
         clients=client_stats.rows if evidence.clients is not None else None,
         fairness_index=jain_index([row.mean for row in client_stats.rows if row.mean is not None]),
@@ -312,7 +312,7 @@ def _compute_curves(stats: VoteStats, client_stats: ClientSummary, origin: int, 
         curves.waits = list(map(compute_distribution, waits))
     if finished := [round_ for round_ in stats.rounds if round_.state in ("written", "decided")]:
         message_counts = grid.group_values((round_.end, round_.messages) for round_ in finished)
-        round_times = grid.group_values((round_.end, round_.duration_us) for round_ in finished)
+        round_times = grid.group_values((round_.end, round_.duration_us) for round_ in finished if round_.has_known_end)
         curves.rate_source = "written, according to the vote logs"
         curves.rate = [sum(interval) / grid.width * 1e6 for interval in message_counts]
         curves.round_durations = list(map(compute_distribution, round_times))

@@ -61,7 +61,7 @@ def summarize_run(facts: RunFacts, verdict: Report | None) -> Iterator[str]:
     elif facts.stats.leaderships:
         yield f"Node {facts.stats.leaderships[0].node} led all the time."
     yield from _describe_additions(facts)
-    yield from _describe_verdict(verdict)
+    yield from _describe_verdict(verdict, facts.clients)
 
 
 def _describe_load(facts: RunFacts) -> Iterator[str]:
@@ -247,13 +247,15 @@ def _name_fault(incident: Incident, article: str) -> str:
     return f"{article} {incident.span.title}" if incident.span.sides else f'the fault "{incident.span.title}"'
 
 
-def _describe_verdict(verdict: Report | None) -> Iterator[str]:
+def _describe_verdict(verdict: Report | None, clients: ClientSummary | None) -> Iterator[str]:
     if verdict is None:
         return
     if verdict.failed:
         yield verdict.summary.text
     elif any(result.rule == "no-loss" and result.status is Status.PASS for result in verdict.verdicts):
-        yield "Nothing was lost."
+        late = sum(row.late for row in clients.rows) if clients else 0
+        later = f" until the file was read. The cluster kept writing, and acknowledged {plural(late, 'more message')}"
+        yield f"Nothing was lost{later if late else ''}."
 
 
 def _join(phrases: Iterable[str], separator: str = " and ") -> str:

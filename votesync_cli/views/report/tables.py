@@ -109,8 +109,10 @@ def _size_facts(model: RunReport) -> Iterator[Fact]:
     yield Fact("messages", f"{model.messages:,}", "in the file" if verdict is not None else "written")
     if model.clients is not None:
         sent = sum(row.sent for row in model.clients)
-        acked = sum(row.acked for row in model.clients)
+        acked = sum(row.acked - row.late for row in model.clients)
         outcomes = [f"{acked:,} acknowledged"]
+        if late := sum(row.late for row in model.clients):
+            outcomes.append(f"{late:,} more acknowledged after the file was read")
         if rejected := sum(row.failed for row in model.clients):
             outcomes.append(f"{rejected:,} rejected")
         if unanswered := sum(row.open for row in model.clients):

@@ -21,9 +21,9 @@ RUN_ENDED = "the run ended"
 
 
 class RoundStats(NamedTuple):
-    """One round, from its proposal until it was written, or else decided.
+    """One round, from its proposal until it was written.
 
-    A round whose leader was lost is written by the next one. Then no log has that time, and `is_write_logged` is False.
+    Unless `is_write_logged`, no log tells when it was written, and it ends with its decision, or else with its proposal.
     """
 
     round: int
@@ -44,6 +44,11 @@ class RoundStats(NamedTuple):
     def duration_us(self) -> int:
         """Microseconds from the proposal to the end."""
         return self.end - self.start
+
+    @property
+    def has_known_end(self) -> bool:
+        """Whether a log has the time of its last stage."""
+        return self.is_write_logged or self.state == "decided"
 
 
 class LeadershipPeriod(NamedTuple):
@@ -136,7 +141,7 @@ def _summarize_round(view: RoundView, trace: RoundTrace) -> RoundStats | None:
         attempts=view.attempts,
         stalls=view.stalls,
         refusals=sum(1 for vote in trace.votes if not vote.ok),
-        is_write_logged=bool(trace.written),
+        is_write_logged=trace.finished_by is not None,
     )
 
 

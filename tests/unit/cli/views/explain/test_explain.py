@@ -213,3 +213,14 @@ def test_a_message_whose_round_has_no_logged_decision_has_not_waited_for_its_ack
     maker.log_history("1", "ok", seq=1, round=proposal.index, offset=0)
     explanation = explain_message("", ("1", 1), maker.index_votes(), maker.history_lines, maker.file_lines())
     assert explanation.longest_wait.text == "to be decided and written, during the election of node 1"
+
+
+def test_a_round_that_a_later_leader_has_written_waited_for_the_election():
+    maker = FakeCluster()
+    maker.kill_leader_mid_round(decided=True)
+    maker.now += 13_000_000
+    maker.elect(1)
+    explanation = explain_round("", 2, maker.index_votes(), maker.file_lines())
+    assert explanation.longest_wait.text == "to be written, during the election of node 1"
+    assert explanation.longest_wait.us == pytest.approx(13_000_000, abs=10_000)
+    assert "node 1 learned that round 2 was fully written" in [step.text for step in explanation.steps]

@@ -1,6 +1,7 @@
 """The content of a report on fictitious runs: votes, leaders, waits, moments, tables, and its Markdown."""
 
 import json
+from dataclasses import replace
 
 import pytest
 
@@ -8,6 +9,8 @@ from node_runtime.protocol.faults import FaultRule, Injection
 from tests.support import snapshots
 from tests.support.run_builders import EPOCH, FakeCluster, sample_run
 from tests.support.verify_builders import write_history
+from votesync_cli.commands.report import compute_report
+from votesync_cli.evidence.runs.evidence import RunEvidence
 from votesync_cli.evidence.votelog.downtimes import Downtime
 from votesync_cli.evidence.votelog.fault_intervals import FaultPeriod
 from votesync_cli.evidence.votelog.recording import find_downtimes, parse_manual_actions
@@ -137,7 +140,70 @@ def test_the_rates_add_up_to_the_number_of_messages(model):
     assert model.messages == 8
 
 
+def test_what_was_acknowledged_after_the_file_was_read_is_counted_apart(tmp_path):
+    maker = FakeCluster()
+    maker.round(0, 1, 1)
+    measured = maker.write_run(tmp_path / "measured")
+    maker.round(0, 1)
+    run = maker.write_run(tmp_path / "run")
+    sizes = {run / "history" / path.name: path.stat().st_size for path in (measured / "history").iterdir()}
+    size = (measured / "output.txt").stat().st_size
+    model = compute_report(replace(RunEvidence.from_recorded_run(run), size=size, history_sizes=sizes))
+    facts = {name: (value, note) for name, value, note in tables.list_facts(model)}
+    assert facts["messages"] == ("3", "in the file")
+    assert facts["sent"] == ("5", "3 acknowledged; 2 more acknowledged after the file was read")
+    assert model.story[-1] == (
+        "Nothing was lost until the file was read. The cluster kept writing, and acknowledged 2 more messages."
+    )
+
+
+# --- the duration of a round ---
+
+
+def inherit_round(*, decided, logged=True):
+    """Return a run whose round 3 waits 13 seconds for the next leader."""
+    maker = FakeCluster()
+    maker.round(0)
+    maker.kill_leader_mid_round(decided=decided, logged=logged)
+    maker.now += 13_000_000
+    maker.elect(1)
+    maker.round(1)
+    return maker
+
+
+@pytest.mark.parametrize("decided", [False, True])
+def test_a_round_lasts_until_a_later_leader_has_written_it(tmp_path, decided):
+    model = inherit_round(decided=decided).report(tmp_path)
+    assert model.round_duration.maximum == pytest.approx(13_000_000, abs=10_000)
+    assert max(each.maximum for each in model.curves.round_durations if each) == model.round_duration.maximum
+    (moment,) = [each for each in model.highlights if each.first <= 3 <= each.last]
+    assert "the slowest round: 13.0s from proposal to end" in [reason.text for reason in moment.reasons]
+    assert moment.svg
+
+
+def test_a_round_whose_end_is_in_no_log_has_no_duration(tmp_path):
+    model = inherit_round(decided=False, logged=False).report(tmp_path)
+    assert (model.votes.states["written"], model.round_duration.samples) == (3, 2)
+    assert all(each.p50 > 0 for each in model.curves.round_durations if each)
+    assert "0µs from" not in str([reason.text for moment in model.highlights for reason in moment.reasons])
+
+
 # --- moments ---
+
+
+def test_the_slowest_round_is_drawn_however_many_elections_there_are(tmp_path):
+    maker = FakeCluster()
+    for number in range(2 * MAX_DRAWN):
+        maker.round(0)
+        maker.elect(number % 2)
+        maker.round(0)
+    slow = maker.propose()
+    maker.now += 5_000_000
+    maker.vote(slow)
+    maker.decide(slow)
+    maker.write(slow)
+    drawn = [moment.name for moment in maker.report(tmp_path).highlights if moment.svg]
+    assert (len(drawn), drawn[-1]) == (MAX_DRAWN, f"round {slow.index}")
 
 
 def test_notable_moments_are_elections_stalls_rejections_and_slow_rounds(model):
