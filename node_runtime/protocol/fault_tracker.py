@@ -2,47 +2,23 @@
 
 from __future__ import annotations
 
-import math
 from collections import defaultdict
 from collections.abc import Hashable, Iterable
-from dataclasses import dataclass, field, replace
-from typing import NamedTuple
+from dataclasses import replace
 
 from node_runtime.protocol.events import Event, Fault, Heal, Start
-from node_runtime.protocol.fault_kinds import LOCAL_KINDS
-from node_runtime.protocol.faults import FaultRule, Injection, Route
+from node_runtime.protocol.faults import FaultRule, Injection
+from node_runtime.protocol.old_faults import UnnamedRules, is_silent_replacement
 
-SAME_COMMAND_SECONDS = 1.0  # the time within which the rules of one command reach all nodes
 COMMAND_TIMEOUT_SECONDS = 3.0  # a node that has not followed a command after this time has missed it
-
-
-class _ActiveRule(NamedTuple):
-    rule: FaultRule
-    expires: float  # on the node's monotonic clock
-
-
-@dataclass(slots=True)
-class _UnnamedFault:
-    """A fault whose rules name no injection, with the (node, route) of each rule so far."""
-
-    injection: Injection
-    began: float
-    reports: set[tuple[int, Route]] = field(default_factory=set)
-
-    def accepts(self, node: int, route: Route, ts: float) -> bool:
-        """Return whether a rule is another node's report of this fault, or one more direction of it."""
-        if abs(ts - self.began) > SAME_COMMAND_SECONDS or (node, route) in self.reports:
-            return False
-        return all(known == route or set(known[0]).isdisjoint(route[0]) for known in self.injection.routes)
 
 
 class FaultTracker:
     """Follows the events `start`, `fault` and `heal` of any number of logs. Those of each node have to come in order."""
 
     def __init__(self) -> None:
-        self._active: dict[int, list[_ActiveRule]] = defaultdict(list)
-        self._last_starts: dict[int, tuple[int, list[_ActiveRule]]] = {}  # the time, and the rules before it
-        self._unnamed: dict[object, list[_UnnamedFault]] = defaultdict(list)  # by their parameters and nodes
+        self._active: dict[int, list[FaultRule]] = defaultdict(list)
+        self._unnamed = UnnamedRules()
         # Of the faults that may replace others, which are all cuts and partitions, and those that announce it:
         self._newest_reports: dict[int, Fault] = {}  # by node: its first report of the newest one
         self._first_reports: dict[Injection | None, list[Fault]] = defaultdict(list)  # the first report of each node
@@ -53,7 +29,7 @@ class FaultTracker:
         It `is_duplicate` if another line of the same node tells of the same start, replacement or end of a fault.
         """
         if isinstance(event, Start):  # the node logs the faults that survive a restart again
-            self._last_starts[event.node] = (event.mono, self._active.pop(event.node, []))
+            self._unnamed.note_start(event, self._active.pop(event.node, []))
             self._newest_reports.pop(event.node, None)
         elif isinstance(event, Fault):
             self._apply_fault(event)
@@ -62,41 +38,25 @@ class FaultTracker:
 
     def find_skew(self, node: int) -> float:
         """Return by how many seconds `fault skew` has shifted the clock of a node."""
-        return sum(rule.amount for rule, _ in self._active[node] if rule.kind == "skew") / 1000
-
-    def identify(self, node: int, rule: FaultRule, ts: float = 0.0) -> FaultRule:
-        """Return a rule with its injection. Unnamed rules that begin together and complement each other get the same one."""
-        if rule.injection:
-            return rule
-        route = (rule.sources, rule.targets)
-        nodes = rule.sources if rule.kind in LOCAL_KINDS else rule.named_nodes
-        similar = self._unnamed[rule.kind, rule.amount_text, rule.is_transport, rule.left_ms is None, nodes]
-        fault = next((fault for fault in similar if fault.accepts(node, route, ts)), None)
-        if fault is None:
-            fault = _UnnamedFault(Injection(f"unnamed-{sum(map(len, self._unnamed.values()))}"), ts)
-            similar.append(fault)
-        fault.reports.add((node, route))
-        routes = fault.injection.routes = tuple(sorted({*fault.injection.routes, route}))
-        if rule.kind == "cut" and len(routes) > 1 and all(set(sources).isdisjoint(targets) for sources, targets in routes):
-            fault.injection.groups = tuple(sources for sources, _ in routes)
-        return replace(rule, injection=fault.injection)
+        return sum(rule.amount for rule in self._active[node] if rule.kind == "skew") / 1000
 
     def _apply_fault(self, event: Fault) -> None:
-        rule = self._complete_rule(event)
+        if event.detail.injection is None:
+            self._unnamed.complete_fault(event, self.find_skew(event.node))
+        rule = event.detail
         active = self._active[event.node]
-        event.is_duplicate = any(other.injection == rule.injection for other, _ in active)
+        event.is_duplicate = any(other.injection == rule.injection for other in active)
         is_announced = rule.injection is not None and rule.injection.replaces
         if (rule.kind == "cut" or is_announced) and not (event.is_duplicate or event.resumed):
             self._newest_reports[event.node] = event
             self._first_reports[rule.injection].append(event)
-            self._note_replaced(rule, [old for old, _ in active if is_announced and old.is_replaced_by(rule)])
-        left_ms = math.inf if rule.left_ms is None else rule.left_ms
-        active.append(_ActiveRule(rule, event.mono + 1000 * left_ms))
-        event.active_rules = tuple(other for other, _ in active)
+            self._note_replaced(rule, [old for old in active if is_announced and old.is_replaced_by(rule)])
+        active.append(rule)
+        event.active_rules = tuple(active)
 
     def _apply_heal(self, event: Heal) -> None:
         self._remove_rule(event)
-        event.active_rules = tuple(other for other, _ in self._active[event.node])
+        event.active_rules = tuple(self._active[event.node])
         rule = event.detail
         if rule is None:
             return
@@ -105,9 +65,7 @@ class FaultTracker:
         if newest is None or not rule.is_replaced_by(newest.detail):
             return
         is_announced = any(old.injection == rule.injection for old in newest.replaces)
-        # Up to 0.7.0, a replacement shows only in that the node heals the old partition right after it got the new one.
-        is_right_after = event.mono - newest.mono < SAME_COMMAND_SECONDS * 1e6
-        is_inferred = bool(newest.detail.groups) and event.ending == "healed" and is_right_after
+        is_inferred = is_silent_replacement(event, newest)
         if is_inferred and not is_announced:
             self._note_replaced(newest.detail, [rule])
         if is_announced or is_inferred:
@@ -122,36 +80,16 @@ class FaultTracker:
         for report in reports:
             report.replaces = tuple(faults.values())
 
-    def _complete_rule(self, event: Fault) -> FaultRule:
-        rule = event.detail
-        started_at, stored = self._last_starts.get(event.node, (0, []))
-        survivor = next((old for old in stored if replace(old.rule, injection=None) == rule), None)
-        if survivor and event.mono - started_at < SAME_COMMAND_SECONDS * 1e6:
-            stored.remove(survivor)
-            rule = replace(rule, injection=survivor.rule.injection)
-            event.resumed = True
-        skew = self.find_skew(event.node) + (rule.amount / 1000 if rule.kind == "skew" else 0)
-        event.detail = self.identify(event.node, rule, event.ts - skew)
-        return event.detail
-
     def _remove_rule(self, event: Heal) -> None:
         active = self._active[event.node]
-        due = event.mono + 1000  # `left_ms` is in whole milliseconds
-        if named := event.detail:
-            matching = [each for each in active if named in (each.rule, replace(each.rule, injection=None))]
-            matching.sort(key=lambda each: each.rule.number != named.number)
-        else:
-            # Up to 0.6.0, a heal has only the kind. Either a rule has expired, or a new partition replaces the older cuts
-            # that name all nodes, or all rules of that kind are healed at once.
-            matching = [each for each in active if each.rule.kind == event.fault]
-            newest = self._newest_reports.get(event.node)
-            everyone = newest.detail.named_nodes if newest else None
-            matching.sort(key=lambda each: (min(each.expires, due), each.rule.named_nodes != everyone))
+        named = event.detail or self._unnamed.guess_healed_rule(event, active, self._newest_reports.get(event.node))
+        if named is None:
+            return
+        matching = [index for index, rule in enumerate(active) if named in (rule, replace(rule, injection=None))]
+        matching.sort(key=lambda index: active[index].number != named.number)
         if matching:
-            active.remove(matching[0])
-            event.detail = matching[0].rule
-        has_expired = named.left_ms == 0 if named else bool(matching) and matching[0].expires <= due
-        event.ending = "expired" if has_expired else "healed"
+            event.detail = active.pop(matching[0])
+        event.ending = "expired" if named.left_ms == 0 else "healed"
 
 
 class FaultNews:
@@ -185,9 +123,9 @@ class FaultNews:
 
 def list_faults(reports: Iterable[tuple[int, FaultRule]]) -> list[tuple[FaultRule, list[int]]]:
     """Return each fault among the (node, rule) pairs of a cluster's status once, with the nodes that report it."""
-    tracker = FaultTracker()
+    unnamed = UnnamedRules()
     faults: dict[Injection | None, tuple[FaultRule, set[int]]] = {}
     for node, reported in reports:
-        rule = tracker.identify(node, reported)
+        rule = unnamed.identify(node, reported)
         faults.setdefault(rule.injection, (rule, set()))[1].add(node)
     return [(rule, sorted(nodes)) for rule, nodes in faults.values()]

@@ -13,8 +13,9 @@ from typing import Any, TypeVar
 from node_runtime.clock import steady_ticks
 from node_runtime.net.faults.store import FAULTS_FILE, load_faults, remove_faults, save_missed_heals
 from node_runtime.protocol.fault_kinds import FAULT_KINDS
-from node_runtime.protocol.fault_tracker import FaultTracker, list_faults
+from node_runtime.protocol.fault_tracker import list_faults
 from node_runtime.protocol.faults import FaultRule, join_ids
+from node_runtime.protocol.old_faults import UnnamedRules
 from votesync_cli.advice import ProjectFlags, format_command
 from votesync_cli.chaos.fault_parser import ParsedFault, Request, parse_fault
 from votesync_cli.cluster.deploy.recreation import Cause, find_recreation
@@ -370,9 +371,9 @@ def _is_any(_: FaultRule) -> bool:
 def heal_one_fault(engine: Engine, project: ComposeProject, identity: str, title: str) -> FaultDone:
     """Heal the fault whose injection has this id. Nodes up to 0.6.0 know no ids, so their faults are found by the title."""
     answers, _ = _ask_running(engine, project, lambda name: _fetch_rules(engine, project, name))
-    tracker = FaultTracker()
+    old_rules = UnnamedRules()
     reports = [(node, FaultRule.parse(row)) for node, rows in answers.items() for row in rows]
-    unnamed = [(rule, tracker.identify(node, rule)) for node, rule in reports if rule.injection is None]
+    unnamed = [(rule, old_rules.identify(node, rule)) for node, rule in reports if rule.injection is None]
     titled = {rule for rule, identified in unnamed if identified.title == title}
     return _heal_rules(engine, project, title, lambda rule: rule.injection.id == identity if rule.injection else rule in titled)
 
