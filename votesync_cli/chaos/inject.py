@@ -87,14 +87,7 @@ def inject_fault(
     nodes = [node.id for node in project.nodes]
     words = [_NAME.sub(lambda name: project.to_service_name(name[0]), word) for word in words]
     parsed = parse_fault(words, nodes, lambda role: resolve_role(engine, project, role))
-    if project.is_hand_written:
-        raise no_links_error(project)
-    if not allows_faults(project):
-        raise CommandFailed(
-            "Fault injection is off.", f"Turn it on with {format_command('up --faults')}; the cluster keeps its data."
-        )
-    if FAULT_KINDS[parsed.kind].controls_timer:
-        _check_timer_control(engine, project)
+    _check_support(engine, project, parsed.kind)
     new = FaultRule.parse(identify_requests(parsed)[0])
     # Listing the faults takes a request to each node, which a fault with an amount does not need: it never replaces another.
     earlier = _EarlierFaults({}, {}, {}) if new.amount_text else _find_replaced_faults(engine, project, new)
@@ -197,11 +190,19 @@ def _describe_time_left(fault: FaultRule) -> str:
     return "" if fault.left_ms is None else f", which would have ended {fault.expiry_text}"
 
 
-def _check_timer_control(engine: Engine, project: ComposeProject) -> None:
-    """Make sure that all nodes can hold and force their election timers, so that a fault is not applied to some of them only.
+def _check_support(engine: Engine, project: ComposeProject, kind: str) -> None:
+    """Make sure that all nodes can take this kind of fault, so that it is not applied to some of them only.
 
     Raises: CommandFailed.
     """
+    if project.is_hand_written:
+        raise no_links_error(project)
+    if not allows_faults(project):
+        raise CommandFailed(
+            "Fault injection is off.", f"Turn it on with {format_command('up --faults')}; the cluster keeps its data."
+        )
+    if not FAULT_KINDS[kind].controls_timer:
+        return
     if project.has_custom_nodes:
         raise CommandFailed(
             "votesync cannot control the election timers of your own nodes.",

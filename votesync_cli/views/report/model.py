@@ -195,9 +195,7 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
     rows = sorted([*event_rows(recording.events), *manual_action_rows(actions, base)], key=lambda row: row.t)
     fault_spans = [incident.span for incident in incidents]
     waits = sorted(client_stats.waits)
-    # The links log the faults of custom nodes. Any other event comes from a node.
-    node_events = [event for event in recording.events if not isinstance(event, Fault | Heal)]
-    has_votes = not evidence.has_links or bool(stats.rounds) or bool(node_events)
+    has_votes = _has_votes(evidence, recording)
     sources = {"file": verdict, "histories": evidence.clients, "votes": recording.events or not has_votes}
     return RunReport(
         title=title,
@@ -227,6 +225,12 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
         has_votes=has_votes,
         votes=_shift_to_origin(stats, origin),
     )
+
+
+def _has_votes(evidence: ReportEvidence, recording: Recording) -> bool:
+    """Return whether the nodes log votes. The links log the faults of custom nodes; any other event comes from a node."""
+    node_events = [event for event in recording.events if not isinstance(event, Fault | Heal)]
+    return not evidence.has_links or bool(evidence.scan.stats.rounds) or bool(node_events)
 
 
 def _name_order_source(evidence: ReportEvidence) -> str:

@@ -53,8 +53,7 @@ def find_outages(
     member_lists = list_members(events)
     timeouts = [event for event in events if isinstance(event, Election) and event.forced]
     losses = list(find_majority_losses(incidents, member_lists, end))
-    next_starts = [*(period.start for period in stats.leaderships[1:]), end]
-    successions = [pair for pair in zip(stats.leaderships, next_starts, strict=False) if pair[0].why != RUN_ENDED]
+    successions = _list_successions(stats.leaderships, end)
     blocked = [(loss.start, loss.end) for loss in losses]
     blocked += [(period.end, next_start) for period, next_start in successions]
     blocked += _list_long_waits(stats, clients, progress)
@@ -75,6 +74,12 @@ def find_outages(
         )
         outages.append(outage)
     return outages
+
+
+def _list_successions(leaderships: Sequence[LeadershipPeriod], end: int) -> list[tuple[LeadershipPeriod, int]]:
+    """Return each leadership that ended during the run, with the time of the next election, or else `end`."""
+    next_starts = [*(period.start for period in leaderships[1:]), end]
+    return [(period, start) for period, start in zip(leaderships, next_starts, strict=False) if period.why != RUN_ENDED]
 
 
 def _list_progress(stats: VoteStats, clients: ClientSummary) -> list[int]:

@@ -146,51 +146,54 @@ def _item_for_message(message: PeerMessage, timeline: Timeline) -> DiagramItem:
 def _item_for_mark(
     mark: DiagramPoint, arrows: dict[tuple[str, int | None], list[Arrow]], timeline: Timeline
 ) -> DiagramItem | None:
-    def make_item(
-        order: int, symbol: str, others: Sequence[int] = (), other_symbol: str = "", text: str = mark.text
-    ) -> DiagramItem:
-        return DiagramItem(
-            mark.t, order, mark.lane, symbol, text, mark.round, others, other_symbol, mark.kind in ("fault", "heal")
-        )
+    def make_item(order: int, symbol: str, others: Sequence[int] = (), other_symbol: str = "") -> DiagramItem:
+        return DiagramItem(mark.t, order, mark.lane, symbol, mark.text, mark.round, others, other_symbol)
 
-    def senders(kind: str) -> list[int]:
-        return [arrow.lane for arrow in arrows[kind, mark.round] if arrow.to == mark.lane]
+    def incoming(kind: str) -> list[Arrow]:
+        return [arrow for arrow in arrows[kind, mark.round] if arrow.to == mark.lane]
+
+    def outgoing(kind: str) -> list[Arrow]:
+        return [arrow for arrow in arrows[kind, mark.round] if arrow.lane == mark.lane]
 
     match mark.kind:
         case "ballot":
-            sent = [arrow for arrow in arrows["ballot", mark.round] if arrow.lane == mark.lane]
+            sent = outgoing("ballot")
             began = min((arrow.t for arrow in sent), default=mark.t)  # the leader sends a ballot before it logs it
             return make_item(1, "■", [arrow.to for arrow in sent])._replace(t=began)
         case "decided":
-            return make_item(3, "◆", senders("vote"), "●")
+            return make_item(3, "◆", [arrow.lane for arrow in incoming("vote")], "●")
         case "written":
-            late = senders("late")
+            late = [arrow.lane for arrow in incoming("late")]
             late_note = f"; {format_nodes(late)} voted after the decision" if late else ""
-            return make_item(6, "▪", late, "○", mark.text + late_note)
+            return make_item(6, "▪", late, "○")._replace(text=mark.text + late_note)
         case "vote" if isinstance(mark.event, Vote) and not mark.event.ok:
-            return make_item(2, "✗", [arrow.to for arrow in arrows["refusal", mark.round] if arrow.lane == mark.lane])
+            return make_item(2, "✗", [arrow.to for arrow in outgoing("refusal")])
         case "grant" if isinstance(mark.event, Grant) and mark.event.reason:
             return make_item(4, "•")
         case "leader":
-            voters = [arrow.lane for arrow in arrows["elects", None] if arrow.to == mark.lane and arrow.arrives == mark.t]
-            return make_item(3, "★", voters, "●", f"{timeline.lanes[mark.lane]} {mark.text} in term {mark.term}")
+            voters = [arrow.lane for arrow in incoming("elects") if arrow.arrives == mark.t]
+            return make_item(3, "★", voters, "●")._replace(text=f"{timeline.lanes[mark.lane]} {mark.text} in term {mark.term}")
         case "send":
-            return make_item(
-                7, "•", [arrow.to for arrow in arrows["send", mark.round] if arrow.lane == mark.lane and arrow.t == mark.t]
-            )
+            return make_item(7, "•", [arrow.to for arrow in outgoing("send") if arrow.t == mark.t])
         case "ok":
-            return make_item(
-                7, "•", [arrow.lane for arrow in arrows["ack", mark.round] if arrow.to == mark.lane and arrow.t == mark.t], "•"
-            )
+            return make_item(7, "•", [arrow.lane for arrow in incoming("ack") if arrow.t == mark.t], "•")
         case "turn" if mark.stale:
             return make_item(5, "•")
+    return _item_for_news(mark, timeline)
+
+
+def _item_for_news(mark: DiagramPoint, timeline: Timeline) -> DiagramItem | None:
+    """Return the item of a mark without arrows. A routine event has none, and arrows and bars show those of a round."""
     symbol = "✗" if mark.is_problem else "•"
     event = mark.event
-    if isinstance(event, Fault | Heal) and event.is_news and event.detail and not getattr(event, "resumed", False):
-        return _item_for_fault(mark.t, symbol, event.fill(event.sentence), {event.node, *event.detail.nodes}, timeline)
-    if isinstance(event, ClusterEvent) and event.is_news:
-        return make_item(4, symbol, text=event.fill(event.sentence))
-    return None if event else make_item(4, symbol)  # arrows and bars show the other events of a round
+    if event is None:
+        return DiagramItem(mark.t, 4, mark.lane, symbol, mark.text, mark.round)
+    if not isinstance(event, ClusterEvent) or not event.is_news:
+        return None
+    text = event.fill(event.sentence)
+    if isinstance(event, Fault | Heal) and event.detail and not getattr(event, "resumed", False):
+        return _item_for_fault(mark.t, symbol, text, {event.node, *event.detail.nodes}, timeline)
+    return DiagramItem(mark.t, 4, mark.lane, symbol, text, mark.round, is_fault=isinstance(event, Fault | Heal))
 
 
 def _item_for_bar(bar: Bar, granting_lane: int | None, timeline: Timeline) -> DiagramItem:
