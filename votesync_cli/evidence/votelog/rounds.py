@@ -328,9 +328,10 @@ class RoundAssembler:
         trace.winner = None if self._is_lost(index, winner) else winner
         if ending is not None:
             trace.state = "written"
-            # The `written` of a later round shows that this one is in the file, but not since when.
-            is_timely = not isinstance(ending, Written)
-            trace.finished_by = next(iter(trace.written), ending if is_timely else None)
+            if trace.written:
+                trace.finished_by = trace.written[0]
+            elif trace.winner is not None and not isinstance(ending, Written):  # that of a later round does not tell when
+                trace.finished_by = ending
         elif winner.decided is not None:
             trace.state = "decided"
         else:

@@ -232,7 +232,9 @@ class _SvgDiagram:
             if x >= above:
                 above = x + CHAR_WIDTH * (len(began) + 1)
                 yield f'<text class="soft" x="{x:.1f}" y="{self._top - 14}">{began}</text>'
-            name = f"round {span.round}, {format_duration(span.end - span.start)}"
+            name = f"round {span.round}"
+            if span.end > span.start:  # otherwise no log has its end
+                name += f", {format_duration(span.end - span.start)}"
             x = min(x, self.width - CHAR_WIDTH * len(name))
             row = 0 if x >= below[0] else 1
             if x >= below[row]:

@@ -224,3 +224,12 @@ def test_a_round_that_a_later_leader_has_written_waited_for_the_election():
     assert explanation.longest_wait.text == "to be written, during the election of node 1"
     assert explanation.longest_wait.us == pytest.approx(13_000_000, abs=10_000)
     assert "node 1 learned that round 2 was fully written" in [step.text for step in explanation.steps]
+
+
+def test_a_round_that_the_next_leader_has_replaced_was_never_written():
+    maker = FakeCluster()
+    maker.propose_lost_rounds(rows=[maker.send(0)])
+    maker.elect(1)
+    maker.round(1, 2)
+    maker.elect(2)
+    assert "written" not in [step.kind for step in explain_round("", 2, maker.index_votes(), maker.file_lines()).steps]

@@ -185,7 +185,8 @@ def test_a_round_whose_end_is_in_no_log_has_no_duration(tmp_path):
     model = inherit_round(decided=False, logged=False).report(tmp_path)
     assert (model.votes.states["written"], model.round_duration.samples) == (3, 2)
     assert all(each.p50 > 0 for each in model.curves.round_durations if each)
-    assert "0µs from" not in str([reason.text for moment in model.highlights for reason in moment.reasons])
+    (moment,) = [each for each in model.highlights if each.first <= 3 <= each.last]
+    assert ">round 3</text>" in moment.svg
 
 
 # --- moments ---
