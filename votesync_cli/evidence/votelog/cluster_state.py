@@ -112,7 +112,7 @@ class ClusterState:
 
     @property
     def cuts(self) -> set[Link]:
-        """The links that lose all messages in at least one direction, each in both directions."""
+        """The links that are cut. A cut from 0 to 1 counts as (0, 1) and (1, 0), since a request needs its answer."""
         cuts = {link for fault in self.faults if fault.rule.kind == "cut" for link in fault.links}
         return cuts | {(target, source) for source, target in cuts}
 

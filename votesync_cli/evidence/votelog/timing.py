@@ -80,7 +80,10 @@ class TurnHold(NamedTuple):
 
     @property
     def stale_write(self) -> Turn | None:
-        """The write event if the permission had been superseded by then. That is harmless: same bytes, same offset."""
+        """The `turn` event if the node wrote only after the leader had granted the turn again, or else None.
+
+        Such a write is harmless, because it puts the same bytes at the same offset.
+        """
         if self.write_event is not None and self.write_event.t > self.end + MAX_LOG_DELAY_US:
             return self.write_event
         return None

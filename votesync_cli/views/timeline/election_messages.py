@@ -56,12 +56,12 @@ class ElectionMessage(NamedTuple):
 
     @property
     def identity(self) -> tuple[object, ...]:
-        """What is the same before and after its arrival."""
+        """A key for the message. The events of its sender and of its receiver yield it twice, with the same key."""
         return (*self.route, self.sent)
 
     @property
     def route(self) -> tuple[object, ...]:
-        """What its receiver logs about it."""
+        """The `identity` without the time of sending, which the receiver does not know."""
         return (self.kind, self.sender, self.receiver, self.term, self.is_pre_vote)
 
 
