@@ -134,7 +134,8 @@ def _describe_logs(moment: Moment, _: ClusterState) -> Description:
 def _describe_stuck(moment: Moment, state: ClusterState) -> Description:
     ballots = [change.event for change in moment.changes if isinstance(change.event, events.Ballot)]
     first = ballots[0]
-    return Description("stuck", [first.node], captions.describe_stuck(first, ballots[-1].round, state), first.term, [first.round])
+    sentences = captions.describe_stuck(first, ballots[-1].round, state)
+    return Description("stuck", [first.node], sentences, first.term, [first.round])
 
 
 def _describe_note(moment: Moment, state: ClusterState) -> Description:
