@@ -64,7 +64,6 @@ MAX_PROGRESS = 60_000  # points in the history of the state
 MAX_CHECKPOINTS = 120  # updates that can be revised: half a minute or more
 MAX_CRASH_DELAY_US = 10_000_000  # an engine reports a crash at most this long after the peers have noticed it
 _REVISED_ROUNDS = 200  # the latest rounds, whose rows are built again if more of their events arrive
-_EVENTS_FOR_ROUNDS = 100  # the latest events between the rounds, which may tell how an open round ended
 _PROCESS_AFTER: Mapping[str, ProcessState] = {
     "kill": "down",
     "stop": "down",
@@ -143,6 +142,10 @@ class RoundFeed:
             return
         if isinstance(event, Start) and previous is not None:
             self._events.append(previous)  # it shows since when the node was down
+        if event.kind == "repair":  # it may end the rounds that their own leader has not written
+            written = {report.round for report in self._round_events if isinstance(report, Written)}
+            for number in (self.rows.keys() & {each.round for each in self._round_events}) - written:
+                self._open_rounds.setdefault(number, -math.inf)
         self._events.append(event)
 
     def set_manual_actions(self, actions: Sequence[ManualAction], now: float) -> None:
@@ -286,6 +289,12 @@ class RoundFeed:
         unique = {id(event): event for event in events}
         return build_recording(sorted(unique.values(), key=attrgetter("node", "seq")), self._base, range(self.lane_count))
 
+    def _record_open_rounds(self) -> Recording:
+        first_open = min(self._open_rounds)
+        events = [event for event in self._round_events if event.round >= first_open]
+        repairs = [event for event in self._events if event.kind == "repair"]  # they may tell how an open round ended
+        return self._make_recording([*repairs, *events])
+
     def _take_exchange_rows(self, exchanges: ExchangeFeed) -> list[list[Any]]:
         breaks = [moment.start for moment in self.builder.states.moments]
         breaks += [item.t - (self.origin or 0) for _, item in self._held if isinstance(item, Event)]
@@ -297,9 +306,7 @@ class RoundFeed:
         """Return the rows of the open rounds that have ended. A round that gets another event later is open again."""
         if self.origin is None or not self._open_rounds:
             return []
-        first_open = min(self._open_rounds)
-        events = [event for event in self._round_events if event.round >= first_open]
-        recording = self._make_recording([*list(self._events)[-_EVENTS_FOR_ROUNDS:], *events])
+        recording = self._record_open_rounds()
         ready = {}
         for number in sorted(self._open_rounds.keys() & recording.traces.keys()):
             trace = recording.traces[number]

@@ -420,3 +420,21 @@ def test_the_presenter_can_switch_the_messages_of_guests_off():
     mine = guard()
     mine.guests_may_write = False
     assert mine.check_guest_message("a", "hello") == "The presenter has switched messages off."
+
+
+def test_the_row_of_a_round_is_drawn_again_when_a_later_leader_has_written_it():
+    maker = FakeCluster(3)
+    maker.kill_leader_mid_round(decided=True)
+    line_counts = {node: len(log) for node, log in maker.logs.items()}
+    maker.now += 13_000_000
+    maker.elect(1)
+    feed = RoundFeed(lambda *_: [], range(3))
+    reader = LogReader()
+    rows = []
+    for now, is_before_election in ((0, True), (20, False)):
+        for node, count in line_counts.items():
+            lines = maker.log_lines(node)
+            for line in lines[:count] if is_before_election else lines[count:]:
+                feed.add_event(reader.read(line, now))
+        rows += feed.take_update(now + 10).rows
+    assert [(state, duration // 1_000_000) for _, _, duration, state, *_ in rows] == [("decided", 0), ("written", 13)]
