@@ -14,23 +14,10 @@ from typing import Any, ClassVar, NamedTuple, Self, cast
 from node_runtime.protocol.faults import FaultRule
 from node_runtime.protocol.formatting import describe_damaged_part, format_duration, format_list, format_nodes, plural
 from node_runtime.protocol.messages import MAX_NODES
+from node_runtime.protocol.sentences import VOTE_REFUSALS
 
 EVENT_TYPES: dict[str, type[Event]] = {}  # by name
 _COMMON_FIELDS = ("ts", "node", "mono", "term")
-
-# Why a node refuses a vote or a pre-vote, by the `reason` of `vote_refused`. The templates use the fields of the event.
-VOTE_REFUSALS = {
-    "leader": "node {rival} still leads",
-    "term": "it is already in term {term}",
-    "voted": "it has already voted for node {rival}",
-    "just_voted": "it has just voted, and that election may still be won",
-    "campaigning": "it is asking for pre-votes itself",
-    "older_log": "the log of node {candidate} ends in an older term than its own",
-    "shorter_log": "the log of node {candidate} is shorter than its own",
-    "lacks_decided": "the log of node {candidate} lacks decided rounds",
-    "recovering": "its journal is damaged",
-    "joining": "it is not a member yet",
-}
 
 
 class LogPosition(NamedTuple):

@@ -1,4 +1,4 @@
-"""The sentences about rounds that both `votesync tail --plain` and a node with LOGS=text print. Does no I/O."""
+"""The sentences about rounds and votes that both `votesync tail --plain` and a node with LOGS=text print. Does no I/O."""
 
 from __future__ import annotations
 
@@ -15,6 +15,20 @@ REJECTION_REASONS = {
     "offset": "the round starts at the wrong byte",
     "parent": "the round does not continue its log",
     "members": "the change of members is not allowed",
+}
+
+# Why a node refuses a vote or a pre-vote, by the `reason` of `vote_refused`. The templates use the fields of the event.
+VOTE_REFUSALS = {
+    "leader": "node {rival} still leads",
+    "term": "it is already in term {term}",
+    "voted": "it has already voted for node {rival}",
+    "just_voted": "it has just voted, and that election may still be won",
+    "campaigning": "it is asking for pre-votes itself",
+    "older_log": "the log of node {candidate} ends in an older term than its own",
+    "shorter_log": "the log of node {candidate} is shorter than its own",
+    "lacks_decided": "the log of node {candidate} lacks decided rounds",
+    "recovering": "its journal is damaged",
+    "joining": "it is not a member yet",
 }
 
 _VOTE_PHRASES = {"yes": "voted yes", "late": "voted yes after the decision", "silent": "did not answer"}

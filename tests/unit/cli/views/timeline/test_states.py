@@ -2,7 +2,7 @@
 
 import pytest
 
-from node_runtime.protocol.events import VOTE_REFUSALS
+from node_runtime.protocol.sentences import VOTE_REFUSALS
 from node_runtime.protocol.votelog import encode
 from tests.support.pages import page_data
 from tests.support.run_builders import FakeCluster
