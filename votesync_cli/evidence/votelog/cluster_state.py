@@ -14,6 +14,7 @@ from node_runtime.protocol.faults import FaultRule
 from votesync_cli.evidence.votelog import events
 from votesync_cli.evidence.votelog.active_faults import ActiveFault, ActiveFaults, FaultHistory, Link
 from votesync_cli.evidence.votelog.events import Event
+from votesync_cli.evidence.votelog.lost_nodes import LostNodes
 from votesync_cli.evidence.votelog.text import PRE_CANDIDATE
 
 ProcessState = Literal["running", "paused", "down", "unknown"]
@@ -111,7 +112,7 @@ class ClusterState:
 
     @property
     def cuts(self) -> set[Link]:
-        """The links that lose all messages in at least one direction, each in both directions."""
+        """The links that are cut. A cut from 0 to 1 counts as (0, 1) and (1, 0), since a request needs its answer."""
         cuts = {link for fault in self.faults if fault.rule.kind == "cut" for link in fault.links}
         return cuts | {(target, source) for source, target in cuts}
 
@@ -186,6 +187,7 @@ class ClusterTracker:
         self._nodes = {number: NodeState() for number in nodes}
         self._last: dict[int, int] = {}  # the last round of each log; kept apart because it changes with every round
         self._faults = ActiveFaults()
+        self._lost = LostNodes()
         self._stored_ids: dict[int, frozenset[str]] = {}  # of the faults on the disk of a node that is down, if they were read
         self._logged_voters = tuple(self._nodes)  # for nodes that log no `state`
         self._logged_learners: tuple[int, ...] = ()
@@ -195,6 +197,7 @@ class ClusterTracker:
 
     def apply(self, event: Event) -> bool:
         """Apply one event. Return False if it changed nothing, or only `decided` or the `last_round` of its node."""
+        self._lost.apply(event)
         match event:
             case events.Fault() | events.Heal():
                 absent = [number for number, node in self._nodes.items() if node.process in ("down", "paused")]
@@ -269,7 +272,8 @@ class ClusterTracker:
 
     def _build_node_state(self, number: int, newest_term: int) -> NodeState:
         node = replace(self._nodes[number], last=self._last.get(number))
-        if node.process == "down":
+        is_outdated = node.process == "unknown" and (node.term or 0) < newest_term  # nobody knows what it believes now
+        if node.process == "down" or is_outdated:
             node = replace(node, role=None, leader=None)
         # Without `state`, only a leader logs that it has adopted a higher term.
         if not node.logs_state and not node.is_leader and (node.term or 0) < newest_term:
@@ -339,7 +343,7 @@ class ClusterTracker:
 
     def _apply_to_others(self, event: Event) -> None:
         match event:
-            case events.PeerDown() if self._process_of(event.peer) == "running":
+            case events.PeerDown() if event.peer in self._lost.since and self._process_of(event.peer) == "running":
                 self.set_process(event.peer, "unknown")
             case events.PeerUp() if self._process_of(event.peer) == "unknown":
                 self.set_process(event.peer, "running")

@@ -195,9 +195,7 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
     rows = sorted([*event_rows(recording.events), *manual_action_rows(actions, base)], key=lambda row: row.t)
     fault_spans = [incident.span for incident in incidents]
     waits = sorted(client_stats.waits)
-    # The links log the faults of custom nodes. Any other event comes from a node.
-    node_events = [event for event in recording.events if not isinstance(event, Fault | Heal)]
-    has_votes = evidence.logs_votes or bool(stats.rounds) or bool(node_events)
+    has_votes = _has_votes(evidence, recording)
     sources = {"file": verdict, "histories": evidence.clients, "votes": recording.events or not has_votes}
     return RunReport(
         title=title,
@@ -211,7 +209,7 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
         wait=compute_distribution(waits),
         wait_histogram=log_histogram(waits),
         quorum=compute_distribution(round_.quorum_us for round_ in stats.rounds if round_.quorum_us is not None),
-        round_duration=compute_distribution(round_.duration_us for round_ in stats.rounds if round_.state == "written"),
+        round_duration=compute_distribution(round_.duration_us for round_ in stats.rounds if round_.is_write_logged),
         per_round=compute_distribution(round_.messages for round_ in stats.rounds),
         clients=client_stats.rows if evidence.clients is not None else None,
         fairness_index=jain_index([row.mean for row in client_stats.rows if row.mean is not None]),
@@ -227,6 +225,12 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
         has_votes=has_votes,
         votes=_shift_to_origin(stats, origin),
     )
+
+
+def _has_votes(evidence: ReportEvidence, recording: Recording) -> bool:
+    """Return whether the nodes log votes. The links log the faults of custom nodes; any other event comes from a node."""
+    node_events = [event for event in recording.events if not isinstance(event, Fault | Heal)]
+    return evidence.logs_votes or bool(evidence.scan.stats.rounds) or bool(node_events)
 
 
 def _name_order_source(evidence: ReportEvidence) -> str:
@@ -312,7 +316,7 @@ def _compute_curves(stats: VoteStats, client_stats: ClientSummary, origin: int, 
         curves.waits = list(map(compute_distribution, waits))
     if finished := [round_ for round_ in stats.rounds if round_.state in ("written", "decided")]:
         message_counts = grid.group_values((round_.end, round_.messages) for round_ in finished)
-        round_times = grid.group_values((round_.end, round_.duration_us) for round_ in finished)
+        round_times = grid.group_values((round_.end, round_.duration_us) for round_ in finished if round_.has_known_end)
         curves.rate_source = "written, according to the vote logs"
         curves.rate = [sum(interval) / grid.width * 1e6 for interval in message_counts]
         curves.round_durations = list(map(compute_distribution, round_times))
