@@ -10,6 +10,8 @@ from collections.abc import Callable, Iterator, Sequence
 from contextvars import ContextVar
 from typing import Literal, NamedTuple, TypeVar
 
+from votesync_cli.escapes import escape_codes
+
 T = TypeVar("T")
 
 TERMINAL_INTERVAL = 0.5  # seconds between two reports of `track_progress`
@@ -30,7 +32,7 @@ class Step(NamedTuple):
 
 
 def _print(text: str) -> None:
-    _write(text + "\n")
+    _write((escape_codes(text) if sys.stderr.isatty() else text) + "\n")
 
 
 def _write(text: str) -> None:

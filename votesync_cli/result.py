@@ -3,25 +3,12 @@
 from __future__ import annotations
 
 import os
-import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
 from node_runtime.protocol.formatting import plural as plural
-
-_UNSAFE_CHARACTERS = re.compile(
-    r"(?P<flag>\U0001f3f4[\U000e0061-\U000e007a]{4,6}\U000e007f)"  # a flag such as Scotland's, which may contain tags
-    r"|[\x00-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]"  # control characters, line breaks and bytes that are not UTF-8
-    r"|[\u202a-\u202e\u2066-\u2069]"  # these change the order in which the following text is shown
-    r"|[\xad\u2061-\u2065\u206a-\u206f\ufeff\ufff9-\ufffb\U000e0000-\U000e007f]"  # invisible
-    r"|(?<![^\x00-\x7f])[\u061c\u200b-\u200f\u2060]+"  # invisible too, but other scripts and emoji need them
-)
-
-
-def escape_text(text: str) -> str:
-    """Replace the characters that could control a terminal or mislead a reader by escapes such as `\\x1b`."""
-    return _UNSAFE_CHARACTERS.sub(lambda match: match["flag"] or ascii(match[0])[1:-1], text)
+from votesync_cli.escapes import escape_text as escape_text
 
 
 def format_size(size: int) -> str:

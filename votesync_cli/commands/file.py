@@ -23,6 +23,7 @@ from votesync_cli.cluster.engines.polling import POLL_INTERVAL
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands.options import parse_point_in_time
 from votesync_cli.errors import CommandFailed, Inconclusive, TimedOut, VotesyncError
+from votesync_cli.escapes import escape_codes
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.progress import print_progress
@@ -104,10 +105,11 @@ def _flush_between(chunks: Chunks) -> Chunks:
 
 def _print_messages(chunks: Iterable[bytes], cursor: Cursor, session: str | None, earliest: float, *, as_json: bool) -> None:
     parser = EntryParser()
+    format_text = escape_codes if sys.stdout.isatty() else str
     for chunk in chunks:
         for entry in parser.feed(chunk, end=cursor.position):
             if session in (None, entry.session) and entry.time.timestamp() >= earliest:
-                sys.stdout.write((_to_json(entry) if as_json else entry.text) + "\n")
+                sys.stdout.write((_to_json(entry) if as_json else format_text(entry.text)) + "\n")
 
 
 def _to_json(entry: Entry) -> str:

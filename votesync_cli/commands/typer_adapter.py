@@ -25,6 +25,7 @@ from typer.core import TyperCommand, TyperGroup
 
 from votesync_cli.advice import advise_for, format_command
 from votesync_cli.errors import OPEN_FILES_HINT, EnvironmentFault, VotesyncError
+from votesync_cli.escapes import escape_codes
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
 from votesync_cli.streams import OutputClosed, configure_streams
@@ -277,7 +278,7 @@ def print_error(error: VotesyncError) -> int:
     text = f"votesync: {error.message}\n"
     if error.hint:
         text += f"{error.hint}\n"
-    sys.stderr.write(text)
+    sys.stderr.write(escape_codes(text) if sys.stderr.isatty() else text)  # it may quote any program
     return error.exit_code
 
 

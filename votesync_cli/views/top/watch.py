@@ -13,6 +13,7 @@ from votesync_cli.cluster.engines.idle_clients import idle_clients_line
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
+from votesync_cli.escapes import escape_codes
 from votesync_cli.evidence.runs.evidence import RunEvidence
 from votesync_cli.evidence.runs.following import VIEWER_NICENESS, ClusterFollower, start_of_last_rounds
 from votesync_cli.evidence.votelog.events import LogReader, RoundEvent
@@ -139,5 +140,5 @@ class ClusterControls:
                 round_label = f"r{event.round}" if isinstance(event, RoundEvent) else ""
                 rows.append((format_time_of_day(event.ts), round_label, describe_event(event)))
             else:
-                rows.append(("", "", line))
+                rows.append(("", "", escape_codes(line)))
         return CommandResult([Table(("", "", ""), tuple(rows))], ())

@@ -54,3 +54,10 @@ def test_force_color_colors_a_pipe(tmp_path, variables, has_color):
     run = sample_run().write_run(tmp_path / "run")
     text = votesync(tmp_path, "tail", "--run", str(run), TERM="xterm", **variables).stdout
     assert ("\x1b[" in text) == has_color
+
+
+def test_progress_that_quotes_a_program_does_not_control_the_terminal():
+    program = r"from votesync_cli.progress import print_progress; print_progress('node 0 says \x1b[2J')"
+    with Terminal([sys.executable, "-c", program], ROOT) as terminal:
+        assert terminal.wait() == 0
+        assert terminal.read() == "node 0 says \\x1b[2J\r\n"
