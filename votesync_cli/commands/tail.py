@@ -70,7 +70,7 @@ def tail(
 
     With many nodes or many rounds, each round gets one dense line instead. Above 200 rounds per second, only a sample is
     shown; --json always prints all of them. Ctrl-C stops the view, not the cluster. Of nodes of your own that log no votes, it
-    shows the lines that they print.
+    shows the lines that they print and, on a terminal, the rounds of their file; --event round shows only those.
 
     Examples:
       votesync tail                     the last 20 rounds, then new ones
@@ -87,7 +87,8 @@ def tail(
         assert isinstance(run_evidence.logs, LogFiles)
         node_ids = run_evidence.logs.node_ids()
         # The faults of custom nodes are events, which --json and --event select.
-        shows_events = run_evidence.node_kind.logs_votes or (node_ids and (events or global_options.json))
+        wants_faults = node_ids and events != {ROUND} and (events or global_options.json)
+        shows_events = run_evidence.node_kind.logs_votes or wants_faults
         printing = {} if shows_events else _find_printing_nodes(run_evidence.logs)
         selection = _select_in_run(run_evidence, sorted(printing.values()) or node_ids, node or (), events, since)
         display = DisplayOptions(global_options, selection, keep=given, follow=False, dense=dense, last_lines=given)

@@ -24,6 +24,7 @@ from rich.theme import Theme
 
 from node_runtime import platform
 from votesync_cli import streams
+from votesync_cli.escapes import escape_codes
 
 UNLIMITED_WIDTH = 100_000  # for a pipe, so that no line is wrapped
 PIPE_TABLE_WIDTH = 120  # for tables that would fill any width, in a pipe without COLUMNS
@@ -55,8 +56,15 @@ def create_console(stream: TextIO, *, color: bool, plain: bool = False) -> Conso
     return verbatim_console(file=stream, width=width, force_terminal=is_terminal, color_system="standard" if color else None)
 
 
+def measure_table_width(output: Console) -> int:
+    """Return the width for a table that would fill any."""
+    return PIPE_TABLE_WIDTH if output.width == UNLIMITED_WIDTH else output.width
+
+
 def print_lines(output: Console, lines: Iterable[str]) -> None:
-    """Print lines as they are."""
+    """Print lines. A pipe gets them as they are, and a terminal no control code but colours: they may quote any program."""
+    if output.is_terminal:
+        lines = (escape_codes(line, has_colors=output.color_system is not None) for line in lines)
     output.file.write("".join(f"{line}\n" for line in lines))
     output.file.flush()
 

@@ -1,16 +1,19 @@
-"""Prints the output of custom nodes that log no votes, in the order of time, and events about their links as sentences."""
+"""Prints the output of custom nodes that log no votes, in the order of time, events about their links, and their rounds."""
 
 from __future__ import annotations
 
+import heapq
 import json
+import math
 import sys
 import time
 from collections import deque
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from itertools import chain
 from operator import attrgetter
-from pathlib import PurePath
+from pathlib import Path, PurePath
+from typing import TYPE_CHECKING
 
 from node_runtime.protocol.fault_tracker import FaultNews
 from votesync_cli.cluster.engines.base import Engine, LogLine
@@ -22,12 +25,24 @@ from votesync_cli.evidence.runs.evidence import RunEvidence
 from votesync_cli.evidence.runs.following import ClusterFollower
 from votesync_cli.evidence.runs.line_order import RECORD_DELAY_S, LineOrder
 from votesync_cli.evidence.votelog.events import ClusterEvent, LogReader
+from votesync_cli.evidence.votelog.rounds import ROUND
+from votesync_cli.evidence.votelog.voters import VoterHistory
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.progress import print_progress
 from votesync_cli.streams import stop_if_output_is_closed
+from votesync_cli.views import terminal
+from votesync_cli.views.tail.file_rounds import LATE_SECONDS, RoundReader, WrittenRound
 from votesync_cli.views.tail.follow import take_batches
+from votesync_cli.views.tail.round_table import MIN_WIDTH, MessageTable, describe_in_words
+
+if TYPE_CHECKING:
+    from votesync_cli.views.tail.show import DisplayOptions
+
+START_SECONDS = 5.0  # after which nodes whose first line has not arrived are taken to print nothing
 
 Batches = Iterable[list[LogLine]]
+Item = LogLine | WrittenRound
 
 
 def read_cluster_lines(global_options: GlobalOptions, engine: Engine, project: ComposeProject, *, follow: bool) -> Batches:
@@ -58,37 +73,75 @@ def read_recorded_lines(evidence: RunEvidence, services: Mapping[str, str]) -> B
     return [[replace(line, service=services.get(line.service, line.service)) for line in ordered]]
 
 
-def print_lines(
-    batches: Batches, *, follow: bool, as_json: bool, since: float | None, last: int | None, hidden: Collection[str]
-) -> None:
-    """Print the lines from `since` on, and of the earlier ones only the `last`. Those of `hidden` services are left out."""
-    print_progress("These nodes print no vote-log events (docs/reference/vote-log.md). This is what they print:")
+def print_output(batches: Batches, nodes: Mapping[str, int], file: Path, display: DisplayOptions) -> None:
+    """Print the selected lines of the nodes, whose ids `nodes` has by service, and the rounds of their file."""
+    selection = display.selection
+    as_json = display.global_options.json
+    hides_lines = selection.events == {ROUND}
+    if not hides_lines:
+        print_progress("These nodes print no vote-log events (docs/reference/vote-log.md). This is what they print:")
+    hidden = {name for name, node in nodes.items() if selection.nodes and node not in selection.nodes}
     reader = LogReader()
     fault_news = FaultNews()
 
-    def select(batch: list[LogLine]) -> Iterator[LogLine]:
-        for line in batch:
-            if line.service in hidden or 0 < line.ts < (since or 0):
-                continue
-            event = None if as_json else reader.read(line.line)
-            if not event or not fault_news.is_repeated(event):
-                yield replace(line, line=event.fill(event.sentence)) if isinstance(event, ClusterEvent) else line
+    def select(batch: Iterable[Item]) -> Iterator[Item]:
+        for item in batch:
+            if isinstance(item, WrittenRound):
+                yield item
+            elif not (hides_lines or item.service in hidden or 0 < item.ts < (selection.since or 0)):
+                event = None if as_json else reader.read(item.line)
+                if not event or not fault_news.is_repeated(event):
+                    yield replace(item, line=event.fill(event.sentence)) if isinstance(event, ClusterEvent) else item
 
-    for line in _skip_to_last((list(select(batch)) for batch in batches), last, follow=follow):
-        text = f"{line.service} | {line.line}"
-        if as_json:
-            text = json.dumps({"service": line.service, "line": line.line}, ensure_ascii=False)
-        sys.stdout.write(f"{text}\n")
-        sys.stdout.flush()
-        stop_if_output_is_closed()
+    items: Iterable[Iterable[Item]] = batches
+    if hides_lines or (sys.stdout.isatty() and not as_json):
+        items = _add_rounds(batches, nodes, RoundReader(file, selection, display.keep, follow=display.follow))
+    last = None if hides_lines else display.last_lines
+    _print_items(_skip_to_last((list(select(batch)) for batch in items), last, follow=display.follow), display)
 
 
-def _skip_to_last(batches: Batches, last: int | None, *, follow: bool) -> Iterator[LogLine]:
+def _add_rounds(batches: Batches, nodes: Mapping[str, int], reader: RoundReader) -> Iterator[Iterable[Item]]:
+    """Yield each batch with the rounds whose lines have come."""
+    silent_from = time.time() + START_SECONDS
+    for lines in batches:
+        read_until = time.time() - LATE_SECONDS if time.time() > silent_from else 0.0
+        for line in lines:
+            read_until = line.ts
+            silent_from = 0.0
+            if line.service in nodes:
+                reader.add_line(nodes[line.service], line)
+        yield heapq.merge(lines, reader.take_rounds(read_until), key=attrgetter("ts"))
+    yield reader.take_rounds(math.inf)
+
+
+def _print_items(items: Iterable[Item], display: DisplayOptions) -> None:
+    options = display.global_options
+    console = terminal.create_console(sys.stdout, color=options.color, plain=options.plain)
+    table = MessageTable(console, VoterHistory(), lambda _: ())
+    try:
+        for item in items:
+            if options.json:
+                row = pick_attributes(item, "service", "line") if isinstance(item, LogLine) else item.to_json()
+                text = json.dumps(row, ensure_ascii=False)
+                lines = [json.dumps(row) if console.is_terminal and not text.isprintable() else text]
+            elif isinstance(item, LogLine):
+                lines = [*table.close(), f"{item.service} | {item.line}"]
+            elif options.plain or display.dense or console.width < MIN_WIDTH:
+                lines = [*table.close(), *describe_in_words(item)]
+            else:
+                lines = table.add_round(item, terminal.measure_table_width(console))
+            terminal.print_lines(console, lines)
+            stop_if_output_is_closed()
+    finally:
+        terminal.print_lines(console, table.close())
+
+
+def _skip_to_last(batches: Iterable[list[Item]], last: int | None, *, follow: bool) -> Iterator[Item]:
     """Yield the `last` lines that the logs have now and, with `follow`, all later ones."""
     remaining = iter(batches)
     if last is not None:
         started = time.time()
-        earlier = deque[LogLine](maxlen=last)
+        earlier = deque[Item](maxlen=last)
         has_read = False
         for batch in remaining:
             earlier += batch

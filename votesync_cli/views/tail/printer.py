@@ -18,7 +18,7 @@ from votesync_cli.evidence.votelog.voters import VoterHistory
 from votesync_cli.views.page import wrap_line
 from votesync_cli.views.rounds import DenseTable, SentenceRenderer, StyledLine
 from votesync_cli.views.tail.round_table import MIN_WIDTH, MessageTable
-from votesync_cli.views.terminal import PIPE_TABLE_WIDTH, UNLIMITED_WIDTH, colorize, print_lines
+from votesync_cli.views.terminal import colorize, measure_table_width, print_lines
 
 MAX_TABLE_NODES = 9  # above this, a round's votes and messages fill the screen
 MAX_TABLE_ROUNDS = 200  # of logs that are read to their end
@@ -96,9 +96,7 @@ class TailPrinter:
 
     @property
     def _width(self) -> int:
-        if self._console.width == UNLIMITED_WIDTH:
-            return PIPE_TABLE_WIDTH
-        return self._console.width
+        return measure_table_width(self._console)
 
     def _fit_columns(self, nodes: Sequence[int]) -> None:
         """Begin a new dense table if the terminal's width or the nodes have changed."""

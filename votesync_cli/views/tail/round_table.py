@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime, tzinfo
 from typing import NamedTuple
 
@@ -14,10 +14,12 @@ from rich.text import Text
 from node_runtime.protocol.sentences import REJECTION_REASONS
 from votesync_cli.evidence.votelog.blocks import Block
 from votesync_cli.evidence.votelog.rounds import RoundView
-from votesync_cli.evidence.votelog.text import format_nodes
+from votesync_cli.evidence.votelog.text import format_duration, format_nodes
 from votesync_cli.evidence.votelog.voters import VoterHistory
 from votesync_cli.result import escape_text, plural
+from votesync_cli.views.page import row_in_words
 from votesync_cli.views.rounds import describe_outcome
+from votesync_cli.views.tail.file_rounds import WrittenRound
 
 MIN_WIDTH = 72  # terminal columns below which the messages would have no room
 MAX_WIDTH = 160
@@ -38,13 +40,14 @@ class MessageRow(NamedTuple):
     client: str = ""
     text: str = ""
     is_note: bool = False
+    section: str = ""  # the time in the critical section
 
 
 class MessageTable:
     """Renders rounds as lines of a Rich table that grows downwards.
 
     Each round is rendered as a table of its own with fixed column widths, whose top and bottom borders are left out where it
-    continues the previous one.
+    continues the previous one. A round that is known only from the file has critical sections in place of votes.
     """
 
     def __init__(
@@ -58,7 +61,7 @@ class MessageTable:
         self._width = 0
         self._lines_since_header = 0
 
-    def add_round(self, view: RoundView, width: int) -> list[str]:
+    def add_round(self, view: RoundView | WrittenRound, width: int) -> list[str]:
         """Return the lines for a round. A new width, or a full screen, closes the table and begins a new one."""
         lines = []
         is_screen_full = self._console.is_terminal and self._lines_since_header >= max(20, self._console.height - 4)
@@ -84,8 +87,15 @@ class MessageTable:
         self._bottom_border = None
         return [] if border is None else [border]
 
-    def _build_table(self, view: RoundView, *, show_header: bool) -> Table:
-        widths = {"Round": 9, "Votes": 18, "Writer": 6, "Timestamp": 15}
+    def _build_table(self, view: RoundView | WrittenRound, *, show_header: bool) -> Table:
+        if isinstance(view, WrittenRound):
+            widths = {"Round": 6, "Writer": 7, "Timestamp": 15, "In section": 10}
+            round_cells = [Text(str(view.number), "bold")]
+            rows = list_written_messages(view, self._zone)
+        else:
+            widths = {"Round": 9, "Votes": 18, "Writer": 6, "Timestamp": 15}
+            round_cells = [describe_round(view), describe_votes(view, self._voters.voters_of(view.round))]
+            rows = list_messages(view, self._read_messages(view), self._zone)
         has_client_column = self._width >= CLIENT_COLUMN_FROM
         if has_client_column:
             widths["Client"] = 17
@@ -94,18 +104,19 @@ class MessageTable:
         table = Table(box=box.HEAVY_HEAD, show_header=show_header)
         for title, width in widths.items():
             table.add_column(title, width=width, no_wrap=title != "Votes", overflow="ellipsis")
-        columns: dict[str, list[Text]] = {"Writer": [], "Timestamp": [], "Client": [], "Message": []}
-        for row in list_messages(view, self._read_messages(view), self._zone):
+        columns: dict[str, list[Text]] = {"Writer": [], "Timestamp": [], "In section": [], "Client": [], "Message": []}
+        for row in rows:
             message_lines = self._wrap(Text(row.text, "dim" if row.is_note else ""), widths["Message"])
             if row.client and not has_client_column:
                 _add_client(message_lines, row.client, widths["Message"])
             blank_lines = [Text()] * (len(message_lines) - 1)
             columns["Writer"] += [Text(row.writer), *blank_lines]
             columns["Timestamp"] += [Text(row.timestamp), *blank_lines]
+            columns["In section"] += [Text(row.section), *blank_lines]
             columns["Client"] += [Text(row.client), *blank_lines]
             columns["Message"] += message_lines
         message_cells = [Text("\n").join(lines) for title, lines in columns.items() if title in widths]
-        table.add_row(describe_round(view), describe_votes(view, self._voters.voters_of(view.round)), *message_cells)
+        table.add_row(*round_cells, *message_cells)
         return table
 
     def _wrap(self, message: Text, width: int) -> list[Text]:
@@ -173,14 +184,31 @@ def list_messages(view: RoundView, blocks: Sequence[Block] | None, zone: tzinfo 
         return [MessageRow(text=f"{plural(view.count or 0, 'message')}, in lines of another form", is_note=True)]
     if not blocks:
         return [MessageRow(text=_explain_missing_messages(view), is_note=True)]
-    rows = [
-        MessageRow(_name_writer(view, block), _format_timestamp(block.time, zone), _escape(block.session), _escape(block.text))
-        for block in blocks[:MAX_MESSAGES]
-    ]
+    rows = [_describe_block(block, _name_writer(view, block), zone) for block in blocks[:MAX_MESSAGES]]
     hidden = (view.count or 0) - len(rows)
     if hidden > 0:
         rows.append(MessageRow(text=f"and {hidden:,} more", is_note=True))
     return rows
+
+
+def list_written_messages(view: WrittenRound, zone: tzinfo | None) -> list[MessageRow]:
+    """Return a row for each message of a round that is known only from the file."""
+    rows = [
+        _describe_block(each.block, f"node {each.block.node}", zone)._replace(section=format_duration(each.section_us))
+        for each in view.messages
+    ]
+    return rows or [MessageRow(text="no message in the usual form", is_note=True)]
+
+
+def describe_in_words(view: WrittenRound) -> Iterator[str]:
+    """Yield a line for each row that the table would have for a round."""
+    for row in list_written_messages(view, None):
+        cells = str(view.number), row.writer, row.timestamp, row.section, row.client
+        yield f"{row_in_words(('round', 'writer', 'timestamp', 'in section', 'client'), cells)} | {row.text}"
+
+
+def _describe_block(block: Block, writer: str, zone: tzinfo | None) -> MessageRow:
+    return MessageRow(writer, _format_timestamp(block.time, zone), _escape(block.session), _escape(block.text))
 
 
 def _explain_missing_messages(view: RoundView) -> str:

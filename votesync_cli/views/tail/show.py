@@ -42,7 +42,6 @@ from votesync_cli.views.tail.follow import (
     follow_logs,
     print_logs_to_end,
 )
-from votesync_cli.views.tail.printed import Batches, print_lines, read_cluster_lines, read_recorded_lines
 
 if TYPE_CHECKING:
     from votesync_cli.views.tail.status_line import StatusLine
@@ -210,37 +209,26 @@ def _add_current_voters(voters: VoterHistory, engine: Engine, project: ComposePr
 
 def _show_printed_lines(engine: Engine, project: ComposeProject, display: DisplayOptions) -> int:
     """Print the output of custom nodes that log no votes. Return the exit code."""
+    from votesync_cli.views.tail.printed import print_output, read_cluster_lines  # imported late, as it needs rich
+
     batches = read_cluster_lines(display.global_options, engine, project, follow=display.follow)
-    has_ended = _print_selected_lines(batches, {node.name: node.id for node in project.nodes}, display)
-    if has_ended and display.follow and not display.global_options.json:
-        _explain_end()
+    with contextlib.suppress(KeyboardInterrupt):
+        print_output(batches, {node.name: node.id for node in project.nodes}, project.output, display)
+        if display.follow and not display.global_options.json:
+            _explain_end()
     return 0
 
 
 def show_recorded_lines(run_evidence: RunEvidence, nodes: Mapping[str, int], display: DisplayOptions) -> int:
     """Print the output of the custom nodes of a recorded run. `nodes` has their ids by log. Return the exit code."""
+    from votesync_cli.views.tail.printed import print_output, read_recorded_lines
+
     services = run_evidence.run.node_names if run_evidence.run else {}
     names = {log: services.get(node, log) for log, node in nodes.items()}
-    _print_selected_lines(read_recorded_lines(run_evidence, names), {names[log]: node for log, node in nodes.items()}, display)
+    batches = read_recorded_lines(run_evidence, names)
+    with contextlib.suppress(KeyboardInterrupt):
+        print_output(batches, {names[log]: node for log, node in nodes.items()}, run_evidence.file, display)
     return 0
-
-
-def _print_selected_lines(batches: Batches, nodes: Mapping[str, int], display: DisplayOptions) -> bool:
-    """Print the lines that the options select. Return False if Ctrl-C has ended that."""
-    selection = display.selection
-    hidden = {name for name, node in nodes.items() if selection.nodes and node not in selection.nodes}
-    try:
-        print_lines(
-            batches,
-            follow=display.follow,
-            as_json=display.global_options.json,
-            since=selection.since,
-            last=display.last_lines,
-            hidden=hidden,
-        )
-    except KeyboardInterrupt:
-        return False
-    return True
 
 
 def _last_written_round(nodes: Iterable[NodeStatus]) -> int:

@@ -1,0 +1,229 @@
+"""`tail` for nodes that log no votes: the rounds of their file, with the critical sections that they have printed."""
+
+import json
+import math
+import re
+import sys
+
+import pytest
+
+from node_runtime.protocol.link_records import describe_printed_line
+from node_runtime.protocol.votelog import encode
+from tests.support.cli import votesync
+from tests.support.terminal import Terminal
+from tests.unit.cli.views.tail.test_round_table import cells
+from votesync_cli.cluster.engines.base import LogLine
+from votesync_cli.evidence.runs import store
+from votesync_cli.evidence.votelog.stream import Selection
+from votesync_cli.views.tail.file_rounds import RoundReader
+
+START = 1_700_000_000  # all other times are seconds after it
+CODES = "\x1b]0;title\x07\x1b[2J\x9b2J"
+
+
+class Run:
+    """A recorded run of two nodes. The clients' monotonic clock shows 0 at `START`."""
+
+    def __init__(self, directory):
+        self.directory = directory
+        self.file = directory / "output.txt"
+        self.lines = []
+        self.count = 0
+        for name in store.VOTES, store.CLIENTS, "history":
+            (directory / name).mkdir()
+        store.write_run(store.Run(directory, "lab", "docker", 2, 0, store.now(), node_kind="hand-written"))
+
+    def append(self, name, text):
+        with (self.directory / name).open("a", encoding="utf-8", newline="") as file:
+            file.write(text)
+
+    def write(self, node, sent, answered=None, *, client=None, text="hi", time=368186):
+        """Write a block. Its client's history says when it was sent and answered, unless `sent` is None."""
+        session = client or str(node)
+        self.count += 1
+        self.append(
+            "output.txt", f"Container {node} \nMensagem: client {session} time: {time + self.count} - message: {text}\n"
+        )
+        events = [
+            ({"event": "begin", "from": self.count, "ts": START + (sent or 0)}, sent),
+            ({"event": "invoke", "seq": self.count, "time": time + self.count, "text": text, "node": node}, sent),
+            ({"event": "ok", "seq": self.count}, answered),
+        ]
+        for event, at in events:
+            if at is not None:
+                self.append(f"history/{session}.jsonl", json.dumps({**event, "session": session, "mono": at * 10**6}) + "\n")
+
+    def end_round(self):
+        self.append("output.txt", "#" * 56 + "\n")
+
+    def print(self, node, at, text):
+        service = f"cluster_sync_{node + 1}"
+        self.lines.append((node, LogLine(service, text, START + at)))
+        self.append(f"{store.VOTES}/{service}.log", f"{text}\n")
+        record = encode({"ts": float(START + at), "mono": 0, **describe_printed_line(service, text)})
+        self.append(f"{store.CLIENTS}/printed.jsonl", record.decode())
+
+    def print_section(self, node, at, microseconds):
+        self.print(node, at, f"ENTER {START + at}.000000")
+        self.print(node, at + 0.5, f"LEAVE {START + at}.{microseconds:06}")
+
+    def tail(self, *words, **environment):
+        return votesync(self.directory, "tail", "--run", ".", *words, **environment).stdout
+
+    def list_rounds(self, *words):
+        return [json.loads(line) for line in self.tail("--event", "round", "--json", *words).splitlines()]
+
+    def list_sections(self):
+        return [block["section_us"] for row in self.list_rounds() for block in row["blocks"]]
+
+    def tail_on_terminal(self, *words):
+        with Terminal([sys.executable, "-m", "votesync_cli", "tail", "--run", ".", *words], self.directory) as terminal:
+            assert terminal.wait() == 0
+            return terminal.read().replace("\r\n", "\n")
+
+    def take(self, reader, read_until):
+        """Give a reader the new lines, and return the number and the sections of each round that it releases."""
+        while self.lines:
+            reader.add_line(*self.lines.pop(0))
+        return [(each.number, [one.section_us for one in each.messages]) for each in reader.take_rounds(START + read_until)]
+
+
+@pytest.fixture
+def run(tmp_path):
+    return Run(tmp_path)
+
+
+@pytest.fixture
+def two_rounds(run):
+    run.write(1, 1, 5, text="first")
+    run.write(0, 1, 5, text="second")
+    run.end_round()
+    run.write(0, 10, 15, text="third", client="ana")
+    run.end_round()
+    run.print_section(1, 2, 310)
+    run.print_section(0, 3, 1250)
+    run.print(0, 11, "next")
+    run.print_section(0, 12, 7)
+    return run
+
+
+def test_event_round_shows_one_table_and_no_line(two_rounds):
+    text = two_rounds.tail("--event", "round")
+    assert [cells(text, column) for column in range(6)] == [
+        ["1", "2"],
+        ["node 1", "node 0", "node 0"],
+        ["368187", "368188", "368189"],
+        ["310µs", "1.25ms", "7µs"],
+        ["1", "0", "ana"],
+        ["first", "second", "third"],
+    ]
+    assert "".join(line[0] for line in text.splitlines()) == "┏┃┡││├│└"
+
+
+def test_on_a_terminal_each_round_follows_its_lines(two_rounds):
+    shown = re.findall("ENTER|LEAVE|next|first|second|third|└", two_rounds.tail_on_terminal())
+    assert " ".join(shown) == "ENTER LEAVE ENTER LEAVE first second └ next ENTER LEAVE third └"
+
+
+def test_a_pipe_and_json_get_only_the_lines(two_rounds):
+    lines = [line for _, line in two_rounds.lines]
+    assert two_rounds.tail() == "".join(f"{each.service} | {each.line}\n" for each in lines)
+    as_json = "".join(json.dumps({"service": each.service, "line": each.line}) + "\n" for each in lines)
+    assert two_rounds.tail("--json") == as_json
+    assert two_rounds.tail_on_terminal("--json").endswith(as_json)
+
+
+def test_the_options_select_rounds(two_rounds):
+    block = {"node": 0, "time": "368189", "session": "ana", "text": "third", "section_us": 7}
+    assert two_rounds.list_rounds("-n", "1") == [{"event": "round", "round": 2, "blocks": [block]}]
+    assert [row["round"] for row in two_rounds.list_rounds("--node", "1", "-n", "1")] == [1]
+    assert [row["round"] for row in two_rounds.list_rounds("--since", "2023-11-14T22:13:29+00:00")] == [2]
+
+
+@pytest.mark.parametrize(("words", "columns"), [(["--plain"], "200"), (["--dense"], "200"), ([], "60")])
+def test_without_a_table_each_message_gets_a_line(two_rounds, words, columns):
+    text = two_rounds.tail("--event", "round", "-n", "1", *words, COLUMNS=columns)
+    assert text == "round 2: writer node 0; timestamp 368189; in section 7 microseconds; client ana | third\n"
+
+
+@pytest.mark.parametrize("words", [(), ("--plain",), ("--json",), ("--event", "round", "--json")], ids=" ".join)
+def test_control_codes_in_lines_and_messages_do_not_reach_a_terminal(run, words):
+    run.write(0, 1, 2, text=f"{CODES}end", client="a\x1bc")
+    run.end_round()
+    run.print(0, 1, f"{CODES}end")
+    shown = run.tail_on_terminal(*words)
+    assert shown.replace("\n", "").isprintable()
+    if "--json" in words:
+        assert json.dumps(CODES)[1:-1] in shown
+    else:
+        assert shown.count(r"\x1b]0;title") == 2
+
+
+def test_rounds_of_another_form_and_one_that_has_not_ended_are_shown(run):
+    run.append("output.txt", "Container 0 \nMessage: client 0 time: 1 - message: translated\n")
+    run.end_round()
+    run.write(0, 1)
+    run.print(0, 2, f"ENTER {START + 2}")
+    text = run.tail("--event", "round")
+    assert (cells(text, 3), cells(text, 5)) == (["-"], ["no message in the usual form", "hi"])
+
+
+def test_messages_of_an_earlier_start_take_no_section_of_this_one(run):
+    run.write(0, 1, 2, client="sender")
+    run.write(0, 3)  # the nodes were stopped before the answer
+    run.write(0, 10, 12)
+    run.print_section(0, 11, 5)
+    assert run.list_sections() == [None, None, 5]
+
+
+def test_sections_of_a_deleted_file_and_empty_ones_belong_to_no_message(run):
+    for at in 1, 11, 15, 21:
+        run.print_section(0, at, at)
+    run.write(0, 10, 12)
+    run.write(0, 20, 22)
+    assert run.list_sections() == [11, 21]
+
+
+def test_two_clients_of_one_node_get_a_section_each(run):
+    run.write(0, 1, 4, client="a")
+    run.write(0, 2, 7, client="b")
+    run.write(0, 4, 9, client="a")
+    for at in 3, 5, 8:
+        run.print_section(0, at, at)
+    assert run.list_sections() == [3, 5, 8]
+
+
+def test_without_a_history_only_a_unix_timestamp_tells_the_section(run):
+    for at in 1, 10:
+        run.write(0, None, time=(START + at) * 10**6)
+    run.write(1, None)
+    run.print_section(0, 11, 5)
+    run.print_section(1, 12, 6)
+    assert run.list_sections() == [None, 5, None]
+
+
+def test_a_followed_round_waits_for_its_end_and_for_its_sections_but_not_for_ever(run):
+    reader = RoundReader(run.file, Selection(), 20, follow=True)
+    run.write(0, 1, 4)
+    run.print_section(0, 2, 5)
+    assert run.take(reader, math.inf) == []
+    run.write(1, 1, 4)
+    run.end_round()
+    assert run.take(reader, 5) == [], "the log of node 1 may lag"
+    run.print_section(1, 3, 6)
+    assert run.take(reader, 5) == [(1, [5, 6])]
+    run.write(1, 10, 12)
+    run.end_round()
+    assert run.take(reader, 11) == []
+    assert run.take(reader, 20) == [(2, [None])]
+
+
+def test_a_followed_file_that_is_deleted_begins_with_round_1(two_rounds):
+    reader = RoundReader(two_rounds.file, Selection(), 1, follow=True)
+    assert two_rounds.take(reader, 13) == [(2, [7])]
+    two_rounds.file.unlink()
+    assert two_rounds.take(reader, 20) == []
+    two_rounds.write(1, 21, 23)
+    two_rounds.end_round()
+    two_rounds.print_section(1, 22, 9)
+    assert two_rounds.take(reader, 23) == [(1, [9])]
