@@ -3,7 +3,10 @@ ARG BASE_IMAGE=python:3.12-slim
 FROM ${BASE_IMAGE}
 WORKDIR /app
 COPY *.py ./
+# The programs do not run as root, so everybody has to be able to read them.
 RUN chmod a+r *.py
 
-# Give shared_data to the owner of this folder, and run the command as that user. So you can delete the output without sudo.
-ENTRYPOINT ["sh", "-c", "chown --reference=/project /shared && exec chroot --userspec=$(stat -c %u:%g /shared) --skip-chdir / \"$@\"", "sh"]
+# Files of root could only be deleted with sudo. So each container first does two things for the owner of this folder (/project):
+# `chown` gives them shared_data, in case Docker has created it, and `setpriv` runs the service's command ("$@") as them.
+ENTRYPOINT ["sh", "-c", "chown --reference=/project /shared && \
+    exec setpriv --reuid=$(stat -c %u /project) --regid=$(stat -c %g /project) --clear-groups \"$@\"", "sh"]

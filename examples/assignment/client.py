@@ -15,7 +15,6 @@ from typing import Any, TextIO
 ME = os.environ["ID"]  # also the ID of its node
 HOST, PORT = os.environ["NODE"].split(":")
 HISTORY = Path(os.environ["SHARED_DIR"], "history", f"client_{ME}.jsonl")
-BOOT_ID = Path("/proc/sys/kernel/random/boot_id")  # clients with the same one have the same monotonic clock
 
 MESSAGES = 20
 
@@ -57,35 +56,46 @@ def ask(node: TextIO, **request: object) -> Any:
     return answer
 
 
-def record(event: str, fields: dict[str, object]) -> None:
-    """Add an event to the history, with its time and its line number."""
-    with HISTORY.open("a", encoding="utf-8") as file:
-        line = HISTORY.read_bytes().count(b"\n") + 1
-        print(
-            json.dumps({"event": event, "session": ME, **fields, "mono": time.monotonic_ns() // 1000, "line": line}), file=file
-        )
-
-
 def main() -> None:
     node = connect()
     first = ask(node, op="hello")["last_seq"] + 1  # continue after my messages that are already in the file
-    HISTORY.parent.mkdir(exist_ok=True)
-    if first == 1:
-        HISTORY.unlink(missing_ok=True)  # it is about a file that was deleted
-    boot = BOOT_ID.read_text("utf-8").strip() if BOOT_ID.exists() else ""
-    record("begin", {"from": first, "to": first + MESSAGES - 1, "exclusive": True, "boot": boot, "ts": time.time()})
-
+    begin_history(first)
     for seq in range(first, first + MESSAGES):
         time.sleep(choose_pause())
         timestamp = choose_timestamp()
         text = choose_text(seq)
-        record("invoke", {"seq": seq, "time": timestamp, "text": text, "node": int(ME)})
+        record("invoke", {"seq": seq, "time": timestamp, "text": text, "node": int(ME)})  # I am about to send this
         ask(node, op="append", seq=seq, time=timestamp, message=text)
-        record("ok", {"seq": seq})
+        record("ok", {"seq": seq})  # my node says that it is in the file
         print(f"client {ME}: message {seq} is in the file.", flush=True)
-
-    record("done", {"acked": MESSAGES, "unknown": 0, "failed": 0, "complete": True, "ts": time.time()})
+    record("done", {})  # I send no more
     print(f"client {ME}: I have sent all my {MESSAGES} messages.", flush=True)
+
+
+# --- The history. Only votesync reads it, and the algorithm works without it. ---
+
+
+def begin_history(first: int) -> None:
+    """Record that this client starts, and that its next message has the number `first`."""
+    HISTORY.parent.mkdir(exist_ok=True)
+    if first == 1:
+        HISTORY.unlink(missing_ok=True)  # it is about a file that was deleted
+    boot_id = Path("/proc/sys/kernel/random/boot_id")  # a random name that Linux chooses whenever the machine starts
+    fields = {
+        "from": first,
+        "exclusive": True,  # nobody else uses my ID, so a message with it that I did not record is invented
+        "boot": boot_id.read_text("utf-8").strip() if boot_id.exists() else "",  # `mono` is comparable only within one boot
+        "ts": time.time(),  # relates `mono` to the times that the nodes print
+    }
+    record("begin", fields)
+
+
+def record(event: str, fields: dict[str, object]) -> None:
+    """Add an event to the history, as one line of JSON."""
+    mono = time.monotonic_ns() // 1000  # microseconds on a clock that never goes back; shows which event came first
+    with HISTORY.open("a", encoding="utf-8") as file:
+        line = HISTORY.read_bytes().count(b"\n") + 1  # shows that no line of the history is missing
+        print(json.dumps({"event": event, "session": ME, **fields, "mono": mono, "line": line}), file=file)
 
 
 if __name__ == "__main__":

@@ -9,6 +9,7 @@ x-service: &service  # what all services have in common
     - ./shared_data:/shared
     - .:/project:ro  # only shows who owns this folder; see the Dockerfile
   security_opt: ["label=disable"]  # SELinux would deny these mounts
+  userns_mode: host  # with userns-remap, no user of a container could write to shared_data
   init: true  # lets Ctrl-C stop a container at once
 
 x-node: &node

@@ -9,8 +9,6 @@ A round has four steps:
 Messages for an entry: N to N * N, the fewer the more nodes have a message in the round.
 Does not survive: a dead node, even if it comes back, or a lost message. The others wait for ever, even within a round.
 If all nodes are stopped and started again, they continue the file with a new round.
-
-In votesync's repository, this runs it: votesync up --node "python examples/nodes/timestamp_vote.py"
 """
 
 import asyncio
@@ -26,6 +24,7 @@ from time import time as now
 ME = int(os.environ["ID"])
 PEERS = {int(node): address for node, _, address in (peer.partition("=") for peer in os.environ["PEERS"].split(","))}
 OUTPUT = Path(os.environ["SHARED_DIR"], "output.txt")
+LINE_START = "Mensagem: client {session} time: "  # also used to count the messages that are in the file
 SEPARATOR = "#" * 56 + "\n"
 WORK = 0  # seconds that a node stays in the critical section before it writes
 WINDOW = 0.2  # seconds that a node without a message waits for one, once another node has begun a round
@@ -79,7 +78,7 @@ async def take_turn(number: int, message: Message, order: list[int]) -> None:
     await asyncio.sleep(WORK)
     if message.seq > count_written(message.session):  # a client without an answer may have sent it to another node too
         say(number, f"I write message {message.seq} of client {message.session}")
-        write(f"Container {ME} \nMensagem: client {message.session} time: {message.time} - message: {message.text}\n")
+        write(f"Container {ME} \n{LINE_START.format(session=message.session)}{message.time} - message: {message.text}\n")
     if is_last:
         write_separator()
     print(f"LEAVE {now()}", flush=True)
@@ -118,7 +117,7 @@ def write_separator() -> None:
 
 def count_written(session: str) -> int:
     """Return how many messages of a client are in the file, which is the number of its last one."""
-    return read().count(f"\nMensagem: client {session} time: ")
+    return read().count("\n" + LINE_START.format(session=session))
 
 
 # --- Messages between the nodes, and from the clients: one JSON object per line ---
@@ -177,6 +176,7 @@ async def serve_client(reader: asyncio.StreamReader, writer: asyncio.StreamWrite
             if request["op"] == "hello":
                 answer["last_seq"] = count_written(request["session"])
             elif request["op"] == "append":
+                # A request has one message, or a list of them, as `votesync send` and `votesync bench` may send it.
                 messages = request.get("messages") or [(request["time"], request["message"])]
                 for seq, (time, text) in enumerate(messages, request["seq"]):
                     await append(Message(request["session"], seq, time, text))

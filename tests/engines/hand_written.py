@@ -10,6 +10,7 @@ import pytest
 
 from tests.e2e.docker.docker_cluster import LABEL, containers, docker, networks, wipe
 from tests.engines.tour import ENGINE, UP, Project
+from tests.support.assignment import copy_quick_assignment
 from tests.support.cli import ROOT
 
 NODE = {
@@ -117,6 +118,15 @@ def test_up_and_compose_start_the_same_containers_and_leave_those_of_the_other_a
     project.cli("verify")
     project.cli("down")
     assert containers("lab") == networks("lab") == []
+
+
+@pytest.mark.skipif(ENGINE not in {"userns", "rootless"}, reason="these map the users of a container")
+def test_the_example_of_the_assignment_runs_and_its_output_is_the_users(project):
+    copy_quick_assignment(project.directory)
+    project.compose("up", "--build", "--detach")
+    project.cli("wait", "--timeout", "180")
+    assert "(10 blocks" in " ".join(project.cli("verify").stdout.split())
+    project.assert_files_are_the_users()
 
 
 @pytest.mark.skipif(ENGINE not in {"docker", "rootless"}, reason="Compose creates the containers of one, votesync of the other")

@@ -8,8 +8,9 @@ from contextlib import ExitStack
 
 import pytest
 
+from node_runtime.protocol.blocks import SEPARATOR
 from tests.component.examples.test_example_nodes import EXAMPLES, environment
-from tests.support.assignment import EDITS, FOLDER, add_second_file, copy_assignment, edit_line
+from tests.support.assignment import EDITS, FOLDER, add_second_file, copy_quick_assignment, edit_line, substitute
 from tests.support.cli import ROOT
 from tests.support.ports import free_ports
 from tests.support.verify_builders import blocks
@@ -22,7 +23,7 @@ NODES = 3
 
 def test_it_is_five_files_of_at_most_500_lines_and_an_empty_directory():
     listed = subprocess.run(["git", "ls-files"], cwd=FOLDER, capture_output=True, check=True, text=True).stdout.split()
-    assert listed == ["Dockerfile", "README.md", "client.py", "compose.yml", "node.py", "shared_data/.gitkeep"]
+    assert listed == [".gitignore", "Dockerfile", "README.md", "client.py", "compose.yml", "node.py", "shared_data/.gitkeep"]
     assert sum((FOLDER / name).read_bytes().count(b"\n") for name in listed) <= 500
 
 
@@ -37,15 +38,12 @@ def test_the_readme_and_the_guide_of_the_repository_lead_to_it():
 
 @pytest.fixture
 def folder(tmp_path):
-    """A copy whose clients send two messages without a pause."""
-    copy_assignment(tmp_path)
-    edit_line(tmp_path, "MESSAGES", "client.py", "MESSAGES = 2")
-    edit_line(tmp_path, "choose_pause", "client.py", "return 0")
+    copy_quick_assignment(tmp_path)
     return tmp_path
 
 
-def run_programs(folder):
-    """Run the nodes until the clients are done, and return the report on the file. All rules about the clients have to pass."""
+def run_until_done(folder):
+    """Run the nodes until the clients are done."""
     ports = free_ports(2 * NODES)
     shared = folder / "shared_data"
     with ExitStack() as stack:
@@ -60,6 +58,12 @@ def run_programs(folder):
             start("node.py", node)
         started = [start("client.py", node) for node in range(NODES)]
         assert [client.wait(LIMIT) for client in started] == [0] * NODES
+
+
+def run_programs(folder):
+    """Run the programs, and return the report on the file. All rules about the clients have to pass."""
+    run_until_done(folder)
+    shared = folder / "shared_data"
     report = check(shared / "output.txt", Evidence(read_histories((shared / "history").glob("*.jsonl"))))
     assert report.exit_code == 0, report.sentence
     may_be_unchecked = {"one-writer", "majority", "agreement"} | (set() if sys.platform == "linux" else {"real-time"})
@@ -72,6 +76,24 @@ def test_a_second_start_continues_the_file_and_a_deleted_file_begins_again(folde
     assert run_programs(folder).blocks == 12
     (folder / "shared_data/output.txt").unlink()
     assert run_programs(folder).blocks == 6
+
+
+def test_a_translated_line_is_continued_by_a_second_start(folder):
+    substitute(folder / "node.py", "Mensagem: client", lambda _: "Message: customer")
+    run_until_done(folder)
+    run_until_done(folder)
+    output = (folder / "shared_data/output.txt").read_text("utf-8")
+    assert re.findall(r"Message: customer 0 time: \d+ - message: (\d+)", output) == ["1", "2", "3", "4"]
+
+
+def test_the_histories_show_a_message_that_was_added_or_given_to_another_node(folder):
+    run_programs(folder)
+    output = folder / "shared_data/output.txt"
+    written = output.read_bytes()
+    histories = list((folder / "shared_data/history").glob("*.jsonl"))
+    for changed in written + blocks((0, "0", 10**17, "3")) + SEPARATOR, written.replace(b"Container 0", b"Container 1", 1):
+        output.write_bytes(changed)
+        assert [verdict.rule for verdict in check(output, Evidence(read_histories(histories))).failed] == ["no-invention"]
 
 
 def test_a_start_after_a_stop_within_a_round_does_not_join_two_rounds(folder):

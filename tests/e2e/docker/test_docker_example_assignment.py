@@ -1,4 +1,4 @@
-"""A copy of examples/assignment runs with the commands of its README, with the old Compose and with a current one."""
+"""A copy of examples/assignment runs with the commands of its README, with the old Compose, a current one, and votesync."""
 
 import shutil
 import signal
@@ -7,10 +7,23 @@ import subprocess
 import pytest
 
 from tests.compose.real import require_compose
-from tests.e2e.docker.docker_cluster import docker
+from tests.e2e.docker.docker_cluster import containers, docker
 from tests.e2e.docker.test_docker_standalone import give_to
-from tests.support.assignment import EDITS, add_two_nodes, copy_assignment, edit_line, read_block
+from tests.support.assignment import (
+    EDITS,
+    NODES,
+    add_two_nodes,
+    copy_assignment,
+    copy_quick_assignment,
+    edit_line,
+    list_services,
+    read_block,
+    run_with_votesync,
+    undeclare_clients,
+)
 from tests.support.waiting import LIMIT, until
+
+UP = "--engine", "docker", "--timeout", "180"
 
 
 def find_old_compose():
@@ -57,6 +70,28 @@ def test_a_copy_runs_and_its_output_belongs_to_its_owner(make_cluster, tmp_path,
     assert "Mutual exclusion was not checked: the nodes are gone" in " ".join(cluster.cli("verify").stdout.split())
     shared = cluster.directory / "shared_data"
     assert {path.lstat().st_uid for path in (shared, *shared.rglob("*"))} == {owner}
+
+
+@pytest.fixture
+def quick_copy(make_cluster):
+    cluster = make_cluster("assignment")
+    copy_quick_assignment(cluster.directory)
+    yield cluster
+    remove_images(cluster)
+
+
+def test_up_ps_wait_and_down_include_the_clients_that_the_compose_file_declares(quick_copy):
+    run_with_votesync(quick_copy, *UP)
+    assert containers(quick_copy.name) == []
+
+
+def test_without_that_line_up_starts_only_the_nodes_and_suggests_compose(quick_copy):
+    undeclare_clients(quick_copy.directory)
+    started = quick_copy.cli("up", *UP).stdout
+    assert "x-votesync: {role: client}" in started
+    assert "up --build -d --no-deps client_1 client_2 client_3 client_4 client_5" in started
+    assert list_services(quick_copy) == NODES
+    assert len(containers(quick_copy.name)) == 5
 
 
 def remove_images(cluster):
