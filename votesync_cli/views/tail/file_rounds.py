@@ -6,10 +6,12 @@ section of its writer that lies between its sending and its answer, or none.
 
 from __future__ import annotations
 
+import math
 import time
 from collections import defaultdict, deque
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from operator import attrgetter
 from pathlib import Path
 
 from votesync_cli.cluster.engines.base import LogLine
@@ -62,17 +64,33 @@ class RoundReader:
         self._size = 0
         self._count = 0  # of the rounds that were read
         self._markers = defaultdict[int, deque[str]](lambda: deque(maxlen=2))  # each node's last lines with ENTER or LEAVE
-        self._sections = defaultdict[int, deque[tuple[CriticalSection, float]]](deque)  # each with the time of its last line
+        self._sections = defaultdict[int, deque[CriticalSection]](deque)
         self._waiting = deque(deque(self._read_rounds(), keep))
 
-    def add_line(self, node: int, line: LogLine) -> None:
-        """Take note of the critical section that a line of a node completes."""
-        if not is_section_marker(line.line):
-            return
-        self._markers[node].append(line.line)
-        if sections := [each for each in read_sections(node, self._markers[node]) if each.has_left]:
-            self._sections[node] += [(section, line.ts) for section in sections]
-            self._markers[node].clear()
+    def add_lines(self, lines: Sequence[LogLine], nodes: Mapping[str, int]) -> list[LogLine]:
+        """Collect the sections of the nodes, whose ids `nodes` has by service, and return the lines in the order of time.
+
+        An engine may know only when it has read a line. But the line is not later than the next LEAVE of its node.
+        """
+        left_at = [self._add_marker(nodes.get(line.service), line.line) for line in lines]
+        latest: dict[str, float] = {}
+        dated = []
+        for line, section_end in zip(reversed(lines), reversed(left_at), strict=True):
+            latest[line.service] = min(latest.get(line.service, math.inf), line.ts or math.inf, section_end)
+            dated.append(replace(line, ts=latest[line.service]))
+        return sorted(reversed(dated), key=attrgetter("ts"))
+
+    def _add_marker(self, node: int | None, text: str) -> float:
+        """Return the Unix time at which the section ends that a line completes, or else infinity."""
+        if node is None or not is_section_marker(text):
+            return math.inf
+        self._markers[node].append(text)
+        sections = [each for each in read_sections(node, self._markers[node]) if each.has_left]
+        if not sections:
+            return math.inf
+        self._sections[node] += sections
+        self._markers[node].clear()
+        return sections[-1].end / 1e6
 
     def take_rounds(self, read_until: float) -> Iterator[WrittenRound]:
         """Yield the rounds that have all their sections, or cannot get them from lines after the Unix time `read_until`."""
@@ -84,11 +102,11 @@ class RoundReader:
             first = self._waiting[0]
             for message in first.messages:
                 sections = self._sections.get(message.block.node)
-                while sections and message.section_us is None and sections[0][0].start <= message.latest:
-                    section, printed_at = sections.popleft()
+                while sections and message.section_us is None and sections[0].start <= message.latest:
+                    section = sections.popleft()
                     if section.end >= message.sent_at:
                         message.section_us = section.end - section.start
-                        first.ts = max(first.ts, printed_at)
+                        first.ts = max(first.ts, section.end / 1e6)
             if any(each.section_us is None and max(each.latest / 1e6, first.ts) > read_until for each in first.messages):
                 return
             yield self._waiting.popleft()

@@ -103,13 +103,11 @@ def print_output(batches: Batches, nodes: Mapping[str, int], file: Path, display
 def _add_rounds(batches: Batches, nodes: Mapping[str, int], reader: RoundReader) -> Iterator[Iterable[Item]]:
     """Yield each batch with the rounds whose lines have come."""
     silent_from = time.time() + START_SECONDS
-    for lines in batches:
+    for batch in batches:
         read_until = time.time() - LATE_SECONDS if time.time() > silent_from else 0.0
-        for line in lines:
-            read_until = line.ts
+        if lines := reader.add_lines(batch, nodes):
+            read_until = lines[-1].ts
             silent_from = 0.0
-            if line.service in nodes:
-                reader.add_line(nodes[line.service], line)
         yield heapq.merge(lines, reader.take_rounds(read_until), key=attrgetter("ts"))
     yield reader.take_rounds(math.inf)
 
@@ -133,7 +131,10 @@ def _print_items(items: Iterable[Item], display: DisplayOptions) -> None:
             terminal.print_lines(console, lines)
             stop_if_output_is_closed()
     finally:
-        terminal.print_lines(console, table.close())
+        border = table.close()
+        if border and console.is_terminal:
+            console.file.write("\r")  # so that the border overwrites an echoed "^C"
+        terminal.print_lines(console, border)
 
 
 def _skip_to_last(batches: Iterable[list[Item]], last: int | None, *, follow: bool) -> Iterator[Item]:

@@ -58,7 +58,7 @@ class Run:
 
     def print(self, node, at, text):
         service = f"cluster_sync_{node + 1}"
-        self.lines.append((node, LogLine(service, text, START + at)))
+        self.lines.append(LogLine(service, text, START + at))
         self.append(f"{store.VOTES}/{service}.log", f"{text}\n")
         record = encode({"ts": float(START + at), "mono": 0, **describe_printed_line(service, text)})
         self.append(f"{store.CLIENTS}/printed.jsonl", record.decode())
@@ -83,8 +83,8 @@ class Run:
 
     def take(self, reader, read_until):
         """Give a reader the new lines, and return the number and the sections of each round that it releases."""
-        while self.lines:
-            reader.add_line(*self.lines.pop(0))
+        reader.add_lines(self.lines, {"cluster_sync_1": 0, "cluster_sync_2": 1})
+        self.lines = []
         return [(each.number, [one.section_us for one in each.messages]) for each in reader.take_rounds(START + read_until)]
 
 
@@ -120,13 +120,21 @@ def test_event_round_shows_one_table_and_no_line(two_rounds):
     assert "".join(line[0] for line in text.splitlines()) == "┏┃┡││├│└"
 
 
-def test_on_a_terminal_each_round_follows_its_lines(two_rounds):
-    shown = re.findall("ENTER|LEAVE|next|first|second|third|└", two_rounds.tail_on_terminal())
-    assert " ".join(shown) == "ENTER LEAVE ENTER LEAVE first second └ next ENTER LEAVE third └"
+@pytest.mark.parametrize("has_times", [True, False])
+def test_on_a_terminal_each_round_follows_its_lines(two_rounds, has_times):
+    two_rounds.print(1, 20, "waiting")
+    if not has_times:  # as on the local engine without links
+        (two_rounds.directory / store.CLIENTS / "printed.jsonl").unlink()
+    shown = re.findall("ENTER|LEAVE|next|waiting|first|second|third|└", two_rounds.tail_on_terminal())
+    assert " ".join(shown) == "ENTER LEAVE ENTER LEAVE first second └ next ENTER LEAVE third └ waiting"
+
+
+def test_the_last_border_overwrites_what_the_terminal_has_echoed(two_rounds):
+    assert re.search("\n\r└.*\n$", two_rounds.tail_on_terminal("--event", "round"))
 
 
 def test_a_pipe_and_json_get_only_the_lines(two_rounds):
-    lines = [line for _, line in two_rounds.lines]
+    lines = two_rounds.lines
     assert two_rounds.tail() == "".join(f"{each.service} | {each.line}\n" for each in lines)
     as_json = "".join(json.dumps({"service": each.service, "line": each.line}) + "\n" for each in lines)
     assert two_rounds.tail("--json") == as_json
@@ -152,7 +160,7 @@ def test_control_codes_in_lines_and_messages_do_not_reach_a_terminal(run, words)
     run.end_round()
     run.print(0, 1, f"{CODES}end")
     shown = run.tail_on_terminal(*words)
-    assert shown.replace("\n", "").isprintable()
+    assert shown.replace("\n\r└", "└").replace("\n", "").isprintable()
     if "--json" in words:
         assert json.dumps(CODES)[1:-1] in shown
     else:
