@@ -17,7 +17,9 @@ from typing import Any, TypeVar
 
 from node_runtime.client.credentials import Access, Credentials
 from node_runtime.client.places import ClusterLocation
+from node_runtime.client.session import UNIDENTIFIED_NODE
 from node_runtime.errors import Timeout
+from node_runtime.protocol.client_lines import hello_request
 from node_runtime.protocol.config import Address
 from votesync.entries import ReadDenied, ReadUnavailable
 from votesync.read_cursor import Cursor
@@ -150,12 +152,12 @@ class Read:
             failures = yield from self._try_nodes(location)
             if not failures:
                 return
-            if self._should_locate(failures):
+            refusal = _find_refusal(failures, len(location.access.nodes))
+            if refusal is not None or self._should_locate(failures):  # an access file may have a new token by now
                 previous = location
                 location = yield Locate(again=True)
                 if _comparable(location.access) != _comparable(previous.access):
                     continue
-            refusal = _find_refusal(failures, len(location.access.nodes))
             if location.output is not None and self._damage is None:
                 is_long_enough = yield from self._read_file(location.output, is_refused=refusal is not None)
                 if is_long_enough and not self._follow:
@@ -219,9 +221,13 @@ class Read:
 
         Raises: NodeFailed, LogReplaced.
         """
+        credentials = access.credentials
         offset = self._cursor.start
         request = _encode_request(access, offset, follow=self._follow)
-        _raise_if_failed((yield Connect(address, access.credentials, request, patience)))
+        awaits_id = credentials.nodes_tell_id and credentials.tls is None
+        if awaits_id:  # a node without an identity would serve the read, and only `hello` shows that
+            request = hello_request("reader", access.cluster, credentials.token) + request
+        _raise_if_failed((yield Connect(address, credentials, request, patience)))
         rest = b""
         while True:
             received = _raise_if_failed((yield Receive(patience)))
@@ -232,6 +238,11 @@ class Read:
                 raise NodeFailed(FailureCause.UNREACHABLE, "not a votesync node")
             for line in lines:
                 reply = self._decode_reply(line)
+                if awaits_id:
+                    if "cluster_id" not in reply:  # a node with another one refuses the read itself
+                        raise NodeFailed(FailureCause.OTHER_CLUSTER, UNIDENTIFIED_NODE)
+                    awaits_id = False
+                    continue
                 if "end" in reply:
                     self._check_end(offset)
                     self._damage = None
@@ -386,4 +397,4 @@ def _find_refusal(failures: list[NodeFailed], node_count: int) -> NodeFailed | N
 
 def _comparable(access: Access) -> tuple[object, ...]:
     """Return the parts of an `Access` that can be compared. Its TLS context is a new object each time."""
-    return access.cluster, access.nodes, access.credentials.read_token
+    return access.cluster, access.nodes, access.credentials._replace(tls=None)

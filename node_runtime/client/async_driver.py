@@ -7,22 +7,52 @@ import contextlib
 import math
 import socket
 import ssl
+import threading
 import time
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
+from inspect import isbuiltin
 from typing import Any, cast
 
 from node_runtime.client.background import JOB_POLL_S
-from node_runtime.client.credentials import NO_CREDENTIALS, Access, Credentials
-from node_runtime.client.failover import ADDRESS_TIMEOUT_S, CONNECT_TIMEOUT_S, Link, backoff
+from node_runtime.client.credentials import NO_CREDENTIALS, Access, Credentials, direct_session
+from node_runtime.client.failover import ADDRESS_TIMEOUT_S, CONNECT_TIMEOUT_S, Link
 from node_runtime.client.lookups import Lookups
 from node_runtime.client.queries import Query
+from node_runtime.client.real_time import monotonic
 from node_runtime.client.session import Session
 from node_runtime.errors import ClientProtocolError
 from node_runtime.protocol.config import Address
 
-__all__ = ["AUTH_ERROR_CODES", "CONNECT_TIMEOUT_S", "AsyncDriver", "ask_last_seq", "backoff", "run_query_async"]
 
-AUTH_ERROR_CODES = frozenset({"no_token", "wrong_token"})  # the error codes for missing or wrong credentials
+def call_later(seconds: float, callback: Callable[[], object]) -> asyncio.TimerHandle | threading.Timer:
+    """Like `loop.call_later`. If a test has replaced the loop's clock, a thread waits; cancelling that may come too late."""
+    loop = asyncio.get_running_loop()
+    if isbuiltin(time.monotonic):
+        return loop.call_later(seconds, callback)
+    timer = threading.Timer(seconds, lambda: loop.is_closed() or loop.call_soon_threadsafe(callback))
+    timer.daemon = True
+    timer.start()
+    return timer
+
+
+@contextlib.asynccontextmanager
+async def time_limit(seconds: float) -> AsyncIterator[None]:
+    """Like `asyncio.timeout`, but also while a test freezes the time."""
+    is_running = True
+    async with asyncio.timeout(None) as limit:
+        timer = call_later(seconds, lambda: limit.reschedule(0) if is_running else None)
+        try:
+            yield
+        finally:
+            is_running = False
+            timer.cancel()
+
+
+async def sleep(seconds: float) -> None:
+    """Like `asyncio.sleep`, but also while a test freezes the time."""
+    elapsed = asyncio.Event()
+    call_later(seconds, elapsed.set)
+    await elapsed.wait()
 
 
 class _Connection(asyncio.Protocol):
@@ -56,7 +86,7 @@ class _Connection(asyncio.Protocol):
         self._driver._pump_soon()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._driver._session.drop(self._link, time.monotonic())
+        self._driver._session.drop(self._link, monotonic())
         self._driver._pump_soon()
 
     def close(self) -> None:
@@ -75,13 +105,13 @@ class AsyncDriver:
         self._connections: dict[Link, _Connection] = {}
         self._lookups = Lookups()
         self._lifetime: AsyncGenerator[None, None] | None = None  # while the driver runs
-        self._timer: asyncio.TimerHandle | None = None
+        self._timer: asyncio.TimerHandle | threading.Timer | None = None
         self._timer_at = math.inf
         self._is_pump_scheduled = False
 
     def heard(self, link: Link, reply: dict[str, Any]) -> None:
         """Process one reply of a node."""
-        self._session.receive(link, reply, time.monotonic())
+        self._session.receive(link, reply, monotonic())
 
     def pump(self) -> None:
         """Do what is due: open and close connections, send messages, and set the timer."""
@@ -89,7 +119,7 @@ class AsyncDriver:
         if self._lifetime is None:
             return
         try:
-            now = time.monotonic()
+            now = monotonic()
             self._advance(now)
             self._sync_connections()
             self._send(now)
@@ -170,11 +200,11 @@ class AsyncDriver:
             transport, _ = await loop.create_connection(lambda: connection, sock=sock, ssl=tls, server_hostname=host)
             self._credentials.check(transport)
         except ssl.SSLCertVerificationError:
-            self._session.drop_untrusted(link, time.monotonic())
+            self._session.drop_untrusted(link, monotonic())
         except (OSError, UnicodeError, ClientProtocolError):  # refused, unreachable, an unknown name, or not a node
-            self._session.drop(link, time.monotonic())
+            self._session.drop(link, monotonic())
         else:
-            transport.write(self._session.connected(link, time.monotonic()))
+            transport.write(self._session.connected(link, monotonic()))
         self._pump_soon()
 
     async def _open_socket(self, link: Link) -> socket.socket:
@@ -183,15 +213,15 @@ class AsyncDriver:
         Raises: OSError, UnicodeError.
         """
         while (addresses := self._lookups.resolve(link.address)) is None:
-            await asyncio.sleep(JOB_POLL_S)
+            await sleep(JOB_POLL_S)
         while addresses:
             family, kind, protocol, _, address = addresses.pop(0)
-            link.deadline = time.monotonic() + CONNECT_TIMEOUT_S
+            link.deadline = monotonic() + CONNECT_TIMEOUT_S
             with contextlib.suppress(OSError), contextlib.ExitStack() as cleanup:
                 sock = cleanup.enter_context(socket.socket(family, kind, protocol))
                 sock.setblocking(False)
                 sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                async with asyncio.timeout(ADDRESS_TIMEOUT_S if addresses else None):
+                async with time_limit(ADDRESS_TIMEOUT_S) if addresses else contextlib.nullcontext():
                     await asyncio.get_running_loop().sock_connect(sock, address)
                 cleanup.pop_all()
                 return sock
@@ -212,7 +242,7 @@ class AsyncDriver:
             if self._timer is not None:
                 self._timer.cancel()
             self._timer_at = wake_at
-            self._timer = asyncio.get_running_loop().call_later(max(0.0, wake_at - now), self._timer_fired)
+            self._timer = call_later(max(0.0, wake_at - now), self._timer_fired)
 
     def _timer_fired(self) -> None:
         self._timer_at = math.inf
@@ -265,5 +295,5 @@ async def ask_last_seq(
 
 async def run_query_async(query: Query, access: Access) -> int:
     """Return the answer to a query, from the first node that has one. See `ask_last_seq`."""
-    query.set_cluster(access.nodes, access.cluster, access.credentials.token, access.credentials.cluster_id)
+    direct_session(query, access)
     return await _QueryDriver(query, access.credentials).ask()

@@ -7,6 +7,9 @@ without one has an unknown outcome, because it may still be written (invariant 3
 A name may be used by several writers. One that finds another under its name settles the messages that it has sent, and then
 continues under a name of its own (decision 16).
 
+A session that `waits_for_credentials` does not end when a node refuses them. It keeps its messages and opens no connection
+until `set_cluster` gives it credentials again.
+
 A driver keeps a connection open for each of `failover.links`, reports `connected`, `receive` and `drop`, calls `advance` by
 `failover.wake_at`, and sends what `outgoing` returns. Times are seconds of the monotonic clock.
 """
@@ -24,6 +27,8 @@ from node_runtime.errors import ClientProtocolError, NodeError
 from node_runtime.protocol.client_lines import append_requests, hello_request
 from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import MAX_SESSION, NodeId
+
+UNIDENTIFIED_NODE = "the node there does not tell the cluster's identity, so it may be another project's; see `votesync access`"
 
 _MAX_BATCH = 200  # messages per call of `outgoing`: the node works on these while the client encodes the next ones
 
@@ -121,8 +126,12 @@ class Session:
         self.acked = 0  # the number of messages that were acknowledged
         self.has_connected = False
         self.cluster_id: str | None = None  # if it is not given, that of the first node
+        self.nodes_tell_id = False  # becomes true when a node tells it; a node that tells none is then refused
+        self.has_tls = False  # the certificate of a node shows its cluster, so it need not tell the id
         self.last_rejection: tuple[str, str] | None = None  # error code and message of the last rejection, until a node accepts
         self.error: NodeError | None = None  # why the session has ended
+        self.waits_for_credentials = False
+        self.refusal: ClientProtocolError | None = None  # set while it waits for credentials
         self._invoked = invoked  # the highest number that a node may have received
         self._silence_s = silence_s
         self._writer = writer
@@ -148,6 +157,9 @@ class Session:
         self.cluster_id = cluster_id or self.cluster_id
         self._cluster = cluster
         self._token = token
+        if self.refusal is not None:
+            self.refusal = None
+            self.failover.reconnect()
 
     # --- messages ---
 
@@ -255,7 +267,14 @@ class Session:
         self.last_rejection = ("wrong_authority", reason)
         self.drop(link, now)
         if not self.knows_last_seq:
-            self.stop(ClientProtocolError("wrong_authority", reason))
+            self._refuse_credentials(ClientProtocolError("wrong_authority", reason))
+
+    def _refuse_credentials(self, error: ClientProtocolError) -> None:
+        if self.waits_for_credentials:
+            self.refusal = error
+            self.failover.stop()
+        else:
+            self.stop(error)
 
     # --- replies ---
 
@@ -276,7 +295,7 @@ class Session:
         elif is_ok is False and self._writer is not None and reply.get("code") in ("conflict", "session_taken"):
             self._lose_number(link, str(reply["code"]), seq, now)
         elif is_ok is False and reply.get("retry") is False and "code" in reply:
-            self._refuse(str(reply["code"]), str(reply.get("error")), seq, now)
+            self._refuse(link, str(reply["code"]), str(reply.get("error")), seq, now)
         else:
             if "code" in reply:
                 self.last_rejection = (str(reply["code"]), str(reply.get("error")))
@@ -291,6 +310,11 @@ class Session:
             if cluster_id != self.cluster_id:  # the request was sent before another node had told the id
                 self.drop(link, now)
                 return
+            self.nodes_tell_id = True
+        elif self.nodes_tell_id and not self.has_tls:
+            self.last_rejection = ("wrong_cluster", f"{link.address}: {UNIDENTIFIED_NODE}")
+            self.drop(link, now)
+            return
         if type(reply.get("node")) is int:
             link.node = reply["node"]
         hello_reply = HelloReply(reply["last_seq"], reply.get("in_use") is True, reply.get("offsets") is True)
@@ -368,8 +392,13 @@ class Session:
         if self._is_name_shared and self._invoked == self.acked_seq:
             self.rename()
 
-    def _refuse(self, code: str, text: str, seq: int | None, now: float) -> None:
-        """End the session: the refused number stays unused, so no later message can be accepted either."""
+    def _refuse(self, link: Link, code: str, text: str, seq: int | None, now: float) -> None:
+        """Process a final refusal. That of a message ends the session: its number stays unused, so no later one can follow."""
+        if code in ("no_token", "wrong_token"):
+            self.last_rejection = (code, text)
+            self.drop(link, now)
+            self._refuse_credentials(ClientProtocolError(code, f"the node refused this client: {text}"))
+            return
         for message in self.pending:
             if seq and message.seq == seq:
                 message.is_refused = True
