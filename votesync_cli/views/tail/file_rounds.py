@@ -24,6 +24,7 @@ from votesync_cli.evidence.votelog.rounds import ROUND
 from votesync_cli.evidence.votelog.sections import CriticalSection, is_section_marker, parse_unix_time, read_sections
 from votesync_cli.evidence.votelog.stream import Selection
 from votesync_cli.jsonlines import pick_attributes
+from votesync_cli.progress import print_progress
 
 LATE_SECONDS = 1.5  # by which a line may arrive after the file has changed, or after a later line of another node
 
@@ -65,7 +66,8 @@ class RoundReader:
         self._count = 0  # of the rounds that were read
         self._markers = defaultdict[int, deque[str]](lambda: deque(maxlen=2))  # each node's last lines with ENTER or LEAVE
         self._sections = defaultdict[int, deque[CriticalSection]](deque)
-        self._waiting = deque(deque(self._read_rounds(), keep))
+        self._has_failed = False
+        self._waiting = deque(deque(self._try_to_read(), keep))
 
     def add_lines(self, lines: Sequence[LogLine], nodes: Mapping[str, int]) -> list[LogLine]:
         """Collect the sections of the nodes, whose ids `nodes` has by service, and return the lines in the order of time.
@@ -74,11 +76,11 @@ class RoundReader:
         """
         left_at = [self._add_marker(nodes.get(line.service), line.line) for line in lines]
         latest: dict[str, float] = {}
-        dated = []
+        dated = deque[LogLine]()
         for line, section_end in zip(reversed(lines), reversed(left_at), strict=True):
             latest[line.service] = min(latest.get(line.service, math.inf), line.ts or math.inf, section_end)
-            dated.append(replace(line, ts=latest[line.service]))
-        return sorted(reversed(dated), key=attrgetter("ts"))
+            dated.appendleft(replace(line, ts=latest[line.service]))
+        return sorted(dated, key=attrgetter("ts"))
 
     def _add_marker(self, node: int | None, text: str) -> float:
         """Return the Unix time at which the section ends that a line completes, or else infinity."""
@@ -95,7 +97,7 @@ class RoundReader:
     def take_rounds(self, read_until: float) -> Iterator[WrittenRound]:
         """Yield the rounds that have all their sections, or cannot get them from lines after the Unix time `read_until`."""
         if self._follow:
-            self._waiting += self._read_rounds()
+            self._waiting += self._try_to_read()
         if self._sections:
             read_until -= LATE_SECONDS
         while self._waiting:
@@ -110,6 +112,15 @@ class RoundReader:
             if any(each.section_us is None and max(each.latest / 1e6, first.ts) > read_until for each in first.messages):
                 return
             yield self._waiting.popleft()
+
+    def _try_to_read(self) -> Iterator[WrittenRound]:
+        """Yield the new rounds. A container may keep its files private, which is no reason to hide its lines."""
+        try:
+            yield from self._read_rounds()
+        except OSError as error:
+            if not self._has_failed:
+                print_progress(f"note: Rounds are missing, because {error.filename} cannot be read: {error.strerror}.")
+            self._has_failed = True
 
     def _read_rounds(self) -> Iterator[WrittenRound]:
         """Yield the new rounds. If the file is followed, a round that has not ended is left for later."""

@@ -133,6 +133,12 @@ def test_the_last_border_overwrites_what_the_terminal_has_echoed(two_rounds):
     assert re.search("\n\r└.*\n$", two_rounds.tail_on_terminal("--event", "round"))
 
 
+def test_a_file_that_cannot_be_read_hides_no_line(two_rounds):
+    (two_rounds.directory / "history/other.jsonl").mkdir()
+    shown = two_rounds.tail_on_terminal()
+    assert (shown.count("other.jsonl cannot be read"), shown.count("LEAVE")) == (1, 3)
+
+
 def test_a_pipe_and_json_get_only_the_lines(two_rounds):
     lines = two_rounds.lines
     assert two_rounds.tail() == "".join(f"{each.service} | {each.line}\n" for each in lines)
