@@ -75,14 +75,10 @@ def _add_causes(report: Report, path: Path, evidence: Evidence, decided_path: Pa
     if decided is None or not found:
         return report
     intact = check(decided_path, replace(evidence, copies={}, recorded_size=None, is_original=False))
+    if not _do_differences_explain(report, intact, found[0].diagnosis):
+        return report
     failed = {verdict.rule: verdict for verdict in report.failed}
     still_failed = {verdict.rule: verdict for verdict in intact.failed}
-    if "agreement" in still_failed and not still_failed["agreement"].damaged:
-        return report  # the journals contradict each other, or the part before their base is damaged
-    if all(rule in still_failed and verdict.damaged == still_failed[rule].damaged for rule, verdict in failed.items()):
-        return report  # the differences explain nothing: the file is merely behind
-    if "no-loss" in still_failed and "no-loss" not in failed and found[0].diagnosis.cause != Cause.TOO_LONG:
-        return report  # the file has acknowledged messages that the journals lack, so these may be the ones that are wrong
     other_causes = [verdict if verdict.damaged else failed[rule] for rule, verdict in still_failed.items() if rule in failed]
     passed = {verdict.rule for verdict in intact.verdicts if verdict.status is Status.PASS}
     verdicts = tuple(
@@ -94,6 +90,20 @@ def _add_causes(report: Report, path: Path, evidence: Evidence, decided_path: Pa
     if len(found) > MAX_SHOWN:
         found.sort(key=lambda finding: (not finding.is_loss, finding.diagnosis.cause != Cause.CHANGED))
     return replace(report, verdicts=verdicts, diagnoses=tuple(finding.diagnosis for finding in found), advice=advice)
+
+
+def _do_differences_explain(report: Report, intact: Report, first: Diagnosis) -> bool:
+    """Return whether a file fails because it differs from the decided file, whose report is `intact`."""
+    failed = {verdict.rule: verdict for verdict in report.failed}
+    still_failed = {verdict.rule: verdict for verdict in intact.failed}
+    if "agreement" in still_failed and not still_failed["agreement"].damaged:
+        return False  # the journals contradict each other, or the part before their base is damaged
+    if all(rule in still_failed and verdict.damaged == still_failed[rule].damaged for rule, verdict in failed.items()):
+        return False  # the decided file breaks the same rules, so this file is merely behind it
+    # Suppose that the file has every acknowledged message, and the journals lack some. Then the journals may be wrong, and
+    # the file right. Only if the file goes on after their end is that worth telling: `recover` keeps those lines.
+    do_only_journals_lack_messages = "no-loss" in still_failed and "no-loss" not in failed
+    return not do_only_journals_lack_messages or first.cause == Cause.TOO_LONG
 
 
 def _open_or_empty(path: Path) -> BinaryIO:

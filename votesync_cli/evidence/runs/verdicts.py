@@ -22,7 +22,8 @@ from votesync_cli.evidence.runs import store
 Row = dict[str, Any]  # a line that `verify` or `chaos` prints with --json
 
 _CHUNK_BYTES = 1024 * 1024
-_RULE_ABOUT_NODES = "one-writer"  # no change or repair of the file undoes its violation
+# Once two nodes have written at the same time, that stays true. So a failure of this rule is kept even if the file changes.
+_RULE_ABOUT_NODES = "one-writer"
 
 
 @dataclass(frozen=True, slots=True)
