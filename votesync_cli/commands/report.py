@@ -19,9 +19,11 @@ from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.checking import add_earlier_failures, check_file, read_for_checker
 from votesync_cli.evidence.runs.evidence import ROUND_END_WAIT_SECONDS, EvidenceOverrides, RunEvidence, open_run_evidence
 from votesync_cli.evidence.runs.locate import find_evidence_source
+from votesync_cli.evidence.runs.stall import describe_stall
 from votesync_cli.evidence.votelog.recording import Recording
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.result import CommandResult
+from votesync_cli.verify.unanswered import find_unanswered
 from votesync_cli.views.report.clients import ClientSummary, OrderReader, summarize_clients
 from votesync_cli.views.report.markdown import render_markdown
 from votesync_cli.views.report.model import ReportEvidence, RunReport, build_report
@@ -56,7 +58,7 @@ def report(
       votesync report --run latest    the last recorded run
     """
     overrides = EvidenceOverrides(history, votes).validated()
-    subject = find_evidence_source(global_options, run, needs_votes=votes is None)
+    subject = find_evidence_source(global_options, run, needs_votes=votes is None, gives_verdict=True)
     with open_run_evidence(global_options, subject, overrides, wait_seconds=ROUND_END_WAIT_SECONDS) as run_evidence:
         model = compute_report(run_evidence)
     if html is None and markdown is None and not global_options.json:
@@ -103,7 +105,9 @@ def compute_report(run_evidence: RunEvidence) -> RunReport:
     actions = run_evidence.manual_actions(recording.clocks, recording.base)
     logs_votes = run_evidence.node_kind.logs_votes
     material = ReportEvidence(index, scan, actions, client_stats, verdict, violations, fairness, logs_votes)
-    return build_report(run_evidence.title, material, tuple(_report_notes(run_evidence, recording, client_stats)))
+    model = build_report(run_evidence.title, material, tuple(_report_notes(run_evidence, recording, client_stats)))
+    stall = verdict.stall if verdict else describe_stall(run_evidence, find_unanswered(histories, run_evidence.observed_at))
+    return replace(model, story=(*model.story, *stall))
 
 
 def _report_notes(run_evidence: RunEvidence, recording: Recording, client_stats: ClientSummary | None) -> Iterator[str]:

@@ -5,17 +5,25 @@ from __future__ import annotations
 import sys
 import time
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Annotated
 
 import typer
 
+from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.context import last_lines, open_project
 from votesync_cli.cluster.engines.node_status import query_node_statuses
+from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands.options import TimeoutOption
+from votesync_cli.evidence.runs.evidence import RunEvidence
+from votesync_cli.evidence.runs.extent import files_in
+from votesync_cli.evidence.runs.stall import describe_stall
 from votesync_cli.evidence.votelog.sampling import Sampler
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.result import CommandResult
 from votesync_cli.streams import stop_if_output_is_closed
+from votesync_cli.verify.history import read_histories
+from votesync_cli.verify.unanswered import find_unanswered
 from votesync_cli.views.top.custom_writer import build_custom_who_result
 from votesync_cli.views.top.snapshot import ClusterSnapshot, RoundMeter, build_who_result
 from votesync_cli.views.top.watch import HISTORY_SECONDS, ClusterControls, take_cluster_snapshot
@@ -63,7 +71,7 @@ def who(global_options: GlobalOptions, timeout: TimeoutOption = 2.0) -> CommandR
     """Show which node may write now and which ones are waiting for their turn. The exit code is 1 if there is no leader.
 
     A turn takes about a millisecond, so this often shows the node that wrote last. Of nodes of your own, it shows which one has
-    printed ENTER and not yet LEAVE.
+    printed ENTER and not yet LEAVE. If the cluster hangs, it lists the unanswered messages and the nodes that have ended.
 
     Examples:
       votesync who
@@ -73,5 +81,15 @@ def who(global_options: GlobalOptions, timeout: TimeoutOption = 2.0) -> CommandR
             nodes = query_node_statuses(engine, project, timeout)
             if not any("holder" in (node.status or ()) for node in nodes):  # only nodes that are built on votesync's have turns
                 outputs = {node.node: last_lines(engine, project, node.service, _SEARCHED_LINES) for node in nodes}
-                return build_custom_who_result(project.name, nodes, outputs, time.time())
-        return build_who_result(take_cluster_snapshot(engine, project, history_seconds=3.0, timeout=timeout))
+                return _add_stall(build_custom_who_result(project.name, nodes, outputs, time.time()), engine, project)
+        result = build_who_result(take_cluster_snapshot(engine, project, history_seconds=3.0, timeout=timeout))
+        # With a leader, messages are answered, and the histories of a fast cluster take seconds to read.
+        return _add_stall(result, engine, project) if result.exit_code else result
+
+
+def _add_stall(result: CommandResult, engine: Engine, project: ComposeProject) -> CommandResult:
+    """Add the messages that have no answer, and the nodes that have ended, to the output of `who`."""
+    run_evidence = RunEvidence.from_project(project, engine)
+    histories = read_histories(files_in(run_evidence.history, "*.jsonl"))
+    notes = list(describe_stall(run_evidence, find_unanswered(histories, run_evidence.observed_at)))
+    return replace(result, page=[*result.page, *notes], rows=[{**row, "notes": notes} for row in result.rows])

@@ -15,13 +15,13 @@ from votesync_cli.cluster.project.same_entry import is_same_entry
 from votesync_cli.cluster.project.services import BUILT_IN, NodeKind
 from votesync_cli.verify.findings import EarlierBlockQuery, RuleResult, Violations, locate_block
 from votesync_cli.verify.history import Histories
-from votesync_cli.verify.promises import NEEDS_OF_CUSTOM_NODES, RULES
+from votesync_cli.verify.promises import RULES
 from votesync_cli.verify.reader import BlockBatch, FileEnd, Malformed, read_blocks
 from votesync_cli.verify.rules_copies import check_copies
 from votesync_cli.verify.rules_file import FramingChecker, RoundOrderChecker, SessionOrderChecker
 from votesync_cli.verify.rules_history import HistoryChecker
 from votesync_cli.verify.rules_journal import FileFacts, JournalChecker
-from votesync_cli.verify.rules_sections import PrintedSections, check_sections, choose_result, describe_sections
+from votesync_cli.verify.rules_sections import PrintedSections, check_sections, choose_result
 from votesync_cli.verify.rules_votes import VotesChecker
 from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, Verdict
 from votesync_cli.verify.vote_evidence import VoteIndex
@@ -82,6 +82,7 @@ class _Checker:
         if evidence.histories:
             self._histories = HistoryChecker(evidence.histories, allows_any_node=not evidence.node_kind.keeps_journals)
         self._votes = VotesChecker(evidence.votes) if evidence.votes else None
+        self._notes = list(evidence.notes)
 
     def run(
         self, size: int | None, progress: Callable[[int], None] | None, observers: Sequence[Callable[[BlockBatch], None]]
@@ -95,12 +96,9 @@ class _Checker:
             unchecked_bytes = extra_bytes
             self._check_framing_after(end)
         verdicts = self._make_verdicts(self._finish_rules(end, is_growing=extra_bytes > 0))
-        notes = self._evidence.notes
-        if self._evidence.sections is not None:
-            notes = (*describe_sections(self._evidence.sections, has_votes=self._votes is not None), *notes)
         if self._framing.has_zeros and self._evidence.journals and self._evidence.is_project:
             remedy = f"{format_command('up')} restores it from the journals"
-            notes = (*notes, f"The file contains zero bytes. If a power cut caused this, {remedy}.")
+            self._notes.append(f"The file contains zero bytes. If a power cut caused this, {remedy}.")
         return Report(
             file=str(self._path),
             size=end.size,
@@ -109,7 +107,7 @@ class _Checker:
             sessions=self._sessions.session_count,
             seconds=time.monotonic() - started,
             verdicts=verdicts,
-            notes=notes,
+            notes=tuple(self._notes),
             unchecked_bytes=unchecked_bytes,
             last_round=self._votes.last_round if self._votes else 0,
             repairs=self._evidence.votes.list_file_repairs() if self._evidence.votes else (),
@@ -128,6 +126,8 @@ class _Checker:
                     consume(item)
             elif isinstance(item, Malformed):
                 self._framing.add_malformed(item)
+                if self._histories:
+                    self._histories.add_unreadable(item.all_lines or item.text)
             else:
                 end = item
         return end
@@ -154,6 +154,8 @@ class _Checker:
         results.append(self._framing.check_end(end, is_growing=is_growing, recorded_size=recorded_size, can_repair=can_repair))
         if histories := self._histories:
             results += histories.finish()
+            if histories.reworded:
+                self._framing.reject_free_form()
             results.append(self._sessions.finish(histories.swaps, histories.recorded_sessions(), histories.disputed_sessions()))
         else:
             results.append(self._sessions.finish(Violations(), ()))
@@ -172,8 +174,10 @@ class _Checker:
     def _finish_rules_of_nodes(self) -> list[RuleResult]:
         """Return the results of `majority` and `one-writer`, as far as the nodes have logged votes or printed sections."""
         results = {result.rule: result for result in self._votes.finish()} if self._votes else {}
-        if self._evidence.sections is not None:
-            by_sections = check_sections(self._evidence.sections, self._framing.blocks)
+        if (printed := self._evidence.sections) is not None:
+            by_sections, note = check_sections(printed, self._framing, self._evidence.histories)
+            if note and (printed.sections or self._votes is None):  # nodes that log their votes need not print any
+                self._notes.insert(0, note)
             results["one-writer"] = choose_result(results.get("one-writer"), by_sections)
         return list(results.values())
 
@@ -192,10 +196,10 @@ class _Checker:
     def _make_verdicts(self, results: Sequence[RuleResult]) -> tuple[Verdict, ...]:
         """Return the verdicts in the order of `RULES`. A rule without a result is NOT CHECKED."""
         verdicts = {}
-        needs = {} if self._evidence.node_kind.logs_votes else NEEDS_OF_CUSTOM_NODES
         for name, rule in RULES.items():
-            if name != "copies":  # that rule is listed only if there are copies
-                verdicts[name] = Verdict(name, Status.NOT_CHECKED, "", needs.get(name, rule.needs))
+            custom_needs = "" if self._evidence.node_kind.logs_votes else rule.needs_of_custom_nodes
+            if rule.is_always_listed or any(result.rule == name for result in results):
+                verdicts[name] = Verdict(name, Status.NOT_CHECKED, "", custom_needs or rule.needs)
         for result in results:
             verdicts[result.rule] = self._make_verdict(result)
         return tuple(verdicts.values())

@@ -17,13 +17,14 @@ from votesync_cli.cluster.project.node_source import LINE_FORM_FILE, SourceEdits
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.diagnosis import MAX_FILE_BYTES, diagnose
 from votesync_cli.verify.findings import locate_block
+from votesync_cli.verify.promises import RULES
 from votesync_cli.verify.reader import BlockBatch, read_blocks
 from votesync_cli.verify.rules_journal import FileFacts, JournalChecker
 from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, Verdict
+from votesync_cli.verify.wording import NEEDS_KNOWN_FORM
 
-_NEEDS_KNOWN_FORM = "lines in the form that votesync's nodes write"
-_MESSAGE_RULES = frozenset({"no-loss", "no-invention", "majority"})  # may fail only because the messages cannot be read
-_ROUND_RULES = frozenset({"order", "complete", "majority", "agreement"})  # the same if the end of a round cannot be found
+_MESSAGE_RULES = frozenset(name for name, rule in RULES.items() if rule.reads_messages)
+_ROUND_RULES = frozenset(name for name, rule in RULES.items() if rule.reads_rounds)
 
 
 class _Messages(NamedTuple):
@@ -69,10 +70,10 @@ def withdraw_form_failures(report: Report, path: Path, evidence: Evidence, edits
         return report
     verdicts = {verdict.rule: verdict for verdict in report.verdicts}
     for rule in withdrawn & _name_failed(report):
-        verdicts[rule] = Verdict(rule, Status.NOT_CHECKED, "", _NEEDS_KNOWN_FORM)
+        verdicts[rule] = Verdict(rule, Status.NOT_CHECKED, "", NEEDS_KNOWN_FORM)
     if other_messages and other_messages.example and "framing" not in _name_failed(report):
         verdicts["framing"] = _fail_framing(other_messages.example)
-    effect = ", so their messages cannot be checked" if "no-loss" in withdrawn else ""
+    effect = ", so their messages cannot be checked" if verdicts["no-loss"].needs == NEEDS_KNOWN_FORM else ""
     cause = edits.describe() if edits.files else "The journals have the same lines, so nodes with an edited source wrote them."
     return _add_note(replace(report, verdicts=tuple(verdicts.values())), f"The lines have another form{effect}. {cause}")
 

@@ -129,7 +129,7 @@ class SessionHistory:
         self._last_seq_at_done: int | None = None
         self._batch_start = first  # the highest `from` of any `begin`
         self._last_begin_ts = 0.0  # Unix seconds; distinguishes a new batch from an old `begin` that was read twice
-        self._last_done_ts = 0.0
+        self.done_at = 0.0  # when its client last finished, in Unix seconds
         self._clock = NO_CLOCK
         self._section: Section | None = None
         self._section_start = 0  # the messages from this index on were invoked in the current section
@@ -150,7 +150,7 @@ class SessionHistory:
     @property
     def may_continue(self) -> bool:
         """Whether its client may have sent more after the last recorded message."""
-        if self._last_seq_at_done is None or self._last_begin_ts > self._last_done_ts > 0:
+        if self._last_seq_at_done is None or self._last_begin_ts > self.done_at > 0:
             return True
         return max(self._batch_start - 1, self.last, self.highest_acked) > self._last_seq_at_done
 
@@ -198,6 +198,12 @@ class SessionHistory:
                     indexes.append(index)
         return by_content
 
+    def sent_at(self, index: int) -> int | None:
+        """Return when a message was first sent, in Unix microseconds, if a `begin` before it has a Unix time."""
+        zeros = [zero.microseconds for first_index, zero in self.clock_zeros if first_index <= index]
+        moment = zeros[-1] + self.invoked[index] if zeros else 0
+        return moment if 10**15 < moment < 10**16 else None
+
     def was_acked(self, index: int) -> bool:
         """Return True if the client was told that the message is in the file."""
         return self.acked[index] != NEVER
@@ -231,7 +237,7 @@ class SessionHistory:
         """Record that the client sent no more than the known messages, unless lines are missing after the last one."""
         if self._section is not None and (self._section.clock != NO_CLOCK or self._is_in_section(len(self) - 1)):
             self._last_seq_at_done = self.last
-            self._last_done_ts = max(self._last_done_ts, ts)
+            self.done_at = max(self.done_at, ts)
 
     def on_invoke(self, event: _Invoke) -> None:
         """Record that a message was sent. Its number may have been used before, for the same message or another one."""

@@ -106,6 +106,7 @@ class Malformed:
     text: bytes
     reason: str
     count: int = 1
+    all_lines: bytes = b""  # if there are several
 
 
 @dataclass(frozen=True, slots=True)
@@ -232,7 +233,7 @@ class _Scanner:
         lines = chunk.split(b"\n")
         del lines[-1]  # chunks end with a newline
         if self._header is None and b"Container " not in chunk and _SEPARATOR_LINE not in chunk and b"Mensagem:" not in chunk:
-            yield Malformed(self.line, lines[0][:_QUOTED_BYTES], "not a block and not a separator", len(lines))
+            yield Malformed(self.line, lines[0][:_QUOTED_BYTES], "not a block and not a separator", len(lines), chunk)
             self.line += len(lines)
             self.offset += len(chunk)
             return

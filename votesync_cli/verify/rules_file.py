@@ -39,6 +39,10 @@ class FramingChecker:
         self.blocks = 0
         self.rounds = 0
         self._free_form_blocks = 0
+        self._first_free_form: Place | None = None
+        self.first_message: tuple[bytes, bytes, bytes] | None = (
+            None  # the session, time and text of the first one that has them
+        )
         self.has_zeros = False
         self._last: BlockBatch | None = None
 
@@ -49,6 +53,18 @@ class FramingChecker:
         self.rounds += len(batch.round_starts)
         if not batch.is_uniform:
             self._free_form_blocks += batch.times.count(b"")
+            if self._first_free_form is None and b"" in batch.times:
+                self._first_free_form = locate_block(batch, batch.times.index(b""))
+        if self.first_message is None:
+            self.first_message = next(
+                (row for row in zip(batch.sessions, batch.times, batch.texts, strict=True) if row[0]), None
+            )
+
+    def reject_free_form(self) -> None:
+        """Count the blocks without a session and a time as violations. Only clients of the text protocol may send such."""
+        if block := self._first_free_form:
+            what = f"line {block.line + 1} lacks `client <session> time: <microseconds> - message: <text>`"
+            self.findings.add(what, block, count=self._free_form_blocks, hint=EXPECTED_FORM)
 
     def add_malformed(self, malformed: Malformed) -> None:
         """Record malformed lines as violations."""

@@ -6,6 +6,7 @@ sessions is checked at once; otherwise each block is looked up.
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from itertools import accumulate
 from operator import le
@@ -25,8 +26,10 @@ from votesync_cli.verify.history import NEVER, NO_CLOCK, Histories, MessageConte
 from votesync_cli.verify.matching import UNSEEN, Match, MatchKind, SessionMatcher
 from votesync_cli.verify.reader import BlockBatch
 from votesync_cli.verify.verdict import Coverage, Place
+from votesync_cli.verify.wording import NEEDS_KNOWN_FORM
 
 _MAX_QUOTED_CHARS = 60  # of a message in a sentence
+_MAX_UNREADABLE_BYTES = 8 * 1024 * 1024  # are searched for messages
 _NEEDS_COMMON_CLOCK = "two histories from the same machine and the same `boot`, because other clocks cannot be compared"
 _NEEDS_ALL_LINES = "histories without missing lines"
 
@@ -65,6 +68,8 @@ class HistoryChecker:
         self._blocks = 0
         self._untimed = 0  # recorded blocks whose clock is unknown
         self._unknown_node = 0  # recorded blocks that name a node which their client may have used without a record
+        self._unreadable = bytearray()  # the lines that name no session
+        self.reworded = 0  # acknowledged messages that are only in those lines
         self.swaps = Violations()
         self._losses = Violations()
         self._duplicates = Violations()
@@ -77,6 +82,11 @@ class HistoryChecker:
         if not (batch.is_uniform and self._feed_fast(batch)):
             for block in range(len(batch)):
                 self._feed_block(batch, block)
+
+    def add_unreadable(self, lines: bytes) -> None:
+        """Keep lines that are no message of a session. A message that one of them has in other words is not lost."""
+        if len(self._unreadable) < _MAX_UNREADABLE_BYTES:
+            self._unreadable += lines + b"\n"
 
     # --- in bulk ---
 
@@ -125,6 +135,8 @@ class HistoryChecker:
         name = batch.sessions[block]
         session = self._sessions.get(name)
         if session is None:
+            if not name:
+                self.add_unreadable(batch.body_of(block))
             self._uncovered[name] += 1
             return
         history = session.history
@@ -243,8 +255,13 @@ class HistoryChecker:
             real_time_needs = _NEEDS_COMMON_CLOCK
         invention_detail = f"{plural(recorded, 'block')} found in the histories of {sessions}"
         invention_coverage = Coverage(recorded - self._unknown_node, self._blocks, "message")
+        no_loss = RuleResult(
+            "no-loss", f"{plural(acked, 'acknowledged message')} from {sessions}", self._losses, coverage, needs
+        )
+        if self.reworded:
+            no_loss = no_loss._replace(coverage=Coverage(recorded, recorded + self.reworded, "message"), needs=NEEDS_KNOWN_FORM)
         return (
-            RuleResult("no-loss", f"{plural(acked, 'acknowledged message')} from {sessions}", self._losses, coverage, needs),
+            no_loss,
             RuleResult("no-duplicate", f"{plural(recorded, 'message')} from {sessions}", self._duplicates, coverage, needs),
             RuleResult("no-invention", invention_detail, self._inventions, invention_coverage, needs_for_details),
             RuleResult("real-time", real_time_detail, self._real_time_violations, real_time_coverage, real_time_needs),
@@ -260,19 +277,32 @@ class HistoryChecker:
     def _find_losses(self, session: SessionMatcher) -> None:
         """Record each acknowledged message of a session that is not in the file."""
         history = session.history
-        losses_before = self._losses.count
+        missing_before = self._losses.count + self.reworded
+        position = 0  # in the unreadable lines, which have the messages of a session in their order
         index = -1
         while (index := session.seen.find(UNSEEN, index + 1)) >= 0:
             if not history.proofs[index] or index in history.late:
+                continue
+            position = self._find_unreadable(history.acknowledged(index), position)
+            if position >= 0:
+                self.reworded += 1
                 continue
             substitute = self._substitutes.get((history.name, index))
             self._add_loss(history, index, history.acknowledged(index), substitute)
             if substitute is not None and substitute.kind is MatchKind.UNKNOWN and not session.has_complete_history:
                 self._add_invention(history, index, substitute.place)
                 self._disputed[history.name] += 1
-        if self._losses.count == losses_before and session.blocks < session.count_required_blocks():
+        if self._losses.count + self.reworded == missing_before and session.blocks < session.count_required_blocks():
             what = f"message {history.highest_acked} of session {printable_text(history.name)} was acknowledged"
             self._losses.add(f"{what}, but the file has only {plural(session.blocks, 'message')} of that session")
+
+    def _find_unreadable(self, sent: MessageContent, start: int) -> int:
+        """Return where the next unreadable line has the time and then the text of a message. -1 means nowhere."""
+        if start < 0 or not self._unreadable:
+            return -1
+        pattern = re.compile(rb"(?<!\d)%d(?!\d).*%b" % (sent.time, re.escape(sent.text[:_MAX_QUOTED_CHARS])))
+        match = pattern.search(self._unreadable, start)
+        return match.end() if match else -1
 
     def _add_loss(self, history: SessionHistory, index: int, sent: MessageContent, substitute: _Substitute | None) -> None:
         if self._losses.count:  # only the first violation is shown

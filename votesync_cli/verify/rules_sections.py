@@ -1,52 +1,97 @@
-"""`one-writer` for nodes that print ENTER and LEAVE: no two of them are in their critical sections at once.
-
-The overlaps are found by the rule that `grade` and the displays use, in `evidence/votelog/sections`.
-"""
+"""`one-writer` for nodes that print ENTER and LEAVE: no two of them are in their critical sections at once."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Sequence
+from datetime import datetime
+from math import inf
 from typing import NamedTuple
 
 from votesync_cli.result import plural
-from votesync_cli.verify.findings import RuleResult, Violations
-from votesync_cli.verify.verdict import Counterexample, Coverage
+from votesync_cli.verify.findings import RuleResult, Violations, parse_number, printable_text
+from votesync_cli.verify.history import Histories
+from votesync_cli.verify.rules_file import FramingChecker
+from votesync_cli.verify.sections import CriticalSection, Marker, Overlap, find_overlaps, parse_unix_time
+from votesync_cli.verify.verdict import Coverage, Place
+
+_OVERLAP_HINT = "A node may print ENTER only after it has got the permission, and has to print LEAVE before it passes that on."
 
 
 class PrintedSections(NamedTuple):
-    """How many critical sections the nodes printed, and how many of them began while another node was in its own.
+    """The critical sections that the nodes printed, and their markers, both in the order of time.
 
     `obstacle` says why the sections cannot show that there was no overlap. It is empty if they can.
     """
 
-    total: int = 0
-    overlaps: int = 0
-    first_overlap: Counterexample | None = None
+    sections: Sequence[CriticalSection] = ()
+    markers: Sequence[Marker] = ()
     obstacle: str = ""
 
 
-def check_sections(sections: PrintedSections, blocks: int) -> RuleResult:
-    """Return the result of `one-writer` for a file of so many blocks.
+def check_sections(printed: PrintedSections, file: FramingChecker, histories: Histories | None) -> tuple[RuleResult, str]:
+    """Return the result of `one-writer` for a file that has been read, and a note if it is no failure.
 
+    Nodes keep their logs when a file is deleted, so only the overlaps since this file began are violations.
     A section does not say what was written in it. Each one counts for one message, so that lost output never gives a PASS.
     """
+    total = len(printed.sections)
+    overlaps = find_overlaps(printed.sections)
+    file_start = _find_file_start(file, histories) if overlaps else None
+    since = file_start or _count_back(printed.sections, file)
     findings = Violations()
-    if overlap := sections.first_overlap:
-        findings.add(overlap.what, *overlap.places, count=sections.overlaps, hint=overlap.hint)
-    coverage = Coverage(0 if sections.obstacle else min(sections.total, blocks), blocks, "message")
-    detail = plural(sections.total, "critical section") if sections.total else ""
-    needs = "an ENTER and a LEAVE line for each message"
-    return RuleResult("one-writer", detail, findings, coverage, needs)
+    obstacle = printed.obstacle
+    if own := [overlap for overlap in overlaps if overlap.intruder.start >= since]:
+        findings.add(_describe_overlap(own[0]), *_quote_markers(own[0], printed.markers), count=len(own), hint=_OVERLAP_HINT)
+    elif overlaps:
+        reason = "that was before its first message was sent"
+        if file_start is None:
+            reason = "neither a client's history nor a Unix timestamp says when its first message was sent"
+        obstacle = f"{_describe_overlap(overlaps[-1])}, but it cannot be told whether that concerns this file: {reason}"
+    coverage = Coverage(0 if obstacle else min(total, file.blocks), file.blocks, "message")
+    detail = plural(total, "critical section") if total else ""
+    result = RuleResult("one-writer", detail, findings, coverage, "an ENTER and a LEAVE line for each message")
+    if findings.count:
+        return result, ""
+    if obstacle:
+        return result, f"Mutual exclusion was not checked: {obstacle}."
+    return result, f"No two nodes were in the critical section at once ({plural(total, 'section')})."
 
 
-def describe_sections(sections: PrintedSections, *, has_votes: bool) -> Iterator[str]:
-    """Yield what the sections show if none overlap. Nodes that log their votes need not print any."""
-    if sections.overlaps:
-        return
-    if not sections.obstacle:
-        yield f"No two nodes were in the critical section at once ({plural(sections.total, 'section')})."
-    elif sections.total or not has_votes:
-        yield f"Mutual exclusion was not checked: {sections.obstacle}."
+def _find_file_start(file: FramingChecker, histories: Histories | None) -> int | None:
+    """Return when the first message was sent, in Unix microseconds, if its client's history or its own timestamp says so."""
+    if file.first_message is None:
+        return None
+    session, timestamp, text = file.first_message
+    history = histories.sessions.get(session) if histories else None
+    if history and (indexes := history.find(parse_number(timestamp) or 0, text)):
+        # A number that was sent twice may have been used for two files, and the history has only its first time.
+        is_sent_once = all(resend.first > history.first + max(indexes) for resend in history.resends)
+        if is_sent_once and (sent_at := history.sent_at(max(indexes))):
+            return sent_at
+    unix_time = parse_unix_time(timestamp.decode())
+    return unix_time[0] if unix_time else None
+
+
+def _count_back(sections: Sequence[CriticalSection], file: FramingChecker) -> float:
+    """Return the time from which the sections are about a file, judged by its content.
+
+    With one section for each message, none is left for another file. Otherwise, each round took one of the last sections.
+    """
+    count = file.blocks if file.blocks == len(sections) else file.rounds
+    return min((section.start for section in sections[::-1][:count]), default=inf)
+
+
+def _describe_overlap(overlap: Overlap) -> str:
+    moment = datetime.fromtimestamp(overlap.intruder.start / 1e6).astimezone()
+    return f"at {moment:%H:%M:%S}, {overlap.text}"
+
+
+def _quote_markers(overlap: Overlap, markers: Sequence[Marker]) -> list[Place]:
+    """Return the ENTER and LEAVE lines of both sections as they were printed, in the order of time."""
+    wanted = {(section.start, "ENTER", section.node) for section in overlap}
+    wanted |= {(section.end, "LEAVE", section.node) for section in overlap if section.has_left}
+    lines = {marker[:3]: marker.line.strip().encode(errors="replace") for marker in markers if marker[:3] in wanted}
+    return [Place(0, printable_text(line), f"node {node}") for (_, _, node), line in lines.items()]
 
 
 def choose_result(by_votes: RuleResult | None, by_sections: RuleResult) -> RuleResult:

@@ -37,18 +37,24 @@ def summarize(rows: Sequence[Row]) -> Summary | None:
 def describe_report(rows: Sequence[Row], file: str) -> str:
     """Return one sentence about `file` that says which rules it passes or violates, and how much was checked."""
     total = next(row for row in rows if "verdict" in row)
-    rules = [row for row in rows if "rule" in row]
+    text = _describe_rules([row for row in rows if "rule" in row], total, file)
+    if unanswered := total.get("unanswered"):
+        text += f"; {plural(unanswered, 'message')} {'has' if unanswered == 1 else 'have'} no answer"
+    return f"{text}."
+
+
+def _describe_rules(rules: Sequence[Row], total: Row, file: str) -> str:
     failed = [row for row in rules if row.get("status") == "FAIL"]
     counts = f"{plural(total.get('blocks', 0), 'block')} in {plural(total.get('rounds', 0), 'round')}"
     if failed:
-        return f"{_describe_failure(failed, file)} ({counts})."
+        return f"{_describe_failure(failed, file)} ({counts})"
     unchecked_bytes = total.get("unchecked_bytes", 0)
     if unchecked_bytes:
         start = f"The first {total['size']:,} bytes of {file} pass {_describe_passed(rules)} ({counts})"
-        return f"{start}; the evidence does not cover the {plural(unchecked_bytes, 'byte')} after them."
+        return f"{start}; the evidence does not cover the {plural(unchecked_bytes, 'byte')} after them"
     if total.get("size") == 0:
-        return f"{file} is empty, so there is nothing to check."
-    return f"{file} passes {_describe_passed(rules)} ({counts})."
+        return f"{file} is empty, so there is nothing to check"
+    return f"{file} passes {_describe_passed(rules)} ({counts})"
 
 
 def _describe_failure(failed: Sequence[Row], file: str) -> str:

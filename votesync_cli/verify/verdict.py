@@ -213,6 +213,8 @@ class Report:
         diagnoses: The causes of a failure that the journals prove.
         advice: How to get the decided file back after a failure.
         last_round: The number that the nodes gave the last of the `rounds`; 0 if it is not known.
+        unanswered: How many messages have no answer. They break no rule, but the run has not finished.
+        stall: Sentences about those messages, and about the nodes that have ended.
     """
 
     file: str
@@ -229,6 +231,8 @@ class Report:
     diagnoses: tuple[Diagnosis, ...] = ()
     advice: str = ""
     last_round: int = 0
+    unanswered: int = 0
+    stall: tuple[str, ...] = ()
 
     @property
     def failed(self) -> tuple[Verdict, ...]:
@@ -275,13 +279,15 @@ class Report:
     def page(self) -> tuple[PagePart, ...]:
         """The text output: the rules, what they mean or why they fail, the repairs, and the closing sentence."""
         if self.is_empty:
-            return (self.sentence,)
+            return (*self.stall, self.sentence)
         rows = [_make_row(verdict) for verdict in self.verdicts]
-        parts = [*describe_failure(rows), *_describe_causes(self)] if self.failed else [*describe_success(rows)]
+        parts = (
+            [*describe_failure(rows), *_describe_causes(self)] if self.failed else [*describe_success(rows, self.unanswered)]
+        )
         parts.extend(_describe_repairs(self))
         if self.last_round > self.rounds and not self.failed:
             parts.append(f"The last round is number {self.last_round:,}: rounds without messages are not in the file.")
-        parts.extend(self.notes)
+        parts.extend((*self.notes, *self.stall))
         if self.exit_code == 3:
             parts.append(STRICT_HINT)
         parts.append(self.sentence)
@@ -313,11 +319,11 @@ class Report:
             yield verdict.to_json()
         yield {
             "verdict": {0: "PASS", 1: "FAIL", 3: "INCONCLUSIVE"}[self.exit_code],
-            **pick_attributes(self, "file", "size", "blocks", "rounds", "sessions", "unchecked_bytes"),
+            **pick_attributes(self, "file", "size", "blocks", "rounds", "sessions", "unchecked_bytes", "unanswered"),
             "seconds": round(self.seconds, 3),
             "failed": [verdict.rule for verdict in self.failed],
             "not_checked": [verdict.rule for verdict in self.unchecked],
-            "notes": list(self.notes),
+            "notes": [*self.notes, *self.stall],
             "causes": [pick_attributes(diagnosis, "cause", "what", "line", "file") for diagnosis in self.causes],
             "repairs": [pick_attributes(repair, "ts", "node", "start", "end", "kept") for repair in self.repairs],
         }

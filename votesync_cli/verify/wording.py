@@ -10,6 +10,7 @@ from votesync_cli.result import PagePart, Table
 from votesync_cli.verify.promises import RULES
 
 NEEDS_INTACT_FILE = "an undamaged file"  # instead of evidence, if that is not what a rule lacks
+NEEDS_KNOWN_FORM = "lines in the form that votesync's nodes write"
 _COLUMNS = ("rule", "verdict", "detail")
 _DETAIL_WIDTH = 52  # what the other columns leave of 80
 
@@ -27,11 +28,11 @@ class RuleRow(NamedTuple):
     found_by: str
 
 
-def describe_success(rows: Sequence[RuleRow]) -> Iterator[PagePart]:
+def describe_success(rows: Sequence[RuleRow], unanswered: int) -> Iterator[PagePart]:
     """Yield a row for each rule, what has been shown in a few sentences, and the evidence that is missing for the rest."""
     yield Table(_COLUMNS, tuple((row.rule, row.status, _describe_rule(row)) for row in rows))
     yield ""
-    yield from _describe_findings(rows)
+    yield from _describe_findings(rows, unanswered)
     rules_by_needs = defaultdict[str, list[str]](list)
     for row in rows:
         if row.status != "NOT CHECKED":
@@ -61,12 +62,12 @@ def _describe_rule(row: RuleRow) -> str:
     return needs if len(needs) <= _DETAIL_WIDTH else "needs more evidence, see below"
 
 
-def _describe_findings(rows: Sequence[RuleRow]) -> Iterator[str]:
+def _describe_findings(rows: Sequence[RuleRow], unanswered: int) -> Iterator[str]:
     """Yield what a user wants to know about the messages, the order and the votes, each as far as it was checked."""
     passed = {row.rule for row in rows if row.status == "PASS"}
     partly = {row.rule: row.checked_part for row in rows if row.checked_part}
     if {"no-loss", "no-duplicate"} <= passed:
-        yield "Every message is in the file exactly once."
+        yield f"Every {'acknowledged ' if unanswered else ''}message is in the file exactly once."
     elif "no-duplicate" in partly:
         yield f"The {partly['no-duplicate']} that could be checked are in the file exactly once."
     if "order" in passed:

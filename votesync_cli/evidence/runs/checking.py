@@ -6,6 +6,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import chain
 from pathlib import Path
 
@@ -14,24 +15,25 @@ import msgspec
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL
 from votesync_cli.cluster.project.node_source import SourceEdits
 from votesync_cli.cluster.project.recovery import recovery_notes
-from votesync_cli.errors import VotesyncError
+from votesync_cli.errors import Inconclusive, VotesyncError
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.evidence import ROUND_END_WAIT_SECONDS, RunEvidence
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.runs.logs import ClusterLogs
 from votesync_cli.evidence.runs.sections import read_printed_sections
+from votesync_cli.evidence.runs.stall import describe_stall
 from votesync_cli.evidence.runs.verdicts import Row, RunVerdict
 from votesync_cli.result import plural
 from votesync_cli.verify.check import Evidence, check, check_missing
 from votesync_cli.verify.edited_source import withdraw_form_failures
 from votesync_cli.verify.history import read_histories
 from votesync_cli.verify.own_votes import select_own_votes
+from votesync_cli.verify.promises import RULES, VOTES
 from votesync_cli.verify.reader import BlockBatch
 from votesync_cli.verify.rules_journal import FileFacts, JournalChecker, find_journal_dirs
+from votesync_cli.verify.unanswered import drop_written, find_unanswered
 from votesync_cli.verify.verdict import Report, Status, Verdict, diagnose_violations
 from votesync_cli.verify.vote_evidence import VoteIndex, load_votes
-
-_VOTE_RULES = ("one-writer", "majority")
 
 
 def check_file(
@@ -55,14 +57,20 @@ def check_with_own_votes(
 
     If the vote logs show a violation, they are read again, to check the file without the lines of another history.
     """
-    report = _check_once(run_evidence, evidence, progress, observers)
-    own_evidence = _drop_other_histories(run_evidence, evidence, report)
-    if own_evidence is None:
-        return report, evidence
-    own_report = _check_once(run_evidence, own_evidence, None, ())
-    if _count_vote_violations(own_report) == _count_vote_violations(report):
-        return report, evidence
-    return own_report, own_evidence
+    unanswered = find_unanswered(evidence.histories, run_evidence.observed_at)
+    absent = {message.block for message in unanswered if message.is_given_up}
+    try:
+        report = _check_once(run_evidence, evidence, progress, [*observers, partial(drop_written, absent)])
+    except Inconclusive as error:  # the nodes may hang before they have written anything
+        raise Inconclusive(" ".join((error.message, *describe_stall(run_evidence, unanswered))), error.hint) from error
+    if own_evidence := _drop_other_histories(run_evidence, evidence, report):
+        own_report = _check_once(run_evidence, own_evidence, None, ())
+        if _count_vote_violations(own_report) != _count_vote_violations(report):
+            report = own_report
+            evidence = own_evidence
+    # A message that was written after its client had given up keeps nobody waiting.
+    unanswered = [message for message in unanswered if not message.is_given_up or message.block in absent]
+    return replace(report, unanswered=len(unanswered), stall=tuple(describe_stall(run_evidence, unanswered))), evidence
 
 
 def _check_once(
@@ -110,7 +118,7 @@ def _parse_failure(row: Row) -> Verdict:
 
 
 def _count_vote_violations(report: Report) -> int:
-    return sum(verdict.violations for verdict in report.verdicts if verdict.rule in _VOTE_RULES)
+    return sum(verdict.violations for verdict in report.verdicts if RULES[verdict.rule].needs == VOTES)
 
 
 def _drop_other_histories(run_evidence: RunEvidence, evidence: Evidence, report: Report) -> Evidence | None:

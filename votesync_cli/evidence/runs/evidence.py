@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import chain, takewhile
@@ -32,7 +33,7 @@ from votesync_cli.evidence.runs.earlier_runs import (
     read_vote_logs,
 )
 from votesync_cli.evidence.runs.extent import file_size, files_in, measure_extent
-from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles, read_file_lines
+from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles, list_exit_codes, read_file_lines
 from votesync_cli.evidence.runs.lost_votes import explain_lost_votes
 from votesync_cli.evidence.runs.sharing import unshare_files
 from votesync_cli.evidence.runs.verdicts import RunVerdict, hash_checked_bytes, read_verdict, write_verdict
@@ -137,6 +138,8 @@ class RunEvidence:
     run: store.Run | None = None
     directory: Path | None = None  # of a recorded run
     is_live: bool = False
+    observed_at: float | None = None  # when the evidence was found or recorded, in Unix seconds
+    exit_codes: Mapping[int, int | None] = field(default_factory=dict)  # of the nodes that had ended by then
     is_original: bool = False  # the file is the one that all nodes write, and not a copy of it
     notes: list[str] = field(default_factory=list)  # where evidence comes from, and what was not recorded
     problems: list[str] = field(default_factory=list)  # what the engine could not deliver
@@ -188,6 +191,8 @@ class RunEvidence:
             copy_paths = {node: store.node_copy_path(directory, node) for node in run.copies}
             found.copies = {node: path if path.exists() else file for node, path in copy_paths.items()}
             found.copy_sizes = run.copies
+            found.observed_at = run.kept.timestamp() if run.kept else None
+            found.exit_codes = run.exit_codes
             found.notes = [f"Not recorded: {what}." for what in run.missing]
         return found
 
@@ -211,6 +216,7 @@ class RunEvidence:
             data_dirs = []
         file = file or relative_to_cwd(extent.file)
         found = cls(project.name, file, extent.size, history, extent.histories, overrides, data_dirs=data_dirs, is_live=True)
+        found.observed_at = time.time()
         found.node_kind = project.node_kind
         found.run = store.current_run(project)
         found.problems = list(extent.problems)
@@ -227,6 +233,7 @@ class RunEvidence:
         except VotesyncError as error:
             self.problems.append(f"No vote logs: {error.message}")
         cluster_exists = cluster is not None and bool(cluster.nodes)
+        self.exit_codes = list_exit_codes(cluster.nodes if cluster else ())
         kept_logs = [] if cluster_exists else list_kept_logs(project)
         self.logs = LogFiles(kept_logs) if kept_logs or cluster is None else cluster
         self.earlier_runs = find_project_history(project, self.file, cluster_exists=cluster_exists)

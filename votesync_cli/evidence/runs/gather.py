@@ -26,6 +26,7 @@ from votesync_cli.cluster.project.spec import node_service_name
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.extent import measure_extent
+from votesync_cli.evidence.runs.logs import list_exit_codes
 from votesync_cli.evidence.runs.printed import read_printed_records
 from votesync_cli.evidence.runs.store import Run
 from votesync_cli.evidence.votelog.blocks import LineCounter
@@ -123,6 +124,7 @@ def gather_evidence(engine: Engine, project: ComposeProject, run: Run, stage: Pa
         nodes=max(run.nodes, node_count),  # the cluster may have grown since it was opened
         node_names=project.name_recorded_nodes() or run.node_names,
         node_kind=project.node_kind.name if project.nodes else run.node_kind,
+        exit_codes=list_exit_codes(services),
         histories={path.name: length for path, length in histories.items()},
         size=size,
         messages=count.counts[BLOCK_START] if is_copied else None,

@@ -9,7 +9,7 @@ from pathlib import Path
 from node_runtime import platform
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.advice import format_command, format_command_line, quote_word
-from votesync_cli.cluster.engines.context import compose_sources
+from votesync_cli.cluster.engines.context import compose_sources, open_engine
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.file import authorship, read_project_name, read_text
 from votesync_cli.cluster.project.compose.sources import FILE_NAMES, ComposeSources, find_sources
@@ -27,11 +27,17 @@ from votesync_cli.progress import print_progress
 
 
 def find_evidence_source(
-    global_options: GlobalOptions, run: Path | None, file: Path | None = None, *, needs_votes: bool = True
+    global_options: GlobalOptions,
+    run: Path | None,
+    file: Path | None = None,
+    *,
+    needs_votes: bool = True,
+    gives_verdict: bool = False,
 ) -> EvidenceSource:
     """Return the run or the file that was named, or else the project.
 
     With `needs_votes`, the project's last run is returned if its cluster is gone. Without it, no compose file is required.
+    A command that `gives_verdict` gets that run only if it has the project's file.
     Raises: VotesyncError.
     """
     if run is not None and (directory := resolve_run_directory(run)):
@@ -53,7 +59,6 @@ def find_evidence_source(
         return StandaloneFile(read_project_name(sources, global_options.project), usual_file)
     try:
         project = load_project(sources, global_options.project)
-        _require_shared_dir(project)
     except UsageError as error:
         if needs_votes or not usual_file.is_file() or not _is_unrelated_to_votesync(sources.main):
             raise
@@ -61,10 +66,26 @@ def find_evidence_source(
         if isinstance(error, NoNodeService):
             note = f"No service of {sources.main.name} has ID and PEERS, so none is a node, and no node's output was read."
         return StandaloneFile(read_project_name(sources, global_options.project), usual_file, (note,))
-    if needs_votes and (runs := store.runs_of_removed_cluster(project)):
-        print_progress(f"The cluster no longer exists. Reading its recorded run {runs[-1].name}.")
-        return relative_to_cwd(runs[-1].path)
-    return project
+    if problem := _find_missing_shared_dir(project):
+        if needs_votes or not usual_file.is_file() or not _may_write(project, usual_file):
+            raise problem
+        return StandaloneFile(project.name, usual_file, (f"No node's output was read. {problem.message}",))
+    runs = store.runs_of_removed_cluster(project) if needs_votes else []
+    if not runs or _has_nodes(global_options, project):  # no run is open if Compose has started them
+        return project
+    is_same_file = store.has_recorded(runs[-1], project.output)
+    if gives_verdict and not is_same_file:
+        return project
+    remark = "" if is_same_file else f", whose {OUTPUT_FILE} differs from the current one"
+    print_progress(f"The cluster no longer exists. Reading its recorded run {runs[-1].name}{remark}.")
+    return relative_to_cwd(runs[-1].path)
+
+
+def _has_nodes(global_options: GlobalOptions, project: ComposeProject) -> bool:
+    """Return whether nodes of the project are known to exist. A recorded run can be read without any engine."""
+    with contextlib.suppress(VotesyncError), open_engine(global_options, project) as engine:
+        return any(service.role == "node" for service in engine.observe(project))
+    return False
 
 
 def _is_unrelated_to_votesync(path: Path) -> bool:
@@ -83,17 +104,23 @@ def _is_unrelated_to_votesync(path: Path) -> bool:
     return not is_generated and PACKAGE not in text and bool(source.data.get("services") or "include" in source.data)
 
 
-def _require_shared_dir(project: ComposeProject) -> None:
-    """Make sure that the nodes see the directory of the project's shared file, which a hand-written file may mount anywhere.
-
-    Raises: UsageError.
-    """
+def _find_missing_shared_dir(project: ComposeProject) -> UsageError | None:
+    """Return the error for nodes that do not mount the directory of the shared file, as a hand-written file may have it."""
     node = project.nodes[0]
-    if node.shared_dir is None and not any(is_same_entry(mount.source, project.shared_dir) for mount in node.volumes):
-        raise UsageError(
-            f"The shared file of {node.name} is in no directory of this machine.",
-            f"Mount one at its SHARED_DIR under `volumes`, such as ./{SHARED_DIR_NAME}:/shared.",
-        )
+    if node.shared_dir is not None or any(is_same_entry(mount.source, project.shared_dir) for mount in node.volumes):
+        return None
+    return UsageError(
+        f"The shared file of {node.name} is in no directory of this machine.",
+        f"Mount one at its SHARED_DIR under `volumes`, such as ./{SHARED_DIR_NAME}:/shared.",
+    )
+
+
+def _may_write(project: ComposeProject, file: Path) -> bool:
+    """Return whether the nodes may write a file through a directory above it, and have no volume for their SHARED_DIR."""
+    node = project.nodes[0]
+    if node.other_volumes and node.environment.get("SHARED_DIR", "").startswith("/"):
+        return False
+    return any(file.resolve().is_relative_to(mount.source.resolve()) for mount in node.volumes if not mount.read_only)
 
 
 def _reject_mistaken_file(file: Path, sources: ComposeSources, name: str | None) -> None:

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from pathlib import Path
+from pathlib import Path, PurePath
 
-from votesync_cli.cluster.engines.base import Engine, LogLine
+from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, LogLine, ServiceState
 from votesync_cli.cluster.engines.context import read_log_lines
 from votesync_cli.cluster.engines.kept_logs import read_log_file
 from votesync_cli.cluster.engines.log_files import lines_from_chunks, read_logs
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.project.spec import parse_node_service_name
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.votelog.events import LogReader, Start
@@ -26,6 +27,21 @@ def read_file_lines(*paths: Path) -> Iterator[bytes]:
 def find_first_event_line(lines: Iterable[bytes]) -> bytes:
     """Return the first line of a log that is an event, without its line end; nothing if there is none."""
     return next((line.rstrip() for line in lines if line.startswith(b'{"ts"')), b"")
+
+
+def group_by_node(log_lines: Iterable[LogLine]) -> dict[int, list[str]]:
+    """Return the lines of each node, without those of other services."""
+    by_node: dict[int, list[str]] = {}
+    for log_line in log_lines:
+        node = parse_node_service_name(PurePath(log_line.service).stem)  # a recorded run gives the path of the log
+        if node is not None:
+            by_node.setdefault(node, []).append(log_line.line)
+    return by_node
+
+
+def list_exit_codes(services: Iterable[ServiceState]) -> dict[int, int | None]:
+    """Return the nodes that have ended, each with its exit code if that is known."""
+    return {each.id: each.exit_code for each in services if each.role == "node" and each.state in EXITED_STATES}
 
 
 @dataclass(frozen=True, slots=True)

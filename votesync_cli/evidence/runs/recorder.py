@@ -30,6 +30,7 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import CommandFailed
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.gather import CopyBudget, copy_logs, gather_evidence, recorded_log_path
+from votesync_cli.evidence.runs.logs import list_exit_codes
 from votesync_cli.evidence.runs.results import size_notice
 from votesync_cli.evidence.runs.sharing import share_files
 from votesync_cli.progress import print_progress
@@ -218,9 +219,10 @@ def finish_run(engine: Engine, project: ComposeProject, observed: Sequence[Servi
     with store.warn_on_failure("the run is not recorded"):
         # If the directory was replaced by a backup, running nodes still write to the old one. Their logs then have rounds
         # that are not in the project's file. Mark these logs, so that `explain` does not show those rounds in a later run.
-        unrelated = [service.service for service in observed or engine.observe(project) if service.has_other_files]
+        observed = observed or engine.observe(project)
+        unrelated = [service.service for service in observed if service.has_other_files]
         run = record_run(engine, project, end=True)
-        return store.write_run(replace(run, cut_logs=(*run.cut_logs, *unrelated))) if unrelated else run
+        return store.write_run(replace(run, cut_logs=(*run.cut_logs, *unrelated), exit_codes=list_exit_codes(observed)))
     return None
 
 

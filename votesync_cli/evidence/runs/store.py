@@ -22,7 +22,7 @@ from typing import Any, BinaryIO
 
 from node_runtime import platform
 from votesync_cli.advice import format_command
-from votesync_cli.cluster.project.project_files import chown_to_invoking_user, make_directory, write_file
+from votesync_cli.cluster.project.project_files import chown_to_invoking_user, file_starts_with, make_directory, write_file
 from votesync_cli.cluster.project.recovery import current_generation
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.errors import UsageError, VotesyncError, check_format
@@ -57,6 +57,7 @@ _PARSERS: dict[str, Callable[[Any], object]] = {  # for `run.json`; importing ms
     "histories": lambda sizes: {name: int(size) for name, size in sizes.items()},
     "lengths": lambda sizes: {name: int(size) for name, size in sizes.items()},
     "node_names": lambda names: {int(node): str(name) for node, name in names.items()},
+    "exit_codes": lambda codes: {int(node): None if code is None else int(code) for node, code in codes.items()},
     "copies": lambda sizes: {int(node): int(size) for node, size in sizes.items()},
 }
 
@@ -92,6 +93,7 @@ class Run:
     position: int | None = None  # higher than that of every run before it; versions before 0.7.0 did not record it
     node_names: Mapping[int, str] = field(default_factory=dict)  # the services of a hand-written file, by node id
     node_kind: str = ""  # the name of a `NodeKind`; versions before 0.10.0 did not record it
+    exit_codes: Mapping[int, int | None] = field(default_factory=dict)  # of the nodes that had ended before the run did
 
     @property
     def name(self) -> str:
@@ -232,7 +234,7 @@ def current_run(project: ComposeProject) -> Run | None:
 
 
 def runs_of_removed_cluster(project: ComposeProject) -> list[Run]:
-    """Return the runs whose vote logs cover the file of a cluster that is gone, oldest first; none while a run is open."""
+    """Return the last runs, oldest first, if all have ended and their vote logs cover a file of the project's size."""
     runs = project_runs(project)
     if not runs:
         return []
@@ -243,6 +245,12 @@ def runs_of_removed_cluster(project: ComposeProject) -> list[Run]:
     if last.generation != current_generation(project):
         return []
     return [*continued_runs(last), last]
+
+
+def has_recorded(run: Run, file: Path) -> bool:
+    """Return whether a run's copy of the shared file has all that `file` has now. Raises: OSError."""
+    copy = run.path / OUTPUT_FILE
+    return copy.is_file() and file_starts_with(copy, file)
 
 
 def update_latest_link(runs: Path) -> None:

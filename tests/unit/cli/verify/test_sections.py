@@ -4,13 +4,16 @@ import json
 from datetime import UTC, datetime
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from tests.support.cli import votesync
 from tests.support.verify_builders import file_of, good_rounds, write_output
 from votesync_cli.evidence.runs import store
 from votesync_cli.verify.findings import RuleResult, Violations
-from votesync_cli.verify.rules_sections import PrintedSections, check_sections, choose_result
-from votesync_cli.verify.verdict import Counterexample, Coverage
+from votesync_cli.verify.rules_sections import choose_result
+from votesync_cli.verify.sections import CriticalSection, find_overlaps, is_marker_without_time, pair_markers, read_markers
+from votesync_cli.verify.verdict import Coverage
 
 NOW = 1_800_000_000
 IN_TURN = [(0, 1), (4, 5)], [(2, 3), (6, 7)]
@@ -54,23 +57,44 @@ def test_overlapping_sections_fail_and_are_quoted(tmp_path):
     assert "node 1 entered the critical section while node 0 was in it (the first of 2)" in text
     quoted = [(place["source"], place["text"]) for place in row["counterexample"]["places"]]
     assert quoted == [
-        ("node 0", "ENTER 1800000000.000000"),
-        ("node 1", "ENTER 1800000001.000000"),
-        ("node 0", "LEAVE 1800000002.000000"),
-        ("node 1", "LEAVE 1800000003.000000"),
+        ("node 0", "ENTER 1800000000.000"),
+        ("node 1", "ENTER 1800000001.000"),
+        ("node 0", "LEAVE 1800000002.000"),
+        ("node 1", "LEAVE 1800000003.000"),
     ]
 
 
 OVERLAPPING = [(0, 2), (4, 6)], [(1, 3), (5, 7)]
 
 
-@pytest.mark.parametrize(
-    ("first_time", "reason"), [((NOW + 8) * 10**6, "that was before its first message"), (368186, "neither a client's history")]
-)
-def test_overlaps_that_may_belong_to_a_deleted_file_do_not_fail(tmp_path, first_time, reason):
-    row, text = verify(tmp_path, map(print_sections, OVERLAPPING), first_time=first_time)
+def test_overlaps_before_the_first_message_do_not_fail(tmp_path):
+    row, text = verify(tmp_path, map(print_sections, OVERLAPPING), first_time=(NOW + 8) * 10**6)
     assert row["status"] == "NOT CHECKED"
-    assert f"while node 0 was in it, but it cannot be told whether that concerns this file: {reason}" in text
+    assert "while node 0 was in it, but it cannot be told whether that concerns this file: that was before its first" in text
+
+
+@pytest.mark.parametrize(
+    ("sections", "violations"),
+    [
+        pytest.param(([(0, 2), (4, 5)], [(1, 3), (6, 7)]), 1, id="a section for each message"),
+        pytest.param(([(0, 2), (4, 5), (8, 10)], [(1, 3), (6, 7), (9, 11)]), 1, id="in the last sections"),
+        pytest.param(([(0, 2), (4, 5), (8, 9)], [(1, 3), (6, 7), (10, 11)]), 0, id="before a corrected run"),
+        pytest.param(([(0, 2), (4, 5), (8, 9)], [(1, 3), (6, 7)]), 0, id="before a run with several messages in a section"),
+    ],
+)
+def test_without_a_unix_time_the_content_of_the_file_says_which_overlaps_count(tmp_path, sections, violations):
+    row, text = verify(tmp_path, map(print_sections, sections), code=min(violations, 1), first_time=368186)
+    assert (row["status"], row.get("violations", 0)) == ("FAIL" if violations else "NOT CHECKED", violations)
+    assert ("cannot be told whether that concerns this file: neither a client's history" in text) == (not violations)
+
+
+def test_a_history_that_has_outlived_a_file_does_not_bring_back_its_overlaps(tmp_path):
+    begin = {"event": "begin", "session": "0", "from": 1, "to": 2, "boot": "b", "mono": 10**6, "ts": NOW - 1.0}
+    invoke = {"event": "invoke", "session": "0", "seq": 1, "time": 368186, "text": "1", "node": 0, "mono": 10**6}
+    sections = [(0, 2), (4, 5), (8, 9)], [(1, 3), (6, 7), (10, 11)]
+    history = [begin, invoke, invoke | {"mono": 6 * 10**6}]
+    row, _ = verify(tmp_path, map(print_sections, sections), first_time=368186, history=history)
+    assert row["status"] == "NOT CHECKED"
 
 
 @pytest.mark.parametrize("unit", [1, 10**3, 10**6])
@@ -125,7 +149,118 @@ def test_a_violation_counts_whether_the_votes_or_the_sections_show_it():
     passed = RuleResult("one-writer", "", Violations(), Coverage(2, 2, "round"))
     failed = RuleResult("one-writer", "", Violations(), Coverage(1, 2, "round"))
     failed.findings.add("two nodes lead term 1")
-    overlapping = check_sections(PrintedSections(4, 1, Counterexample("they met")), 4)
+    overlapping = RuleResult("one-writer", "", Violations(), Coverage(4, 4, "message"))
+    overlapping.findings.add("they met")
+    in_turn = overlapping._replace(findings=Violations())
     assert choose_result(passed, overlapping) is overlapping
-    assert choose_result(failed, check_sections(PrintedSections(4), 4)) is failed
-    assert choose_result(passed, check_sections(PrintedSections(obstacle="none"), 4)) is passed
+    assert choose_result(failed, in_turn) is failed
+    assert choose_result(passed, in_turn._replace(coverage=Coverage(0, 4, "message"))) is passed
+
+
+def test_two_streams_and_another_word_do_not_fail_a_correct_lock(tmp_path):
+    outputs = []
+    for sections in IN_TURN:
+        stdout = [f"REQUEST_ENTER {NOW + start - 1.5}\nENTER {NOW + start}.0\n" for start, _ in sections]
+        stderr = [f"LEAVE {NOW + end}.0\n" for _, end in sections]
+        outputs.append("".join([stdout[0], stderr[0], stderr[1], stdout[1]]))
+    row, _ = verify(tmp_path, outputs)
+    assert (row["status"], row["detail"]) == ("PASS", "4 critical sections")
+
+
+# --- the reader ---
+
+
+def read(*outputs):
+    return pair_markers(read_markers(enumerate(outputs)), -NOW * 10**6)
+
+
+OTHER_LINES = st.one_of(
+    st.text().filter(lambda line: "ENTER" not in line and "LEAVE" not in line),
+    st.builds(
+        "{} {}".format,
+        st.sampled_from(["REQUEST_ENTER", "REQUEST_LEAVE", "REENTER", "PRE-ENTER", "ENTERED", "LEAVE_SENT", "enter"]),
+        st.integers(NOW, NOW + 40),
+    ),
+    st.sampled_from(["ENTER", "LEAVE now", "Press ENTER 3 times"]),
+)
+# The pause before each section of a node, its length, and whether the node lives to print LEAVE.
+TURNS = st.lists(st.tuples(st.integers(1, 4), st.integers(0, 4), st.booleans()), max_size=5)
+
+
+def merge_streams(random, *streams):
+    """Return the lines of all streams in any order that keeps the order of each."""
+    picks = [iterator for stream in streams for iterator in [iter(stream)] * len(stream)]
+    random.shuffle(picks)
+    return list(map(next, picks))
+
+
+@given(st.lists(st.tuples(TURNS, st.lists(OTHER_LINES)), min_size=2, max_size=3), st.randoms())
+def test_the_verdict_is_the_same_for_every_interleaving_of_the_streams_and_with_any_other_lines(nodes, random):
+    outputs = []
+    expected = []
+    for node, (turns, other_lines) in enumerate(nodes):
+        streams = [], []
+        end = 0
+        for pause, length, has_left in [(1, 1, True), *turns]:
+            start = end + pause
+            end = start + length * has_left
+            expected.append(CriticalSection(start * 10**6, end * 10**6, node, has_left))
+            random.choice(streams).append(f"ENTER {NOW + start}.000000")
+            if has_left:
+                random.choice(streams).append(f"node {node}: LEAVE {NOW + end}.000000")
+        outputs.append(merge_streams(random, *streams, other_lines))
+    sections = read(*outputs)
+    assert sections == sorted(expected)
+    have_met = any(a.node != b.node and a.start < b.end and b.start < a.end for a in expected for b in expected)
+    assert bool(find_overlaps(sections)) == have_met
+
+
+@given(st.lists(st.tuples(st.integers(0, 1), st.integers(0, 1), st.integers(0, 1), st.booleans()), min_size=1), st.randoms())
+def test_a_correct_lock_has_no_overlap_however_coarse_its_clock_is(turns, random):
+    outputs = [], []
+    now = NOW
+    for node, pause, length, has_left in turns:
+        outputs[node].append(f"ENTER {now + pause}")
+        now += pause + length
+        if has_left:
+            outputs[node].append(f"LEAVE {now}")
+    in_order = read(*outputs)
+    assert find_overlaps(in_order) == []
+    assert read(*(random.sample(lines, len(lines)) for lines in outputs)) == in_order
+
+
+@pytest.mark.parametrize("time", ["1800000000.25", "1800000000250", "1800000000250000", "1800000000250000000"])
+def test_times_may_be_in_seconds_or_smaller_units(time):
+    assert read([f"I got the lockENTER {time}", f"[node 0] LEAVE: {time}\r"]) == [CriticalSection(250_000, 250_000, 0)]
+
+
+def test_longer_words_are_markers_only_if_they_are_the_only_pair():
+    asking = [f"REQUEST_ENTER {NOW + 2}"]
+    assert read(asking) == []
+    assert read([f"CS_ENTER {NOW + 1}", f"CS_LEAVE {NOW + 3}"], asking) == [CriticalSection(10**6, 3 * 10**6, 0)]
+
+
+def test_a_node_that_died_in_its_section_holds_nothing_afterwards():
+    died = read([f"ENTER {NOW}", f"ENTER {NOW + 5}LEAVE {NOW + 6}", f"LEAVE {NOW + 9}"])
+    assert died == [CriticalSection(0, 0, 0, has_left=False, uncertainty=999_999), CriticalSection(5_000_000, 6_000_000, 0)]
+    assert find_overlaps([*died, CriticalSection(1_000_000, 2_000_000, 1), CriticalSection(7_000_000, 8_000_000, 1)]) == []
+    assert len(find_overlaps([*died, CriticalSection(-5, 1_000_000, 1)])) == 1
+
+
+@given(st.integers(1, 10**6 - 2), st.sampled_from(["{}.{:06}", "{}{:06}", "{}{:06}000"]), st.integers(0, 30), st.booleans())
+def test_output_that_is_cut_off_anywhere_shows_no_false_overlap(microseconds, form, length, is_restarted):
+    cut_off = f"ENTER {form.format(NOW, microseconds)}"[:length]
+    line = f"{cut_off}ENTER {NOW + 5}.5" if is_restarted else cut_off
+    assert find_overlaps([*read([line]), CriticalSection(-5, microseconds, 1)]) == []
+
+
+def test_a_marker_without_a_unix_time_is_recognized():
+    lines = ["ENTER", "LEAVE 12.5", f"ENTER {NOW}", "ENTERING"]
+    assert list(filter(is_marker_without_time, lines)) == ["ENTER", "LEAVE 12.5"]
+
+
+@given(st.lists(st.tuples(st.integers(0, 30), st.integers(0, 5), st.integers(0, 2))))
+def test_an_overlap_is_found_exactly_if_two_nodes_were_inside_at_once(rows):
+    sections = [CriticalSection(start, start + length, node) for start, length, node in rows]
+    is_there = any(a.node != b.node and a.start < b.end and b.start < a.end for a in sections for b in sections)
+    assert bool(find_overlaps(sections)) == is_there

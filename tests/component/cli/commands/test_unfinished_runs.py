@@ -1,0 +1,185 @@
+"""`verify`, `report` and `who` on a run that hangs, and on a project that was started over."""
+
+import contextlib
+import json
+import time
+from dataclasses import replace
+
+import pytest
+
+from tests.support.cli import votesync
+from tests.support.memory_engine import MemoryEngine
+from tests.support.verify_builders import file_of, good_rounds, history_lines, write_history
+from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.base import LogLine
+from votesync_cli.cluster.engines.context import read_project
+from votesync_cli.errors import CommandFailed
+from votesync_cli.evidence.runs import recorder
+from votesync_cli.global_options import GlobalOptions
+
+NODE = "  node{0}: {{image: a, volumes: [./shared_data:/shared], environment: {{ID: {0}, PEERS: 'a,b'}}}}\n"
+COMPOSE = "x-votesync: {node_protocol: text}\nservices:\n" + NODE.format(0) + NODE.format(1)
+ROUNDS = good_rounds(3, sessions=2)
+TRACEBACK = ["Traceback (most recent call last):", '  File "node.py", line 3', "NameError: name 'x' is not defined"]
+
+
+class Nodes(MemoryEngine):
+    """Nodes that have printed the lines in `printed`, by service."""
+
+    name = "local"
+
+    def __init__(self, project):
+        super().__init__(project, project.nodes)
+        self.project = project
+        self.printed = {}
+
+    def logs(self, project, names, **_):
+        return (LogLine(name, line) for name in names for line in self.printed.get(name, ()))
+
+    def end(self, node, exit_code):
+        name = self.project.nodes[node].name
+        self.services[name] = replace(self.services[name], state="exited", exit_code=exit_code)
+
+    def write(self, rounds, answered=None, age=90.0, is_done=False):
+        """Write a file with these rounds. Only so many of them were `answered`, and the next was sent `age` seconds ago."""
+        (self.project.shared_dir / "history").mkdir(parents=True, exist_ok=True)
+        self.project.output.write_bytes(file_of(rounds))
+        for session in "01":
+            begin, *events, done = history_lines(ROUNDS, session)
+            count = 2 * len(rounds) if answered is None else 2 * answered + 1
+            sent_at = time.time() - age
+            ending = [done | {"ts": sent_at + 3}] if is_done else []
+            path = self.project.shared_dir / "history" / f"client_{session}.jsonl"
+            write_history(path, [begin | {"ts": sent_at}, *events[:count], *ending])
+
+    def remove_all(self):
+        """Do what `down` does."""
+        observed = self.observe(self.project)
+        for node in range(len(observed)):
+            self.end(node, 143)
+        recorder.finish_run(self, self.project, observed)
+        self.services.clear()
+
+    def run(self, *words, code=0):
+        done = votesync(self.project.directory, *words, code=code)
+        return " ".join((done.stdout + done.stderr).split())
+
+
+def open_nodes(directory, monkeypatch):
+    with contextlib.chdir(directory):
+        engine = Nodes(read_project(GlobalOptions()))
+    monkeypatch.setattr(selection, "select", lambda *_: engine)
+    return engine
+
+
+@pytest.fixture
+def nodes(tmp_path, monkeypatch):
+    (tmp_path / "compose.yml").write_text(COMPOSE, "utf-8")
+    return open_nodes(tmp_path, monkeypatch)
+
+
+@pytest.mark.parametrize("command", ["verify", "report", "who"])
+def test_the_waiting_messages_and_the_ended_nodes_are_named(nodes, command):
+    nodes.write(ROUNDS[:2], answered=2, age=1000)
+    deadlock = nodes.run(command)
+    assert "Message 3 of session 1, sent to node 1, has had no answer for 1" in deadlock
+    assert "Every message" not in deadlock
+    assert "ended" not in deadlock
+
+    nodes.printed["node1"] = TRACEBACK
+    nodes.end(1, 137)
+    assert "Node 1 has ended with exit code 137." in nodes.run(command)
+    assert "NameError" not in nodes.run(command)
+    nodes.end(1, 1)
+    assert "exit code 1. Node 1 printed NameError: name 'x' is not defined" in nodes.run(command)
+
+
+def test_an_error_that_has_ended_only_a_task_is_named(nodes):
+    nodes.write(ROUNDS[:2], answered=2)
+    nodes.printed = dict.fromkeys(["node0", "node1"], ("Task exception was never retrieved", *TRACEBACK))
+    assert "Nodes 0 and 1 printed NameError" in nodes.run("verify")
+
+
+def test_the_verdict_stays_and_counts_the_messages(nodes):
+    nodes.write(ROUNDS[:2], answered=2)
+    assert nodes.run("verify").endswith("(4 blocks in 2 rounds); 2 messages have no answer.")
+    totals = json.loads(votesync(nodes.project.directory, "verify", "--json").stdout.splitlines()[-1])
+    assert (totals["verdict"], totals["unanswered"]) == ("PASS", 2)
+
+
+@pytest.mark.parametrize("has_file", [True, False])
+def test_a_run_may_hang_before_its_first_message(nodes, has_file):
+    nodes.write([], answered=0)
+    if not has_file:
+        nodes.project.output.unlink()
+    for said in nodes.run("verify", code=3), nodes.run("report"):
+        assert "Message 1 of session 0, sent to node 0, has had no answer for" in said
+
+
+def test_a_recorded_run_has_the_nodes_that_had_ended_before_it_did(nodes):
+    nodes.write(ROUNDS[:2], answered=2, is_done=True)
+    nodes.end(1, 137)
+    nodes.remove_all()
+    for said in nodes.run("verify", "--run", "latest"), nodes.run("report"):
+        assert "sent to node 1, got no answer for 3.00s. Node 1 has ended with exit code 137." in said
+        assert "143" not in said
+
+
+def test_a_message_in_flight_is_not_named_and_neither_is_one_that_was_written_too_late(nodes):
+    nodes.write(ROUNDS[:2], answered=2, age=-1000)  # however long the test takes
+    assert "answer" not in nodes.run("verify")
+    nodes.write(ROUNDS, answered=2, is_done=True)
+    assert "answer" not in nodes.run("verify")
+
+
+def test_the_built_in_nodes_without_a_majority(tmp_path, monkeypatch):
+    votesync(tmp_path, "generate", "--nodes", "3", "--clients", "0")
+    nodes = open_nodes(tmp_path, monkeypatch)
+    nodes.write(ROUNDS[:2], answered=2)
+    nodes.leader = None
+    nodes.end(1, 137)
+    nodes.end(2, 137)
+    for said in nodes.run("verify"), nodes.run("report"), nodes.run("who", code=1):
+        assert "Message 3 of session 0, sent to node 0, has had no answer for" in said
+        assert "Nodes 1 and 2 have ended with exit code 137." in said
+
+
+# --- starting over ---
+
+OTHER_ROUND = [[(node, session, stamp + 500, text) for node, session, stamp, text in ROUNDS[0]]]
+
+
+@pytest.fixture
+def removed(nodes):
+    nodes.write(ROUNDS)
+    nodes.printed["node0"] = ["the old run"]
+    nodes.remove_all()
+    nodes.printed["node0"] = ["the new run"]
+    assert "Reading its recorded run" in nodes.run("report")
+    for history in nodes.project.shared_dir.glob("history/*"):
+        history.unlink()
+    return nodes
+
+
+@pytest.mark.parametrize("rounds", [OTHER_ROUND, ROUNDS[:1]], ids=["other bytes", "the same bytes"])
+def test_nodes_that_compose_has_started_are_read_instead_of_the_last_run(removed, rounds):
+    removed.project.output.write_bytes(file_of(rounds))
+    for node in removed.project.nodes:
+        removed.create(removed.project, node)
+    assert "2 blocks in 1 round" in removed.run("report")
+    assert "the new run" in removed.run("tail", "--no-follow")
+
+
+def test_the_last_run_is_no_evidence_for_another_file(removed):
+    removed.project.output.write_bytes(file_of(OTHER_ROUND))
+    assert "2 blocks in 1 round" in removed.run("report")
+    assert "Vote logs: recorded run" not in removed.run("verify")
+    assert "whose output.txt differs from the current one" in removed.run("tail", "--no-follow")
+
+
+def test_the_last_run_is_read_without_an_engine(removed, monkeypatch):
+    def refuse(*_):
+        raise CommandFailed("No engine answers.", "Start one.")
+
+    monkeypatch.setattr(selection, "select", refuse)
+    assert "the old run" in removed.run("tail", "--no-follow")
