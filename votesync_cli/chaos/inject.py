@@ -13,8 +13,9 @@ from typing import Any, TypeVar
 from node_runtime.clock import steady_ticks
 from node_runtime.net.faults.store import FAULTS_FILE, load_faults, remove_faults, save_missed_heals
 from node_runtime.protocol.fault_kinds import FAULT_KINDS
-from node_runtime.protocol.fault_tracker import FaultTracker, list_faults
+from node_runtime.protocol.fault_tracker import list_faults
 from node_runtime.protocol.faults import FaultRule, join_ids
+from node_runtime.protocol.old_faults import UnnamedRules
 from votesync_cli.advice import ProjectFlags, format_command
 from votesync_cli.chaos.fault_parser import ParsedFault, Request, parse_fault
 from votesync_cli.cluster.deploy.recreation import Cause, find_recreation
@@ -87,14 +88,7 @@ def inject_fault(
     nodes = [node.id for node in project.nodes]
     words = [_NAME.sub(lambda name: project.to_service_name(name[0]), word) for word in words]
     parsed = parse_fault(words, nodes, lambda role: resolve_role(engine, project, role))
-    if not project.node_kind.has_admin_socket:
-        raise no_links_error(project)
-    if not allows_faults(project):
-        raise CommandFailed(
-            "Fault injection is off.", f"Turn it on with {format_command('up --faults')}; the cluster keeps its data."
-        )
-    if FAULT_KINDS[parsed.kind].controls_timer:
-        _check_timer_control(engine, project)
+    _check_support(engine, project, parsed.kind)
     new = FaultRule.parse(identify_requests(parsed)[0])
     # Listing the faults takes a request to each node, which a fault with an amount does not need: it never replaces another.
     earlier = _EarlierFaults({}, {}, {}) if new.amount_text else _find_replaced_faults(engine, project, new)
@@ -197,11 +191,19 @@ def _describe_time_left(fault: FaultRule) -> str:
     return "" if fault.left_ms is None else f", which would have ended {fault.expiry_text}"
 
 
-def _check_timer_control(engine: Engine, project: ComposeProject) -> None:
-    """Make sure that all nodes can hold and force their election timers, so that a fault is not applied to some of them only.
+def _check_support(engine: Engine, project: ComposeProject, kind: str) -> None:
+    """Make sure that all nodes can take this kind of fault, so that it is not applied to some of them only.
 
     Raises: CommandFailed.
     """
+    if not project.node_kind.has_admin_socket:
+        raise no_links_error(project)
+    if not allows_faults(project):
+        raise CommandFailed(
+            "Fault injection is off.", f"Turn it on with {format_command('up --faults')}; the cluster keeps its data."
+        )
+    if not FAULT_KINDS[kind].controls_timer:
+        return
     if not project.node_kind.answers_status:
         raise CommandFailed(
             "votesync cannot control the election timers of your own nodes.",
@@ -371,9 +373,9 @@ def _is_any(_: FaultRule) -> bool:
 def heal_one_fault(engine: Engine, project: ComposeProject, identity: str, title: str) -> FaultDone:
     """Heal the fault whose injection has this id. Nodes up to 0.6.0 know no ids, so their faults are found by the title."""
     answers, _ = _ask_running(engine, project, lambda name: _fetch_rules(engine, project, name))
-    tracker = FaultTracker()
+    old_rules = UnnamedRules()
     reports = [(node, FaultRule.parse(row)) for node, rows in answers.items() for row in rows]
-    unnamed = [(rule, tracker.identify(node, rule)) for node, rule in reports if rule.injection is None]
+    unnamed = [(rule, old_rules.identify(node, rule)) for node, rule in reports if rule.injection is None]
     titled = {rule for rule, identified in unnamed if identified.title == title}
     return _heal_rules(engine, project, title, lambda rule: rule.injection.id == identity if rule.injection else rule in titled)
 

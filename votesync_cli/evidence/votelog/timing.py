@@ -80,7 +80,10 @@ class TurnHold(NamedTuple):
 
     @property
     def stale_write(self) -> Turn | None:
-        """The write event if the permission had been superseded by then. That is harmless: same bytes, same offset."""
+        """The `turn` event if the node wrote only after the leader had granted the turn again, or else None.
+
+        Such a write is harmless, because it puts the same bytes at the same offset.
+        """
         if self.write_event is not None and self.write_event.t > self.end + MAX_LOG_DELAY_US:
             return self.write_event
         return None
@@ -100,7 +103,7 @@ def proposed_at(proposal: Proposal) -> int | None:
 
 
 def find_round_span(trace: RoundTrace) -> RoundSpan | None:
-    """Return the time span of a round, or None if its start is unknown."""
+    """Return the time from the proposal of a round to its last known stage, or None if its start is unknown."""
     winner = trace.winner
     if winner is None:
         return None
@@ -109,12 +112,8 @@ def find_round_span(trace: RoundTrace) -> RoundSpan | None:
         start = min((vote.t for vote in trace.votes if vote.ok), default=None)
     if start is None:
         return None
-    if trace.written:
-        end = trace.written[0].t
-    elif winner.decided:
-        end = winner.decided.t
-    else:
-        end = start
+    last_event = trace.finished_by or winner.decided
+    end = last_event.t if last_event else start
     count = winner.ballot.count if winner.ballot else None
     return RoundSpan(trace.round, start, max(start, end), trace.state, winner.leader, count)
 

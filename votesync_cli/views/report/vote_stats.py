@@ -10,7 +10,8 @@ from typing import NamedTuple
 
 from votesync_cli.evidence.votelog.downtimes import MemberList, find_node_downtimes, find_voters, list_members
 from votesync_cli.evidence.votelog.elections import find_elections
-from votesync_cli.evidence.votelog.events import Event, Leader, PeerDown, Start, StepDown, Stop
+from votesync_cli.evidence.votelog.events import Event, Leader, Start, StepDown, Stop
+from votesync_cli.evidence.votelog.lost_nodes import LostNodes
 from votesync_cli.evidence.votelog.recording import Recording
 from votesync_cli.evidence.votelog.rounds import RoundState, RoundTrace, RoundView
 from votesync_cli.evidence.votelog.timing import find_round_span, list_holds
@@ -20,9 +21,9 @@ RUN_ENDED = "the run ended"
 
 
 class RoundStats(NamedTuple):
-    """One round, from its proposal until it was written, or else decided.
+    """One round, from its proposal until it was written.
 
-    A round whose leader was lost is written by the next one. Then no log has that time, and `is_write_logged` is False.
+    Unless `is_write_logged`, no log tells when it was written, and it ends with its decision, or else with its proposal.
     """
 
     round: int
@@ -43,6 +44,11 @@ class RoundStats(NamedTuple):
     def duration_us(self) -> int:
         """Microseconds from the proposal to the end."""
         return self.end - self.start
+
+    @property
+    def has_known_end(self) -> bool:
+        """Whether a log has the time of its last stage."""
+        return self.is_write_logged or self.state == "decided"
 
 
 class LeadershipPeriod(NamedTuple):
@@ -135,7 +141,7 @@ def _summarize_round(view: RoundView, trace: RoundTrace) -> RoundStats | None:
         attempts=view.attempts,
         stalls=view.stalls,
         refusals=sum(1 for vote in trace.votes if not vote.ok),
-        is_write_logged=bool(trace.written),
+        is_write_logged=trace.finished_by is not None,
     )
 
 
@@ -188,27 +194,23 @@ def find_leadership_periods(events: Sequence[Event]) -> Iterator[LeadershipPerio
     """Yield who led when. A period ends when the leader steps down, stops, is lost by another node, or is succeeded."""
     leader: Leader | None = None
     last_seen = 0  # the time of the leader's last event
-    lost_at = 0  # when another node first reported it as lost since then, or 0
+    lost = LostNodes()
     for event in events:
         if leader is not None and (why := _find_end_reason(leader, event)):
-            if why == CONNECTION_LOST or (lost_at > 0 and isinstance(event, Leader)):
-                yield LeadershipPeriod(leader.node, leader.term, leader.t, lost_at or last_seen, CONNECTION_LOST)
+            if why == CONNECTION_LOST or (leader.node in lost.since and isinstance(event, Leader)):
+                end = lost.since.get(leader.node, last_seen)
+                yield LeadershipPeriod(leader.node, leader.term, leader.t, end, CONNECTION_LOST)
             else:
                 yield LeadershipPeriod(leader.node, leader.term, leader.t, event.t, why)
             leader = None
         if isinstance(event, Leader) and (leader is None or event.term > leader.term):
             leader = event
-        if leader is None:
-            continue
-        if event.node == leader.node:
+        if leader is not None and event.node == leader.node:
             last_seen = event.t
-            lost_at = 0
-        elif isinstance(event, PeerDown) and event.peer == leader.node:
-            lost_at = lost_at or event.t
+        lost.apply(event)
     if leader is not None:
-        yield LeadershipPeriod(
-            leader.node, leader.term, leader.t, lost_at or events[-1].t, CONNECTION_LOST if lost_at else RUN_ENDED
-        )
+        why = CONNECTION_LOST if leader.node in lost.since else RUN_ENDED
+        yield LeadershipPeriod(leader.node, leader.term, leader.t, lost.since.get(leader.node, events[-1].t), why)
 
 
 def _end_at_downtimes(periods: Sequence[LeadershipPeriod], outline: Recording) -> Iterator[LeadershipPeriod]:

@@ -56,12 +56,16 @@ class Change(NamedTuple):
 
 
 class Description(NamedTuple):
-    """How the page shows a moment. `kind` is election, tie, down, paused, fault, up, heal, log, stuck or note."""
+    """How the page shows a moment. `kind` is election, tie, down, paused, fault, up, heal, log, stuck or note.
+
+    `rounds` are those that the sentences name, and that the logs therefore have to show.
+    """
 
     kind: str
     nodes: Sequence[int]
     sentences: Sequence[str]
     term: int = 0
+    rounds: Sequence[int] = ()
 
 
 @dataclass(slots=True)
@@ -72,12 +76,14 @@ class Moment:
     end: int
     before: ClusterState
     changes: list[Change]
-    remarks: list[str] = field(default_factory=list)  # on simultaneous changes of other topics
+    remarks: list[Description] = field(default_factory=list)  # on simultaneous changes of other topics
 
     def describe(self, state: ClusterState) -> Description:
         """Describe the moment as it appears in a state."""
         description = TOPICS[self.changes[0].topic](self, state)
-        return description._replace(sentences=[*description.sentences, *self.remarks])
+        parts = [description, *self.remarks]
+        sentences = [sentence for part in parts for sentence in part.sentences]
+        return description._replace(sentences=sentences, rounds=[number for part in parts for number in part.rounds])
 
     def list_messages(self) -> list[ElectionMessage]:
         """Return each message once, with its arrival if that is logged."""
@@ -121,20 +127,22 @@ def _describe_recovery(moment: Moment, state: ClusterState) -> Description:
 def _describe_logs(moment: Moment, _: ClusterState) -> Description:
     dropped = {change.node: change.dropped for change in moment.changes if change.dropped}
     caught_up = {change.node for change in moment.changes if not change.dropped}
-    return Description("log", sorted({*dropped, *caught_up}), captions.describe_log_changes(dropped, caught_up))
+    named = sorted({number for rounds in dropped.values() for number in (rounds[0], rounds[-1])})
+    return Description("log", sorted({*dropped, *caught_up}), captions.describe_log_changes(dropped, caught_up), rounds=named)
 
 
 def _describe_stuck(moment: Moment, state: ClusterState) -> Description:
     ballots = [change.event for change in moment.changes if isinstance(change.event, events.Ballot)]
     first = ballots[0]
-    return Description("stuck", [first.node], captions.describe_stuck(first, ballots[-1].round, state), first.term)
+    sentences = captions.describe_stuck(first, ballots[-1].round, state)
+    return Description("stuck", [first.node], sentences, first.term, [first.round])
 
 
 def _describe_note(moment: Moment, state: ClusterState) -> Description:
     logged = [change.event for change in moment.changes if isinstance(change.event, ClusterEvent)]
     nodes = sorted({event.node for event in logged})
     if isinstance(logged[0], events.NoQuorum):
-        return Description("note", nodes, [captions.describe_no_majority(nodes, state)], logged[0].term)
+        return Description("note", nodes, [*captions.describe_rejections(nodes, state)], logged[0].term)
     lines: dict[str, list[EventLine]] = {}
     for line in merge_reports(logged):
         lines.setdefault(_find_statement(line.event), []).append(line)
@@ -228,7 +236,7 @@ class MomentFinder:
             major = [change for change in of_topic if not change.is_minor]
             if moment is not None:
                 if major:
-                    moment.remarks += Moment(t, t, before, major).describe(after).sentences
+                    moment.remarks.append(Moment(t, t, before, major).describe(after))
             elif of_topic and self.newest is not None and self.newest.is_continued_by(t, of_topic):
                 moment = self.newest
                 moment.end = t
@@ -240,7 +248,7 @@ class MomentFinder:
     def _add_note(self, event: ClusterEvent) -> None:
         statement = _find_statement(event)
         last_statement, first_node = self._noted.get(event.kind, ("", event.node))
-        # A node reports that it has no majority for each batch of messages, but anything else only when it happens again.
+        # A node reports each batch of messages that it rejects, but anything else only when it happens again.
         is_told = statement == last_statement and (event.node != first_node or isinstance(event, events.NoQuorum))
         if not is_told:
             self._noted[event.kind] = (statement, event.node)
