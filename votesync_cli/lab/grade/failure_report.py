@@ -75,9 +75,7 @@ def describe_violation(
     if stall is not None:
         end = stall.until
         steps += stall.list_steps()
-    in_file = [place for place in trial.blocks if any(_is_about(place, message) for message in messages)]
-    missing = [message for message in messages if not any(_is_about(place, message) for place in in_file)]
-    shown = sorted({*in_file, *(place for place in places if not place.source)}, key=lambda place: place.line)
+    shown, missing = _find_in_file(trial, messages, places)
     nodes = [node for message in messages for _, node in message.attempts]
     moment = moment or max(
         (max(message.answered or 0, message.sent[-1][0]) for message in messages if message.sent), default=None
@@ -93,6 +91,16 @@ def describe_violation(
     subjects = [f"{message.session}:{message.seq}" for message in messages if message.sent]
     subjects += [str(place.line) for place in shown if place in trial.blocks]
     return FailureReport(what + failure, lines, "", moment, next(iter(subjects), ""))
+
+
+def _find_in_file(
+    trial: Trial, messages: Sequence[TrialMessage], places: Iterable[Place]
+) -> tuple[list[Place], list[TrialMessage]]:
+    """Return the blocks of these messages and the `places` of the file in its order, and the messages that have no block."""
+    blocks = [place for place in trial.blocks if any(_is_about(place, message) for message in messages)]
+    missing = [message for message in messages if not any(_is_about(place, message) for place in blocks)]
+    in_file = {*blocks, *(place for place in places if not place.source)}
+    return sorted(in_file, key=lambda place: place.line), missing
 
 
 def describe_overlap(trial: Trial, overlap: Overlap, count: int) -> FailureReport:
