@@ -66,6 +66,8 @@ CLASSIC_MISTAKES = [
     (faulty("answers-first"), "one-client", "no-loss", "was answered before it was in the file"),
     (faulty("overwrites"), "one-client", "prefix", "that readers had seen are gone"),
     (faulty("mangles-text"), "any-text", "no-invention", "Ol?, cora??o"),
+    (faulty("reads-once"), "any-text", "answered", "Read up to the newline"),
+    (faulty("reads-once"), "slow-client", "answered", "Read up to the newline"),
     (faulty("no-duplicate-check"), "retry", "no-duplicate", "is a duplicate"),
     (faulty("no-lock quiet"), "twins", "no-duplicate", "is a duplicate"),
     (faulty("splits"), "minority-cut", "one-writer", "partition 0 / 1,2"),

@@ -26,6 +26,7 @@ from votesync_cli.lab.grade.trial import Reply, TrialMessage, WrongLastSeq
 
 RETRY_DELAY = 0.02  # seconds before a client retries after an immediate failure
 SLEEP_DELAY = 0.05  # seconds that it waits after `sleep`
+USUAL_READ = 1024  # bytes that many nodes ask of recv()
 
 
 class Attempt(Enum):
@@ -263,6 +264,7 @@ def _send_message(
     connection: NodeConnection, message: TrialMessage, halt: threading.Event, pause: threading.Event | None
 ) -> None:
     (request,) = append_requests(message.session, message.seq, [(message.time, message.text)])
+    message.needs_several_reads |= pause is not None or len(request) > USUAL_READ
     if pause is not None:
         connection.send(request[:20])
         request = request[20:]

@@ -29,6 +29,10 @@ from votesync_cli.verify.verdict import Report, Status, Verdict
 
 TEXT_PROTOCOL_REASON = "the text protocol cannot show it"
 STALLED_CONTEST_REASON = "the nodes stopped making progress when all of them wanted to write at once"
+WHOLE_LINE_HINT = (
+    "This request was long, or was sent in two parts. A line may have 64 KiB, and one recv() may return only a part of it. "
+    "Read up to the newline, and do so between the nodes too."
+)
 _ACCEPTED_MESSAGE_RULE = "an answer counts once the message is in the file"
 
 
@@ -125,6 +129,8 @@ def _failed_rules(trial: Trial, promise: str) -> Iterator[FailureReport]:
     for verdict in _verdicts(trial, promise):
         if verdict.status is Status.FAIL and verdict.counterexample is not None:
             places = verdict.counterexample.places
+            if verdict.rule == "complete" and trial.is_stuck and places == trial.blocks[-1:]:
+                continue  # the file ends with a whole block, and the node that would end its round is still waiting
             what = verdict.counterexample.what
             failure_report = describe_violation(
                 trial, what, messages_at(trial, places), places, expected=named.EXPECTED[promise], stall=stall
@@ -147,15 +153,18 @@ def _unanswered(trial: Trial, awaited: PhaseOutcome) -> Iterator[FailureReport]:
     late = _late_messages(trial, awaited)
     if not late:
         return
-    message = max(late, key=lambda message: (len(message.replies) > 0, -message.began))
+    message = max(late, key=lambda message: (message.needs_several_reads, len(message.replies) > 0, -message.began))
     what = f"message {message.seq} of client {message.session} {_describe_outcome(message, awaited)}"
     expected = _ACCEPTED_MESSAGE_RULE if awaited.has_all_answers else expected_answer(trial, message)
     stall = _observe_stall(trial, awaited)
-    if message.is_rejected or _has_skipped_messages(trial, awaited):  # something is wrong, but the nodes have not stopped
-        yield describe_violation(trial, what, [message], expected=expected, stall=replace(stall, nodes=(), log=None))
-        return
-    failure_report = describe_violation(trial, what, [message], expected=expected, stall=stall)
-    if describe_failure(trial.outputs, ()):
+    has_stopped = not (message.is_rejected or _has_skipped_messages(trial, awaited))
+    shown_stall = stall if has_stopped else replace(stall, nodes=(), log=None)
+    failure_report = describe_violation(trial, what, [message], expected=expected, stall=shown_stall)
+    if message.needs_several_reads:
+        yield replace(failure_report, hint=WHOLE_LINE_HINT)
+    elif not has_stopped:
+        yield failure_report
+    elif describe_failure(trial.outputs, ()):
         yield replace(failure_report, hint=trial.hint)
     elif awaited.proves == named.ANSWERED and not trial.hint and stall.hint:
         yield replace(failure_report, hint=stall.hint, suggests_deadlock=stall.is_silent)

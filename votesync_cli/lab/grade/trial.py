@@ -55,6 +55,7 @@ class TrialMessage:
     silences: list[Reply] = field(default_factory=list)
     is_rejected: bool = False  # it got an error that a retry cannot fix
     is_abandoned: bool = False  # it got no answer, and the protocol does not allow sending it again
+    needs_several_reads: bool = False  # for a node that calls recv(1024), because it is long or was sent in two parts
     awaited_nodes: set[int] = field(default_factory=set)  # they got it, and have not acknowledged it since
 
     @property

@@ -141,7 +141,7 @@ def answer(request):
 
 def serve(client):
     with contextlib.suppress(ConnectionError), client, client.makefile("rwb") as lines:
-        for line in lines:
+        while line := lines.read1(1024) if mistake("reads-once") else lines.readline():
             reply = answer(json.loads(line))
             text = str(reply) if mistake("python-dict") else json.dumps(reply)
             lines.write(text.encode() + (b"" if mistake("no-newline") else b"\n"))

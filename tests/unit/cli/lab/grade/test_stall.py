@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from node_runtime.protocol.blocks import SEPARATOR
 from tests.support.grade_builders import SECOND, make_trial, round_bytes, sent_message
 from votesync_cli.evidence.votelog.activity import PeerMessage
 from votesync_cli.evidence.votelog.node_output import NodeOutput
@@ -185,3 +186,26 @@ def test_a_message_that_is_never_written_behind_right_ones_is_lost_and_not_malfo
     assert breach.promise == "no-loss"
     assert "deadlock" in breach.failure_report.hint
     assert "node 1 has acknowledged a message that is not in the file" in text_of(breach.failure_report)
+
+
+@pytest.mark.parametrize(
+    ("is_stuck", "cut", "grade"),
+    [(True, len(SEPARATOR), "kept"), (False, len(SEPARATOR), "BROKEN"), (True, len(SEPARATOR) + 3, "BROKEN")],
+    ids=["waiting", "finished", "half a line"],
+)
+def test_a_round_that_the_nodes_are_still_waiting_to_end_does_not_break_the_order(tmp_path, is_stuck, cut, grade):
+    written = [sent_message("c0", 1, 0.0, 0.1), sent_message("c1", 1, 0.0, 0.1)]
+    data = b"".join(map(round_bytes, written))[:-cut]
+    awaited = PhaseOutcome("minority", 3, 10 * SECOND, 10.0, (("c2", 1),) if is_stuck else ())
+    trial = make_trial(tmp_path, data, *written, sent_message("c2", 1, 0.0))
+    assert judge(replace(trial, phase_outcomes=(awaited,)), "order").grade == grade
+
+
+@pytest.mark.parametrize("is_rejected", [False, True])
+def test_a_request_that_needs_several_reads_is_shown_with_that_rule_and_not_as_a_deadlock(tmp_path, is_rejected):
+    trial = stalled_trial(tmp_path)
+    short, long = trial.messages
+    long = replace(long, needs_several_reads=True, is_rejected=is_rejected)
+    shown = judge(replace(trial, messages=(short, long))).counterexample
+    assert (shown.subject, shown.suggests_deadlock) == ("c1:1", False)
+    assert "Read up to the newline" in shown.hint
