@@ -11,8 +11,8 @@ from votesync_cli.cluster.engines.polling import poll_for, wait_until
 from votesync_cli.errors import CommandFailed
 from votesync_cli.evidence.runs.checking import read_for_checker
 from votesync_cli.evidence.runs.evidence import EvidenceOverrides, RunEvidence
-from votesync_cli.lab.cluster import Cluster
 from votesync_cli.lab.compare.results import Contender, Cost
+from votesync_cli.lab.grade.reader import FileWatcher
 from votesync_cli.lab.testbed import TemporaryCluster
 from votesync_cli.verify.check import check
 from votesync_cli.verify.history import Histories
@@ -32,7 +32,8 @@ def measure_cost(contender: Contender, nodes: int, messages: int, engine: str | 
         before = count_peer_messages(cluster.status)
         with cluster.load(nodes, messages) as load:
             pass
-        wait_until(lambda: _count_entries(cluster) >= load.acked, WRITE_TIMEOUT, 0.05)
+        file = FileWatcher(cluster.output)
+        wait_until(lambda: file.read().count(BODY_START) >= load.acked, WRITE_TIMEOUT, 0.05)
         sent = count_peer_messages(cluster.status) - before
         run_evidence = RunEvidence.from_file("compare", cluster.output, EvidenceOverrides(history=cluster.history))
         evidence = read_for_checker(run_evidence)
@@ -67,10 +68,3 @@ def count_peer_messages(read_status: Callable[[], Sequence[Mapping[str, Any]]]) 
         if any(node["state"] != "running" for node in silent):
             break
     raise CommandFailed(f"Node {silent[0]['node']} does not answer.", f"Check the program with {format_command('grade')}.")
-
-
-def _count_entries(cluster: Cluster) -> int:
-    """Return the number of entries in the shared file."""
-    if not cluster.output.exists():
-        return 0
-    return cluster.output.read_bytes().count(BODY_START)

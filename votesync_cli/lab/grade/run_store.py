@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shutil
 import tempfile
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -14,7 +14,7 @@ from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.project_files import copy_file
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.verdicts import RunVerdict, make_failure_row, write_verdict
-from votesync_cli.lab.grade.card import ScenarioResult, ScoreCard
+from votesync_cli.lab.grade.card import ScoreCard
 from votesync_cli.lab.grade.failure_report import FailureReport
 from votesync_cli.lab.grade.promises import RULES
 from votesync_cli.lab.testbed import TemporaryCluster
@@ -49,14 +49,11 @@ class RunStore:
         """Move the runs that the card shows to the directory `runs`, and delete all others."""
         kept: dict[Path | None, Path] = {}
         with store.warn_on_failure("the failing runs are not kept"):
-            for source in _paths(row.smallest for row in card.rows if row.broken):
+            shown = [row.smallest.run for row in card.rows if row.broken]
+            for source in dict.fromkeys(filter(None, shown)):
                 project_files.ensure_state_dir(runs.parent)
                 kept[source] = project_files.relative_to_cwd(_move_run(source, runs))
         return replace(card, played=tuple(replace(played, run=kept.get(played.run)) for played in card.played))
-
-
-def _paths(runs: Iterable[ScenarioResult]) -> list[Path]:
-    return list(dict.fromkeys(played.run for played in runs if played.run is not None))
 
 
 def _move_run(source: Path, runs: Path) -> Path:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -69,7 +69,6 @@ class Traffic:
         return ""
 
 
-def find_broadcasters(messages: Counter[Link], nodes: Iterable[int], minimum: int) -> list[int]:
+def find_broadcasters(messages: Counter[Link], nodes: Sequence[int], minimum: int) -> list[int]:
     """Return the nodes that have sent at least `minimum` messages to each of the others."""
-    everybody = list(nodes)
-    return [node for node in everybody if all(messages[node, other] >= minimum for other in everybody if other != node)]
+    return [node for node in nodes if all(messages[node, other] >= minimum for other in nodes if other != node)]
