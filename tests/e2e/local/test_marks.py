@@ -3,6 +3,7 @@
 import json
 import re
 import shlex
+import sys
 from itertools import pairwise
 
 import pytest
@@ -39,6 +40,10 @@ async def ask(node, clock):
 
 async def carry("""
 DEFERS = "self.request < (clock, sender)"
+LEAVE = '        print(f"LEAVE {now()}", flush=True)\n'
+RELEASE = "        lock.release()\n"
+CHECK = "        if seq > last_seq(session):\n"
+IN_WHOLE_SECONDS = ("from time import time as now", "from time import time_ns\n\nnow = lambda: time_ns() // 10**9")
 WITH_FILE_LOCK = ("central_lock", "\n    def receive(", FILE_LOCK)
 # Each variant is an example, and parts of it, each followed by what replaces it.
 VARIANTS = {
@@ -49,6 +54,25 @@ VARIANTS = {
         *("lock.receive(**", 'callers[json.loads(line)["sender"]] = writer; lock.receive(**'),
         *("\nasync def carry(", ASK_AND_AWAIT_END),
     ),
+    "prints-whole-seconds": ("ricart_agrawala", *IN_WHOLE_SECONDS),
+    "flushes-after-leave": (
+        "ricart_agrawala",
+        *(LEAVE, "        await asyncio.sleep(0.03)\n        file.close()\n"),
+        *('with OUTPUT.open("ab") as file:', 'with contextlib.nullcontext(OUTPUT.open("ab")) as file:'),
+        *("which nobody repairs\n", f"which nobody repairs\n{LEAVE}"),
+    ),
+    "ends-the-round-after-leave": (
+        "ricart_agrawala",
+        *("{'#' * 56}\\n", ""),
+        *(RELEASE, f'        with OUTPUT.open("a") as file:\n            print("#" * 56, file=file)\n{RELEASE}'),
+    ),
+    "writes-after-its-release": ("ricart_agrawala", LEAVE + RELEASE, "", CHECK, LEAVE + RELEASE + CHECK),
+    "writes-before-it-asks": (
+        "ricart_agrawala",
+        *("        await lock.acquire()", '        OUTPUT.open("ab", 0).write(entry.encode())\n        await lock.acquire()'),
+    ),
+    "ignores-the-clocks-of-others": ("ricart_agrawala", "self.clock = max(self.clock, clock)", "pass"),
+    "does-not-wait-in-whole-seconds": ("ricart_agrawala", "await self.agreed.get()", "pass", *IN_WHOLE_SECONDS),
     "grants-every-request": ("central_lock", "send(self.queue[0], ", "send(self.queue[-1], "),
     "every-node-has-a-token": ("token_ring", "if ME == 0:", "if True:"),
     "both-wait-on-a-tie": ("ricart_agrawala", DEFERS, "self.request[0] <= clock"),
@@ -79,6 +103,13 @@ MARKS = {
     "maekawa": (EXCLUSION, CORRECT, [4]),
     "timestamp_vote": (EXCLUSION, CORRECT, [4]),
     "agrees-by-closing": (EXCLUSION, CORRECT, [4]),
+    "prints-whole-seconds": (EXCLUSION, CORRECT, [4]),
+    "flushes-after-leave": (EXCLUSION, CORRECT, [4]),
+    "ends-the-round-after-leave": (EXCLUSION, CORRECT, [4]),
+    "writes-after-its-release": (EXCLUSION, ONE_BUG, [3]),
+    "writes-before-it-asks": (EXCLUSION, ONE_BUG, [3]),
+    "ignores-the-clocks-of-others": (EXCLUSION, ONE_BUG, [3]),
+    "does-not-wait-in-whole-seconds": (EXCLUSION, ONE_BUG, [3]),
     "grants-every-request": (EXCLUSION, ONE_BUG, [2]),
     "every-node-has-a-token": (EXCLUSION, ONE_BUG, [3]),
     "both-enter-on-a-tie": (EXCLUSION, ONE_BUG, [3]),
@@ -179,6 +210,30 @@ def test_the_report_shows_a_deadlock(tmp_path):
         assert part in report
     assert "stopped making progress when all of them wanted to write" in report
     assert "needs ENTER" not in report
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux can delay a node that opens the file")
+@pytest.mark.parametrize(
+    ("name", "parts"),
+    [
+        ("writes-after-its-release", ["was written while no node was in the critical section", "| Mensagem: client c"]),
+        ("ignores-the-clocks-of-others", ["entered the critical section while", '"kind": "request", "clock":']),
+    ],
+)
+def test_the_report_shows_how_a_lock_has_failed_on_slow_links(tmp_path, name, parts):
+    submit_row(tmp_path, name)
+    _, report, points = grade_one(tmp_path, *EXCLUSION, "--scenario", "equal-times")
+    assert points == [1, 1, 1, 0], report
+    for part in parts:
+        assert part in report
+
+
+def test_nodes_that_write_only_when_each_has_a_message_get_through_an_uneven_load(tmp_path):
+    source = (EXAMPLES / "timestamp_vote.py").read_text("utf-8")
+    assert source.count("WINDOW = 0.2") == 1
+    (submit(tmp_path, "al") / "node.py").write_text(source.replace("WINDOW = 0.2", "WINDOW = None"), "utf-8")
+    _, report, points = grade_one(tmp_path, *EXCLUSION, "--scenario", "equal-times", "--seed", "1")
+    assert points == [1, 1, 1, 1], report
 
 
 @pytest.mark.long

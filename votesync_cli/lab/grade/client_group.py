@@ -36,7 +36,7 @@ class ClientGroup:
 
     `faults_injected` is set once the phase's faults are in place, and `halt` when the clients have to stop.
     `victims` are the nodes that the faults have separated from the others. While `is_paused` is set, clients that
-    `stay` begin no new message.
+    `stay` begin no new message, and under an `uneven` load only the first client sends.
     """
 
     def __init__(self, clients: Sequence[TrialClient], phase: Phase) -> None:
@@ -44,7 +44,7 @@ class ClientGroup:
         self.halt = threading.Event()
         self.victims: Collection[int] = ()
         self.sends_to_both_sides = True
-        self.is_paused = False
+        self.is_paused = phase.behavior == "uneven"
         self._paused_clients: set[int] = set()
         self._clients = clients[:1] if phase.behavior == "alone" else clients
         self._phase = phase
@@ -92,15 +92,12 @@ class ClientGroup:
     @property
     def both_sides_have_answered(self) -> bool:
         """Whether both sides have answered since the faults, if only what may have been decided before."""
-        return self.are_on_both_sides(self._answering_nodes())
+        return self.are_on_both_sides(node for node, answers in enumerate(self._answers_since_fault) if answers)
 
     @property
     def both_sides_answer(self) -> bool:
         """Whether both sides have answered new messages."""
         return self.are_on_both_sides(node for node, _ in self.new_messages)
-
-    def _answering_nodes(self) -> list[int]:
-        return [node for node, answers in enumerate(self._answers_since_fault) if answers]
 
     @property
     def is_done(self) -> bool:
@@ -162,6 +159,8 @@ class ClientGroup:
 
     def _send_normally(self, index: int, client: TrialClient) -> TrialMessage | None:
         """Send messages as long as the faults are being injected, and then as many as the phase wants."""
+        if index > 0:
+            self._wait_while_paused(index)
         left = self._phase.messages
         messages = self._messages(index, client)
         while left > 0:

@@ -1,25 +1,71 @@
-"""Why a run without an overlap may still not show that one node writes at a time, and what to change. No I/O."""
+"""What a run without an overlap shows about one node writing at a time, and what to change. No I/O."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from itertools import pairwise
+from math import gcd
 
-from votesync_cli.evidence.votelog.sections import CriticalSection, explain_unusable_sections, is_marker_without_time
-from votesync_cli.lab.grade.trial import Trial
+from votesync_cli.evidence.votelog.sections import (
+    CriticalSection,
+    explain_unusable_sections,
+    find_overlaps,
+    is_marker_without_time,
+)
+from votesync_cli.lab.grade.trial import SeenWrite, Trial
 
 SPLIT_DELAY = 0.2  # seconds for which a writer is held while both sides of a cut answer
 CALM_DELAY = 0.02  # the same in a phase that `stalls`
+CLOCK_ERROR = 10_000  # microseconds by which a node's clock may differ from ours: some are updated only 100 times a second
 NO_PROGRESS_REASON = "the run stopped making progress before it was tested"
-NOT_SLOWED_NOTE = (
-    "No node could be slowed down in its critical section, so two writers were less likely to meet. "
-    "That needs Linux, and nodes that open the file each time, between ENTER and LEAVE."
-)
+
+
+def measure_tick(sections: Sequence[CriticalSection]) -> int:
+    """Return the largest step that the printed times may have, in microseconds: 1,000 for milliseconds, at most a second."""
+    moments = [moment for section in sections for moment in (section.start, section.end)]
+    return gcd(1_000_000, *(later - first for first, later in pairwise(moments)))
+
+
+def has_coarse_times(sections: Sequence[CriticalSection]) -> bool:
+    """Return whether a node can be held in its section for `CALM_DELAY`, and still print the same time twice."""
+    return len(sections) > 1 and measure_tick(sections) > CALM_DELAY * 1e6
+
+
+def find_outside_writes(trial: Trial) -> list[SeenWrite]:
+    """Return the writes during which certainly no node was in its section. The file does not say which node wrote.
+
+    A section must not be missed because its ENTER is garbled by another thread, or still in a buffer. So only writes count that
+    lie between two sections, and after which every node has printed more.
+    """
+    sections = trial.sections
+    if explain_missing_sections(trial) or trial.enter_words > len(sections):
+        return []
+    last_entries = {section.node: section.start for section in sorted(sections)}
+    known_until = min(last_entries.get(node, 0) for node in range(trial.nodes))
+    margin = CLOCK_ERROR + measure_tick(sections)
+    outside = []
+    for write in trial.writes:
+        earlier = [section for section in sections if section.start <= write.before + margin]
+        have_left = all(section.has_left and section.end < write.after - margin for section in earlier)
+        if earlier and have_left and write.before < known_until:
+            outside.append(write)
+    return outside
 
 
 def was_held(sections: Iterable[CriticalSection], delay: float) -> bool:
     """Return whether a node stayed in its section for at least half of a delay in seconds. It may have come in the middle."""
     return any(section.end - section.start >= delay / 2 * 1e6 for section in sections)
+
+
+def explain_weak_contest(trial: Trial, platform: str) -> str:
+    """Say why a run with a slow file was less likely to find a faulty lock; "" if it was not, or has found one."""
+    if has_coarse_times(trial.sections):
+        return "The times after ENTER and LEAVE are so coarse that they hide most bugs of a lock. Print milliseconds or finer."
+    is_broken = find_overlaps(trial.sections) or find_outside_writes(trial)
+    if is_broken or explain_missing_sections(trial) or was_held(trial.sections, CALM_DELAY):
+        return ""
+    needs = "nodes that open the file each time, between ENTER and LEAVE" if platform == "linux" else "Linux"
+    return f"No node could be slowed down in its critical section, so two writers were less likely to meet. That needs {needs}."
 
 
 def explain_missing_sections(trial: Trial) -> str:
@@ -53,7 +99,7 @@ def _explain_quick_handovers(trial: Trial) -> str:
         return ""
     origin = trial.origin
     sections = sorted(section for section in trial.sections if section.has_left and section.start >= origin)
-    limit = 0.75 * trial.link_delay * 1e6  # the rest allows for times that are printed in milliseconds
+    limit = trial.link_delay * 1e6 - max(CLOCK_ERROR, measure_tick(trial.sections))
     if not any(first.node != later.node and later.start - first.end < limit for first, later in pairwise(sections)):
         return ""
     return (

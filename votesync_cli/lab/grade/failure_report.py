@@ -18,10 +18,10 @@ from votesync_cli.evidence.votelog.node_output import (
     list_own_lines,
     quote_output,
 )
-from votesync_cli.evidence.votelog.sections import Overlap
+from votesync_cli.evidence.votelog.sections import CriticalSection, Overlap
 from votesync_cli.jsonlines import parse_json_object
-from votesync_cli.lab.grade.stall import Stall, Step
-from votesync_cli.lab.grade.trial import Trial, TrialMessage
+from votesync_cli.lab.grade.stall import Stall, Step, list_last_messages
+from votesync_cli.lab.grade.trial import SeenWrite, Trial, TrialMessage
 from votesync_cli.verify.verdict import Place
 
 TEXT_LENGTH = 40  # characters of a message that are shown
@@ -105,13 +105,14 @@ def _find_in_file(
 
 def describe_overlap(trial: Trial, overlap: Overlap, count: int) -> FailureReport:
     """Describe how two nodes were in the critical section at once. It happened `count` times in all."""
-    steps = []
-    for section in overlap:
-        steps.append(Step(section.start, "enter", f"node {section.node}"))
-        if section.has_left:
-            steps.append(Step(section.end, "leave", f"node {section.node}"))
     moment = overlap.intruder.start
-    failure, output = _describe_output(trial, [section.node for section in overlap], moment)
+    nodes = [section.node for section in overlap]
+    steps = list(_section_steps(overlap))
+    if trial.peer_log is not None and trial.peer_log.is_complete:
+        earlier = [message for message in trial.peer_log.messages if message.t <= moment]
+        for ends in 2, 1:  # what the two nodes sent each other must not be displaced by their messages with other nodes
+            steps += list_last_messages([sent for sent in earlier if (sent.source in nodes) + (sent.target in nodes) == ends])
+    failure, output = _describe_output(trial, nodes, moment)
     lines = (
         *format_steps([*steps, *_fault_steps(trial, overlap.holder.start, moment)], trial.origin, digits=6),
         ("expected", f"node {overlap.holder.node} leaves before node {overlap.intruder.node} enters"),
@@ -123,6 +124,32 @@ def describe_overlap(trial: Trial, overlap: Overlap, count: int) -> FailureRepor
     waiting = (message for message in trial.messages if _is_waiting_at(message, overlap.intruder.node, moment))
     subject = next((f"{message.session}:{message.seq}" for message in waiting), "")
     return FailureReport(what + failure, lines, "", moment, subject)
+
+
+def describe_outside_write(trial: Trial, write: SeenWrite) -> FailureReport:
+    """Describe a write between two sections."""
+    sections = sorted(trial.sections)
+    position = bisect_right([section.start for section in sections], write.before)
+    steps = [
+        *_section_steps(sections[position - 1 : position + 1]),
+        Step(write.after, "file", "no node has it open for writing"),
+        Step(write.before, "write", f"by now, a node has opened it and written line {write.line + 1}"),
+    ]
+    lines = (
+        *format_steps(steps, trial.origin, digits=6),
+        *_numbered_lines(place for place in trial.blocks if place.line == write.line),
+        ("expected", "a node writes each message between its ENTER and its LEAVE"),
+    )
+    what = f"line {write.line + 1} of the file was written while no node was in the critical section"
+    hint = "Keep this order: acquire the lock, print ENTER, write and flush, print LEAVE, release the lock."
+    return FailureReport(what, lines, hint, write.before, str(write.line))
+
+
+def _section_steps(sections: Iterable[CriticalSection]) -> Iterator[Step]:
+    for section in sections:
+        yield Step(section.start, "enter", f"node {section.node}")
+        if section.has_left:
+            yield Step(section.end, "leave", f"node {section.node}")
 
 
 def _is_waiting_at(message: TrialMessage, node: int, moment: int) -> bool:
@@ -203,10 +230,9 @@ def session_of(place: Place) -> str:
     return body.session if body is not None else ""
 
 
-def messages_at(trial: Trial, places: Iterable[Place]) -> list[TrialMessage]:
+def messages_at(trial: Trial, places: Sequence[Place]) -> list[TrialMessage]:
     """Return the messages that these lines of the file or of a history refer to."""
-    involved = list(places)
-    return [message for message in trial.messages if any(_is_about(place, message) for place in involved)]
+    return [message for message in trial.messages if any(_is_about(place, message) for place in places)]
 
 
 def _is_about(place: Place, message: TrialMessage) -> bool:

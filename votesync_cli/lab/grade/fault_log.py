@@ -56,13 +56,9 @@ class FaultLog:
             return 0.0
         return max(((fault.ended - fault.began) / 1e6 for fault in cuts if fault.ended is not None), default=0.0)
 
-    def add_past_fault(self, command: str, what: str, began: int) -> None:
-        """Note a fault that has just ended."""
-        self.faults.append(TrialFault(command, what, began, now_mono()))
-
-    def add_link_fault(self, command: str, what: str) -> None:
-        """Note a fault that was sent to the links directly."""
-        self.faults.append(TrialFault(command, what, now_mono()))
+    def add(self, command: str, what: str, began: int | None = None, ended: int | None = None) -> None:
+        """Note a fault that was injected in another way than by `inject`. By default, it begins now."""
+        self.faults.append(TrialFault(command, what, began or now_mono(), ended))
 
     def inject(self, words: str, seconds: float | None = None) -> None:
         """Inject or end a fault, given in the syntax of the command line. One on the links may end by itself after `seconds`.

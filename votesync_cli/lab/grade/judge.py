@@ -14,9 +14,10 @@ from node_runtime.protocol.block_parser import find_blocks
 from votesync_cli.evidence.votelog.node_output import describe_failure, quote_output
 from votesync_cli.evidence.votelog.sections import find_overlaps
 from votesync_cli.lab.grade import promises as named
-from votesync_cli.lab.grade.exclusion import NO_PROGRESS_REASON, explain_doubt, explain_untested_exclusion
+from votesync_cli.lab.grade.exclusion import NO_PROGRESS_REASON, explain_doubt, explain_untested_exclusion, find_outside_writes
 from votesync_cli.lab.grade.failure_report import (
     FailureReport,
+    describe_outside_write,
     describe_overlap,
     describe_violation,
     expected_answer,
@@ -25,14 +26,11 @@ from votesync_cli.lab.grade.failure_report import (
 )
 from votesync_cli.lab.grade.stall import EARLY_ANSWER_HINT, MORE_TIME_HINT, Stall
 from votesync_cli.lab.grade.trial import PhaseOutcome, Trial, TrialMessage, WrongLastSeq
-from votesync_cli.verify.verdict import Report, Status, Verdict
+from votesync_cli.verify.verdict import Status, Verdict
 
 TEXT_PROTOCOL_REASON = "the text protocol cannot show it"
 STALLED_CONTEST_REASON = "the nodes stopped making progress when all of them wanted to write at once"
-WHOLE_LINE_HINT = (
-    "This request was long, or was sent in two parts. A line may have 64 KiB, and one recv() may return only a part of it. "
-    "Read up to the newline, and do so between the nodes too."
-)
+WHOLE_LINE_HINT = "This request was long or sent in two parts, so one recv() may not return all of it. Read up to the newline."
 _ACCEPTED_MESSAGE_RULE = "an answer counts once the message is in the file"
 
 
@@ -107,9 +105,9 @@ def _violations(trial: Trial, promise: str) -> Iterator[FailureReport]:
     if promise == named.ANSWERED and trial.problem:
         yield FailureReport(trial.problem, tuple(quote_output(trial.outputs, trial.outputs)), trial.hint)
     if promise == named.ONE_WRITER:
-        overlaps = find_overlaps(trial.sections)
-        if overlaps:
+        if overlaps := find_overlaps(trial.sections):
             yield describe_overlap(trial, overlaps[0], len(overlaps))
+        yield from (describe_outside_write(trial, write) for write in find_outside_writes(trial))
     for awaited in trial.phase_outcomes:
         if awaited.proves == promise and not _is_loss(trial, awaited):
             yield from _unanswered(trial, awaited)
@@ -139,14 +137,8 @@ def _failed_rules(trial: Trial, promise: str) -> Iterator[FailureReport]:
                 is_unexplained = waits[0].proves == named.ANSWERED and not (trial.hint or describe_failure(trial.outputs, ()))
                 suggests_deadlock = stall.is_silent and is_unexplained
                 failure_report = replace(failure_report, hint=EARLY_ANSWER_HINT, suggests_deadlock=suggests_deadlock)
-            yield _with_verdict(failure_report, trial.report)
-
-
-def _with_verdict(failure_report: FailureReport, report: Report | None) -> FailureReport:
-    """Add the last line of `verify` to a violation that it has found."""
-    if report is None:
-        return failure_report
-    return replace(failure_report, lines=(*failure_report.lines, ("verify", report.summary.text)))
+            assert trial.report is not None  # it has the verdict
+            yield replace(failure_report, lines=(*failure_report.lines, ("verify", trial.report.summary.text)))
 
 
 def _unanswered(trial: Trial, awaited: PhaseOutcome) -> Iterator[FailureReport]:

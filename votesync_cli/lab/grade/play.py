@@ -4,17 +4,18 @@ from __future__ import annotations
 
 import sys
 import time
+from collections.abc import Iterator
 from dataclasses import replace
 from threading import Event
 
 from node_runtime.client.history import History, now_mono
 from node_runtime.protocol.blocks import SEPARATOR
-from votesync_cli.evidence.votelog.sections import find_overlaps, is_marker_without_time
+from votesync_cli.evidence.votelog.sections import is_marker_without_time
 from votesync_cli.lab.grade.card import ScenarioResult
 from votesync_cli.lab.grade.client_group import ClientGroup
 from votesync_cli.lab.grade.clients import JsonClient, TextClient, TrialClient
 from votesync_cli.lab.grade.contract_rules import judge_last_seq
-from votesync_cli.lab.grade.exclusion import CALM_DELAY, NOT_SLOWED_NOTE, explain_missing_sections, was_held
+from votesync_cli.lab.grade.exclusion import CALM_DELAY, explain_weak_contest, has_coarse_times
 from votesync_cli.lab.grade.fault_log import FaultLog
 from votesync_cli.lab.grade.judge import find_wrong_last_seq, judge_trial
 from votesync_cli.lab.grade.reader import FileWatcher
@@ -26,10 +27,11 @@ from votesync_cli.lab.grade.split_brain import SplitSearch
 from votesync_cli.lab.grade.steering import NoLeader, Steering
 from votesync_cli.lab.grade.trial import PhaseOutcome, SplitWriting, Trial, TrialMessage, read_all_blocks
 from votesync_cli.lab.grade.trial_cluster import REUSE_ADVICE, TrialCluster
-from votesync_cli.lab.grade.waiting import Waiter, await_clients, stall_file_until
+from votesync_cli.lab.grade.waiting import Waiter, await_clients, create_stalling_waiter
 
 NO_ANSWER_WAIT = 1.0  # seconds that clients keep trying in a phase that requires no answers
-SLOW_DISK_SECONDS = 1.0  # seconds for which the disk is slow in a phase that `stalls`
+HEAD_START = 3  # answers that the first client gets alone under an uneven load, so that its node's logical clock is ahead
+COARSE_SECONDS = 6.0  # how long nodes compete at least if their times are coarse
 IDLE_SECONDS = 0.5  # seconds without a message after which the links count as idle
 IDLE_ATTEMPTS = 4
 PORTS_NOTE = f"After a kill, the node's ports were blocked for a minute, so other seeds were skipped. {REUSE_ADVICE}"
@@ -79,7 +81,7 @@ class TrialPlayer:
                 return Trial(
                     problem=breach.failure_report.what, hint=breach.failure_report.hint, outputs=self._trial_cluster.outputs()
                 )
-            for index, phase in enumerate(self._scenario.phases_for(self._seed, self._setup)):
+            for index, phase in enumerate(self._plan_phases()):
                 has_start = index == 0 or any(words.startswith("start") for words in phase.faults)
                 self._play_phase(phase, self._setup.timeout_after_start if has_start else self._setup.timeout)
                 if self._stop.is_set() or (self._awaited and self._awaited[-1].late):
@@ -91,6 +93,15 @@ class TrialPlayer:
             for client in self._clients.values():
                 client.close()
         return replace(self._gather_evidence(), outputs=outputs)
+
+    def _plan_phases(self) -> Iterator[Phase]:
+        """Yield the phases. Whole seconds show only an overlap that lasts into the next second, so their contest is longer."""
+        phases = self._scenario.phases_for(self._seed, self._setup)
+        until = time.monotonic() + COARSE_SECONDS
+        yield from phases
+        if self._scenario.is_contest and has_coarse_times(self._trial_cluster.read_sections()):
+            while time.monotonic() < until:
+                yield phases[-1]
 
     def _gather_evidence(self) -> Trial:
         self._reader.check_prefix()
@@ -108,6 +119,8 @@ class TrialPlayer:
             report=self._trial_cluster.cluster.verify(),
             blocks=read_all_blocks(self._trial_cluster.output),
             sections=self._trial_cluster.read_sections(),
+            enter_words=self._trial_cluster.count_enter_words(),
+            writes=tuple(self._trial_cluster.writes),
             splits=tuple(self._splits),
             link_delay=self._scenario.link_delay,
             is_contest=self._scenario.is_contest,
@@ -125,6 +138,7 @@ class TrialPlayer:
             if phase.behavior == "stay":
                 self._await_idle_links()
             self._inject_faults(phase)
+        waiter = create_stalling_waiter(self._trial_cluster, CALM_DELAY, self._stop) if phase.stalls else self._waiter
         group = ClientGroup(list(self._clients.values()), phase)
         try:
             if phase.has_faults and not phase.faults_first:  # inject under load; the seed decides after how many answers
@@ -133,26 +147,27 @@ class TrialPlayer:
                 self._inject_faults(phase)
             timeout += self._log.measure_connect_delay()
             group.start_counting(self._log.victims)
-            self._await_client_group(group, phase, timeout)
+            self._await_client_group(group, phase, timeout, waiter)
         finally:
             late = group.stop()
         if phase.proves:
             if not late:
-                self._waiter.wait_until(lambda: not self._unwritten(), timeout, lambda: len(self._unwritten()))
+                waiter.wait_until(lambda: not self._unwritten(), timeout, lambda: len(self._unwritten()))
             keys = tuple((message.session, message.seq) for message in late or self._unwritten())
             count = group.answers + len(late)
             self._awaited.append(PhaseOutcome(phase.proves, count, now_mono(), timeout, keys, has_all_answers=not late))
         self._reader.check_prefix()
 
-    def _await_client_group(self, group: ClientGroup, phase: Phase, timeout: float) -> None:
+    def _await_client_group(self, group: ClientGroup, phase: Phase, timeout: float, waiter: Waiter) -> None:
         if phase.behavior == "stay":
             split = SplitSearch(self._trial_cluster, group, self._log, self._reader, self._setup.timeout, self._stop).run()
             if split is not None:
                 self._splits.append(split)
             return
-        if phase.stalls:
-            stall_file_until(self._trial_cluster, CALM_DELAY, lambda: group.is_done, SLOW_DISK_SECONDS, self._stop)
-        self._waiter.wait_until(lambda: group.is_done, timeout if phase.proves else NO_ANSWER_WAIT, lambda: group.answers)
+        if phase.behavior == "uneven":  # not for the whole timeout: some algorithms write only when every node has a message
+            self._waiter.wait_until(lambda: group.answers >= HEAD_START, timeout / 5, lambda: group.answers)
+            group.is_paused = False
+        waiter.wait_until(lambda: group.is_done, timeout if phase.proves else NO_ANSWER_WAIT, lambda: group.answers)
 
     def _await_idle_links(self) -> None:
         """Wait until the nodes stop talking, or give up on those that always do.
@@ -205,7 +220,7 @@ def _play_once(setup: GradeSetup, name: str, seed: int, stop: Event, runs: RunSt
         trial = TrialPlayer(setup, name, seed, trial_cluster, stop).play()
         findings = judge_trial(trial)
         if any(finding.counterexample for finding in findings):  # only then is it worth reading the logs once more
-            peer_log = trial_cluster.read_peer_log() if trial.is_stuck and not trial.problem else None
+            peer_log = trial_cluster.read_peer_log() if (trial.is_stuck or trial.sections) and not trial.problem else None
             findings = judge_trial(replace(trial, printed=trial_cluster.read_printed_lines(), peer_log=peer_log))
         wrong_last_seq = find_wrong_last_seq(trial)
         played = ScenarioResult(
@@ -242,9 +257,6 @@ def _notes(trial: Trial, trial_cluster: TrialCluster, scenario: Scenario) -> tup
         notes.append(JOINED_NOTE)
     if not trial.sections and any(map(is_marker_without_time, lines)):
         notes.append(ENTER_LEAVE_NOTE)
-    stalls = any(phase.stalls for phase in scenario.phases)
-    if stalls and not (
-        explain_missing_sections(trial) or was_held(trial.sections, CALM_DELAY) or find_overlaps(trial.sections)
-    ):
-        notes.append(NOT_SLOWED_NOTE)
+    if any(phase.stalls for phase in scenario.phases) and (note := explain_weak_contest(trial, sys.platform)):
+        notes.append(note)
     return tuple(notes)

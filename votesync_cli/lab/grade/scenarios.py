@@ -6,7 +6,6 @@ Faults use the syntax of the command line. `$one` and `$two` stand for two nodes
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from string import Template
 
@@ -24,7 +23,7 @@ class Phase:
 
     `proves` is the promise that is kept if all are answered, or "" if no answers are required. `behavior` is a key
     of `BEHAVIORS`. With `faults_first`, the faults are injected before anything is sent. With `stalls`, the disk is
-    slow for a while. `script` names a method of `Steering`, which injects faults that depend on what the nodes do.
+    slow. `script` names a method of `Steering`, which injects faults that depend on what the nodes do.
     """
 
     faults: tuple[str, ...] = ()
@@ -55,6 +54,7 @@ class Phase:
 BEHAVIORS = {
     "plain": "each client sends to its own node",
     "alone": "only one client sends",
+    "uneven": "one client gets its first answers before the others begin",
     "texts": "accents, quotes, number signs, an empty text and a very long one",
     "ties": "all messages have the same time",
     "skewed": "the clients' clocks are years apart, and jump",
@@ -126,7 +126,7 @@ def _steer_and_recover(script: str) -> tuple[Phase, Phase]:
 SCENARIOS = {
     "one-client": Scenario("calm", "One client sends to one node.", (Phase(behavior="alone"),)),
     "all-at-once": Scenario(
-        "calm", "Every node has a client, and all send at once.", (Phase(messages=15, stalls=True),), is_contest=True
+        "calm", "Every node has a client, and all send at once.", (Phase(messages=13, stalls=True),), is_contest=True
     ),
     "any-text": Scenario("calm", "Messages have accents, quotes and number signs.", (Phase(messages=9, behavior="texts"),), 1),
     "slow-client": Scenario(
@@ -137,8 +137,12 @@ SCENARIOS = {
     ),
     "equal-times": Scenario(
         "calm",
-        "All messages have the same time, and the links are slow, so that all nodes want to write at once.",
-        (Phase((f"delay all {LINK_DELAY_MS}ms",), behavior="ties", faults_first=True),),
+        "All messages have the same time, and the links are slow, so that all nodes want to write at once. "
+        "Then one client gets ahead of the others.",
+        (
+            Phase((f"delay all {LINK_DELAY_MS}ms",), messages=3, behavior="ties", faults_first=True, stalls=True),
+            Phase(messages=5, behavior="uneven", stalls=True),
+        ),
         link_delay=LINK_DELAY_MS / 1000,
         is_contest=True,
     ),
@@ -253,15 +257,12 @@ SCENARIOS = {
 
 def select_scenarios(level: str | None, scenario: str | None) -> list[str]:
     """Return the names of the scenarios that `--only` and `--scenario` select."""
-    return [scenario] if scenario is not None else list(scenarios_up_to(level))
+    if scenario is not None:
+        return [scenario]
+    highest = LEVELS.index(level or LEVELS[-1])
+    return [name for name, candidate in SCENARIOS.items() if LEVELS.index(candidate.level) <= highest]
 
 
 def list_scenarios_testing(promise: str) -> list[str]:
     """Return the names of the scenarios that can exercise a promise, the easiest first."""
     return [name for name, scenario in SCENARIOS.items() if promise in scenario.promises]
-
-
-def scenarios_up_to(level: str | None) -> Iterator[str]:
-    """Yield the names of the scenarios up to a level, or of all if it is None."""
-    highest = LEVELS[-1] if level is None else level
-    yield from (name for name, scenario in SCENARIOS.items() if LEVELS.index(scenario.level) <= LEVELS.index(highest))

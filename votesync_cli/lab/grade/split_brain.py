@@ -9,7 +9,6 @@ from __future__ import annotations
 import contextlib
 import threading
 import time
-from collections.abc import Callable
 
 from node_runtime.client.history import now_mono
 from votesync_cli.errors import CommandFailed, EnvironmentFault
@@ -20,7 +19,7 @@ from votesync_cli.lab.grade.fault_log import FaultLog
 from votesync_cli.lab.grade.reader import FileWatcher
 from votesync_cli.lab.grade.trial import SplitWriting
 from votesync_cli.lab.grade.trial_cluster import TrialCluster
-from votesync_cli.lab.grade.waiting import FAST_POLL, Waiter, stall_file_until
+from votesync_cli.lab.grade.waiting import FAST_POLL, Waiter, create_stalling_waiter
 
 
 class SplitSearch:
@@ -89,14 +88,10 @@ class SplitSearch:
         if not self._waiter.wait_until(lambda: group.both_sides_have_answered, self._timeout):
             return
         next_entries = began + 2.5 * (time.monotonic() - began)  # a node that waited for a timeout will do so again
-
-        def stall_until(is_done: Callable[[], bool], deadline: float) -> None:
-            seconds = max(deadline, next_entries) - time.monotonic()
-            stall_file_until(self._trial_cluster, SPLIT_DELAY, is_done, seconds, self._stop)
-
-        stall_until(lambda: group.both_sides_answer, began + self._timeout)
-        if group.both_sides_answer:
-            stall_until(lambda: group.is_done, time.monotonic() + self._timeout / 2)
+        deadline = max(began + self._timeout, next_entries)
+        waiter = create_stalling_waiter(self._trial_cluster, SPLIT_DELAY, self._stop)
+        if waiter.wait_until(lambda: group.both_sides_answer, deadline - time.monotonic()):
+            waiter.wait_until(lambda: group.is_done, max(self._timeout / 2, next_entries - time.monotonic()))
 
     def _have_both_sides_written(self) -> bool:
         """In the text protocol, an answer may come before the message is written."""
@@ -124,7 +119,7 @@ class SplitSearch:
                         continue
                     self._stop.wait(seconds)
                 held += seconds
-                self._faults.add_past_fault("hold", f"node {node} is paused in its critical section", began)
+                self._faults.add("hold", f"node {node} is paused in its critical section", began, now_mono())
                 if held >= self._timeout / 2 or self._has_overlap():
                     break
         group.sends_to_both_sides = True

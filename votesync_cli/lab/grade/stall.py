@@ -86,13 +86,13 @@ class Stall:
 
     def list_steps(self) -> Iterator[Step]:
         """Yield the last messages between the nodes, the silence after them, and the nodes for which clients waited."""
-        shown = self._select_messages()
-        yield from (Step(message.t, "message", _describe_message(message)) for message in shown)
+        shown = list_last_messages(self.messages, is_one_of_each_kind=not self.is_silent)
+        yield from shown
         if self.log is not None and not self.log.is_complete:
             yield Step(self.until, "messages", "there were more messages than the links record, so the last ones are unknown")
         elif self.is_silent:
-            seconds = (self.until - shown[-1].t) / 1e6
-            yield Step(shown[-1].t, "silence", f"from here on, the nodes sent each other nothing for {seconds:.1f} s")
+            seconds = (self.until - shown[-1].moment) / 1e6
+            yield Step(shown[-1].moment, "silence", f"from here on, the nodes sent each other nothing for {seconds:.1f} s")
         elif shown:
             yield Step(self.until, "messages", "the nodes did not fall silent; only the last of each kind and link is shown")
         elif self.log is not None:
@@ -100,20 +100,20 @@ class Stall:
         if self.nodes:
             yield Step(self.until, "waiting", self._describe_waiting())
 
-    def _select_messages(self) -> list[PeerMessage]:
-        """Return the last messages. If the nodes kept sending, heartbeats must not displace all other kinds."""
-        messages = self.messages
-        if not self.is_silent:
-            last_of_kind = {(message.source, message.target, message.label): message for message in messages}
-            messages = sorted(last_of_kind.values(), key=lambda message: message.t)
-        return messages[-MAX_MESSAGES:]
-
     def _describe_waiting(self) -> str:
         *others, last = sorted(self.nodes)
         subject = f"nodes {', '.join(map(str, others))} and {last} each have" if others else f"node {last} has"
         if self.has_answers:
             return f"{subject} acknowledged a message that is not in the file"
         return f"{subject} an unanswered client"
+
+
+def list_last_messages(messages: list[PeerMessage], *, is_one_of_each_kind: bool = True) -> list[Step]:
+    """Return the last messages as steps. If the nodes kept sending, heartbeats must not displace all other kinds."""
+    if is_one_of_each_kind:
+        last_of_kind = {(message.source, message.target, message.label): message for message in messages}
+        messages = sorted(last_of_kind.values(), key=lambda message: message.t)
+    return [Step(message.t, "message", _describe_message(message)) for message in messages[-MAX_MESSAGES:]]
 
 
 def _describe_message(message: PeerMessage) -> str:

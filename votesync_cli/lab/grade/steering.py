@@ -133,7 +133,7 @@ class Steering:
             self._trial_cluster.set_frozen(old, is_frozen=False)
             self._stop.wait(election_timeout / 3)  # long enough to vote, and too short to become a candidate
             self._trial_cluster.set_frozen(old, is_frozen=True)
-            self._faults.add_link_fault(rule["kind"], f"nothing gets from {new} to {old}, once {new} has asked for its vote")
+            self._faults.add(rule["kind"], f"nothing gets from {new} to {old}, once {new} has asked for its vote")
             self._faults.inject(f"kill {old}")
             for client in self._clients.values():
                 client.close_ended_connections()

@@ -35,6 +35,14 @@ class WrongLastSeq(NamedTuple):
     expected: int
 
 
+class SeenWrite(NamedTuple):
+    """A node opened the file `after` one moment, and wrote the block that begins in `line` `before` another."""
+
+    after: int
+    before: int
+    line: int
+
+
 @dataclass(slots=True)
 class TrialMessage:
     """A message and all attempts to send it.
@@ -156,6 +164,8 @@ class Trial:
     printed: tuple[PrintedLine, ...] = ()  # the output with its times, as far as they were recorded
     peer_log: PeerLog | None = None  # None if it was not read, or the nodes have no links
     sections: tuple[CriticalSection, ...] = ()
+    enter_words: int = 0  # how often the nodes printed ENTER; more than there are sections if some lines were garbled
+    writes: tuple[SeenWrite, ...] = ()  # some of those while the file was slow
     splits: tuple[SplitWriting, ...] = ()
     link_delay: float = 0.0  # as in `Scenario`
     is_contest: bool = False  # as in `Scenario`

@@ -16,10 +16,10 @@ from typing import Any, NamedTuple
 
 from node_runtime.client.history import now_mono
 from node_runtime.platform import limit_file_size
-from node_runtime.protocol.block_parser import find_blocks
+from node_runtime.protocol.block_parser import BODY_START, find_blocks
 from node_runtime.protocol.config import Address
 from votesync_cli.advice import format_command
-from votesync_cli.cluster.engines.polling import poll_for
+from votesync_cli.cluster.engines.polling import poll_for, wait_until
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 from votesync_cli.evidence.votelog.activity import PrintedLine
 from votesync_cli.evidence.votelog.node_output import NodeOutput, excerpt_output
@@ -28,6 +28,7 @@ from votesync_cli.lab.capacity import measure_process_memory
 from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.lab.grade.stall import PeerLog
 from votesync_cli.lab.grade.traffic import Traffic
+from votesync_cli.lab.grade.trial import SeenWrite
 from votesync_cli.lab.testbed import TemporaryCluster
 from votesync_cli.progress import print_progress
 
@@ -56,9 +57,12 @@ class TrialCluster:
         self.has_waited_for_ports = False
         self.has_cut_network = False  # at any time in this run
         self.sides: list[list[int]] = []  # of the partition on the links, while there is one
+        self.writes: list[SeenWrite] = []  # those that `stall_file` has seen
+        self._last_closed: tuple[int, int] | None = None  # when no node had the file open for writing, and its size then
         self._is_network_cut = False
         self._has_links = setup.command is not None
         self._seed = seed
+        self._clock_offset = now_mono() - time.time_ns() // 1000  # turns a Unix time into a moment on the clock of the clients
         self._pids: dict[int, int] = {}
         self._program_pids: dict[int, list[int]] = {}  # also those of the programs behind scripts
         self._killed: set[int] = set()
@@ -120,9 +124,12 @@ class TrialCluster:
 
     def read_sections(self) -> tuple[CriticalSection, ...]:
         """Return the critical sections that the nodes have printed so far, on the clock of the clients."""
-        clock_offset = _measure_clock_offset()
         outputs = self.cluster.read_output()
-        return tuple(section for node, parts in outputs for section in read_sections(node, parts, clock_offset))
+        return tuple(section for node, parts in outputs for section in read_sections(node, parts, self._clock_offset))
+
+    def count_enter_words(self) -> int:
+        """Return how often the nodes have printed ENTER so far, with or without a time after it."""
+        return sum(part.count("ENTER") for _, parts in self.cluster.read_output() for part in parts)
 
     def read_traffic(self) -> Traffic | None:
         """Return what the links have seen so far; None for votesync's own nodes, which have no links to ask."""
@@ -145,13 +152,12 @@ class TrialCluster:
 
     def read_printed_lines(self) -> tuple[PrintedLine, ...]:
         """Return what custom nodes have printed, in the order of time, on the clock of the clients."""
-        clock_offset = _measure_clock_offset()
         lines = self.cluster.read_printed_lines() if self._has_links else []
-        return tuple(sorted((line._replace(t=line.t + clock_offset) for line in lines), key=attrgetter("t")))
+        return tuple(sorted((line._replace(t=line.t + self._clock_offset) for line in lines), key=attrgetter("t")))
 
     def read_peer_log(self) -> PeerLog | None:
         """Return the messages between custom nodes, on the clock of the clients; None for votesync's own nodes."""
-        return PeerLog.parse(self.cluster.read_link_records(), _measure_clock_offset()) if self._has_links else None
+        return PeerLog.parse(self.cluster.read_link_records(), self._clock_offset) if self._has_links else None
 
     def unexpected_ports(self, node: int) -> list[int]:
         """Return the ports on which a local node listens besides PORT and CLUSTER_PORT."""
@@ -173,7 +179,7 @@ class TrialCluster:
         return max((sum(map(measure_process_memory, pids)) for pids in self._program_pids.values()), default=0)
 
     def stall_file(self, seconds: float) -> None:
-        """Make nodes that open the shared file for writing wait for a moment, as a slow disk would.
+        """Wait up to `seconds` for a node to open the shared file for writing, and delay it as long, as a slow disk would.
 
         It uses a lease (Linux), and does nothing while a node has the file open. The printed sections show whether it worked.
         """
@@ -182,12 +188,26 @@ class TrialCluster:
         import fcntl
 
         with contextlib.suppress(OSError), self.output.open("rb") as file:
+            self._note_write()
             fcntl.fcntl(file, fcntl.F_SETSIG, signal.SIGURG)  # ignored by default, unlike SIGIO, which would end this process
             fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_RDLCK)
             try:
-                time.sleep(seconds)
+                if wait_until(lambda: fcntl.fcntl(file, fcntl.F_GETLEASE) == fcntl.F_UNLCK, seconds, 0.002):
+                    time.sleep(seconds)
+                self._last_closed = time.time_ns() // 1000 + self._clock_offset, self.output.stat().st_size
             finally:
                 fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_UNLCK)  # a child that is being started may share the descriptor
+
+    def _note_write(self) -> None:
+        """Note the first message since the last lease, if there is one. A separator may be written outside of a section."""
+        if self._last_closed is None:
+            return
+        closed_at, size = self._last_closed
+        data = self.output.read_bytes()
+        if (position := data.find(BODY_START, size)) >= 0:
+            now = time.time_ns() // 1000 + self._clock_offset  # Unix time, as in the sections: that clock may jump
+            self.writes.append(SeenWrite(closed_at, now, data.count(b"\n", 0, position) + 1))
+            self._last_closed = None
 
     def set_frozen(self, node: int, *, is_frozen: bool) -> None:
         """Stop or resume a local node at once. The commands `pause` and `unpause` can outlast an election timeout."""
@@ -286,11 +306,6 @@ class TrialCluster:
             with contextlib.suppress(ProcessLookupError):
                 limit_file_size(pid, size + free_bytes)
         return f"the disk is full {free_bytes} bytes past the end of the file"
-
-
-def _measure_clock_offset() -> int:
-    """Return the microseconds that turn a Unix time into a moment on the clock of the clients."""
-    return now_mono() - time.time_ns() // 1000
 
 
 def _list_process_tree(pid: int) -> list[int]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable, Iterator
+from dataclasses import dataclass
 
 from votesync_cli.lab.grade.contract_rules import Breach, judge_start
 from votesync_cli.lab.grade.setup import GradeSetup
@@ -34,25 +35,27 @@ class Deadline:
         self._end = min(self._end, time.monotonic() + seconds)
 
 
+@dataclass(frozen=True, slots=True)
 class Waiter:
     """Waits for the nodes of one cluster. `lag` is as for `Deadline`, and setting `stop` ends every wait."""
 
-    def __init__(self, lag: Callable[[], float], stop: threading.Event, interval: float = POLL) -> None:
-        self._lag = lag
-        self._stop = stop
-        self._interval = interval
+    lag: Callable[[], float]
+    stop: threading.Event
+    interval: float = POLL
+    disturb: Callable[[], None] = lambda: None  # is called after each interval
 
     def poll_for(self, seconds: float, progress: Callable[[], int] = lambda: 0) -> Iterator[None]:
         """Yield at once, and then after each interval, until `progress()` has not changed for `seconds`."""
         before = progress()
-        deadline = Deadline(seconds, self._lag)
+        deadline = Deadline(seconds, self.lag)
         yield
-        while not self._stop.wait(self._interval):
+        while not self.stop.wait(self.interval):
+            self.disturb()
             yield
             current = progress()
             if current != before:
                 before = current
-                deadline = Deadline(seconds, self._lag)
+                deadline = Deadline(seconds, self.lag)
             elif deadline.has_passed():
                 return
 
@@ -61,14 +64,9 @@ class Waiter:
         return any(condition() for _ in self.poll_for(seconds, progress))
 
 
-def stall_file_until(
-    trial_cluster: TrialCluster, delay: float, is_done: Callable[[], bool], seconds: float, stop: threading.Event
-) -> None:
-    """Delay each node that opens the shared file, until `is_done()` or for `seconds`."""
-    for _ in Waiter(trial_cluster.lag, stop, FAST_POLL).poll_for(seconds):
-        if is_done():
-            return
-        trial_cluster.stall_file(delay)
+def create_stalling_waiter(trial_cluster: TrialCluster, delay: float, stop: threading.Event) -> Waiter:
+    """Return a waiter that delays each node which opens the shared file meanwhile."""
+    return Waiter(trial_cluster.lag, stop, FAST_POLL, lambda: trial_cluster.stall_file(delay))
 
 
 def await_clients(

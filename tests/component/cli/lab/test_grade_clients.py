@@ -69,3 +69,26 @@ def test_a_reader_names_the_first_byte_that_has_changed(tmp_path):
         file.write_text(text)
         reader.check_prefix()
     assert [sight.what.partition("from ")[2] for sight in reader.violations] == ["byte 2 on: 'cdef'", "byte 1 on: 'bXdefg'"]
+
+
+class AnsweredAtOnce(JsonClient):
+    def deliver(self, message, halt, only=None):
+        return True
+
+
+def test_under_an_uneven_load_the_others_begin_later_and_send_as_many_messages(tmp_path):
+    nodes = {node: Address("127.0.0.1", 1) for node in range(3)}
+    reader = FileWatcher(tmp_path / "output.txt")
+    clients = [AnsweredAtOnce(nodes, History(tmp_path / f"{node}.jsonl", f"c{node}"), reader, None) for node in nodes]
+    group = ClientGroup(clients, Phase(behavior="uneven", messages=5))
+    try:
+        group.start_counting(())
+        until(lambda: group.is_idle, "the first client is done, and the others wait")
+        assert [bool(client.messages) for client in clients] == [True, False, False]
+        group.is_paused = False
+        until(lambda: group.is_done, "all clients are done")
+        assert [len(client.messages) for client in clients[1:]] == [5, 5]
+    finally:
+        group.stop()
+        for client in clients:
+            client.close()

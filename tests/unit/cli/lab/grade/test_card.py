@@ -16,7 +16,7 @@ from votesync_cli.lab.grade.command import plan_runs
 from votesync_cli.lab.grade.failure_report import FailureReport
 from votesync_cli.lab.grade.judge import Grade, PromiseGrade
 from votesync_cli.lab.grade.promises import MINORITY, NO_DUPLICATE, NO_LOSS, PROMISES, REPORT_ORDER
-from votesync_cli.lab.grade.scenarios import BEHAVIORS, LEVELS, SCENARIOS, scenarios_up_to
+from votesync_cli.lab.grade.scenarios import BEHAVIORS, LEVELS, SCENARIOS, select_scenarios
 from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.views.page import render_page_text
 
@@ -206,9 +206,9 @@ def test_each_node_is_the_victim_of_one_seed():
 
 
 def test_a_level_includes_those_below_it():
-    calm, rough, cruel = (list(scenarios_up_to(level)) for level in LEVELS)
+    calm, rough, cruel = (select_scenarios(level, None) for level in LEVELS)
     assert len(calm) < len(rough) < len(cruel) == len(SCENARIOS)
-    assert list(scenarios_up_to(None)) == cruel
+    assert select_scenarios(None, None) == cruel
 
 
 def idle_run(scenario, reason):

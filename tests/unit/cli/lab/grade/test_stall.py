@@ -209,3 +209,14 @@ def test_a_request_that_needs_several_reads_is_shown_with_that_rule_and_not_as_a
     shown = judge(replace(trial, messages=(short, long))).counterexample
     assert (shown.subject, shown.suggests_deadlock) == ("c1:1", False)
     assert "Read up to the newline" in shown.hint
+
+
+def test_an_overlap_is_shown_with_the_last_messages_of_its_two_nodes(tmp_path):
+    with_a_third = [peer_message(0.3 + kind / 100, 2, 0, f"kind{kind}") for kind in range(2 * MAX_MESSAGES)]
+    unrelated = (peer_message(0.9, 2, 3, "elsewhere"), peer_message(1.2, 0, 1, "later"))
+    sections = (CriticalSection(SECOND, 2 * SECOND, 0), CriticalSection(SECOND + 1, 2 * SECOND, 1))
+    trial = stalled_trial(tmp_path, sections=sections, peer_log=PeerLog((*REQUESTS, *with_a_third, *unrelated)))
+    shown = text_of(judge(trial, "one-writer").counterexample).splitlines()
+    assert shown[:2] == ["message: 0.100000 s  node 0 to node 1: request 1", "message: 0.200000 s  node 1 to node 0: request 1"]
+    assert [line.partition(":")[0] for line in shown[2:-1]] == ["message"] * MAX_MESSAGES + ["enter"] * 2 + ["leave"] * 2
+    assert "node 2 to node 0: kind19" in shown[MAX_MESSAGES + 1]
