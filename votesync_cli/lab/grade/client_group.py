@@ -164,7 +164,7 @@ class ClientGroup:
         left = self._phase.messages
         messages = self._messages(index, client)
         while left > 0:
-            is_after_faults = self.faults_injected.is_set()
+            is_after_faults = self._counts_from is not None
             message = next(messages)
             if client.deliver(message, self.halt):
                 self._count_answer(index)

@@ -51,7 +51,7 @@ class FaultLog:
         TCP doubles the pause between its attempts, so that can take as long as the partition did.
         """
         cuts = [fault for fault in self.faults if fault.command in ("partition", "cut")]
-        traffic = self._trial_cluster.read_traffic()
+        traffic = self._trial_cluster.read_traffic() if cuts else None  # asking takes time, while the clients are sending
         if traffic is None or not (traffic.totals["blocked"] or self._trial_cluster.has_cut_network):
             return 0.0
         return max(((fault.ended - fault.began) / 1e6 for fault in cuts if fault.ended is not None), default=0.0)

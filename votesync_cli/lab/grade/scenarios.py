@@ -140,7 +140,7 @@ SCENARIOS = {
         "All messages have the same time, and the links are slow, so that all nodes want to write at once. "
         "Then one client gets ahead of the others.",
         (
-            Phase((f"delay all {LINK_DELAY_MS}ms",), messages=3, behavior="ties", faults_first=True, stalls=True),
+            Phase((f"delay all {LINK_DELAY_MS}ms",), messages=4, behavior="ties", faults_first=True, stalls=True),
             Phase(messages=5, behavior="uneven", stalls=True),
         ),
         link_delay=LINK_DELAY_MS / 1000,

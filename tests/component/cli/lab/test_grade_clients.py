@@ -82,12 +82,11 @@ def test_under_an_uneven_load_the_others_begin_later_and_send_as_many_messages(t
     clients = [AnsweredAtOnce(nodes, History(tmp_path / f"{node}.jsonl", f"c{node}"), reader, None) for node in nodes]
     group = ClientGroup(clients, Phase(behavior="uneven", messages=5))
     try:
-        group.start_counting(())
         until(lambda: group.is_idle, "the first client is done, and the others wait")
-        assert [bool(client.messages) for client in clients] == [True, False, False]
+        assert [len(client.messages) for client in clients] == [5, 0, 0]
         group.is_paused = False
         until(lambda: group.is_done, "all clients are done")
-        assert [len(client.messages) for client in clients[1:]] == [5, 5]
+        assert [len(client.messages) for client in clients] == [5, 5, 5]
     finally:
         group.stop()
         for client in clients:
