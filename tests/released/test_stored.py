@@ -9,6 +9,7 @@ import pytest
 from tests.released.replay import HERE, unpack
 from tests.support.cli import votesync
 from tests.support.files import find_files
+from tests.support.rules import PASSES_ALL
 
 RUNS = ["1274c96/run", "1274c96/chaos-run", "549f58a/copies-run", "1274c96/turns", "549f58a/members", "549f58a/foreign"]
 RUNS += ["229abfe/compacted-run", "229abfe/defaults-run"]
@@ -135,4 +136,4 @@ def test_a_run_that_came_through_a_mac_gets_the_same_verdict(tmp_path):
     directory = unpack("1274c96/turns", tmp_path)
     for file in [*find_files(directory, "**/*.log"), *find_files(directory, "**/*.jsonl")]:
         file.with_name(f"._{file.name}").write_bytes(b"\0\5\x16\7\0\2\0\0Mac OS X\n")
-    assert "passes 11 rules" in votesync(directory, "verify", "--run", "latest").stdout
+    assert PASSES_ALL in votesync(directory, "verify", "--run", "latest").stdout

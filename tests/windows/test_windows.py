@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.docker.docker_cluster import wipe
+from tests.support.rules import LISTED_RULES, PASSES_ALL
 from tests.windows.desktop import ENGINE, desktop
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -96,7 +97,7 @@ def test_every_command_works_except_for_the_local_engine(answers):
     failed = [answer for answer in answers.values() if answer.get("code") and answer["words"] != ["up", "--engine", "local"]]
     assert not failed, failed
     assert "The local engine needs Linux, macOS or WSL." in answers["up --engine"]["err"]
-    assert "passes 11 rules" in answers["verify"]["out"]
+    assert PASSES_ALL in answers["verify"]["out"]
 
 
 def test_texts_and_files_are_those_of_any_other_system(answers):
@@ -131,7 +132,7 @@ def test_an_engine_without_drive_letters_gets_converted_paths(base_image, tmp_pa
 @pytest.mark.parametrize(
     ("command", "result"),
     [
-        ("demo vote", " 11 rules ("),
+        ("demo vote", f" {len(LISTED_RULES)} rules ("),
         ("grade --scenario dead-node --seed 1", "A minority of the nodes may fail kept in 1 scenario"),
         (r"compare .\central_lock.py --nodes 3 --messages 5 --scenario one-client", "survives survives"),
     ],

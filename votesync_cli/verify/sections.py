@@ -130,7 +130,7 @@ def explain_unusable_sections(sections: Sequence[CriticalSection], has_marker_wi
     return ""
 
 
-def find_overlaps(sections: Iterable[CriticalSection]) -> list[Overlap]:
+def find_overlaps(sections: Iterable[tuple[int, int, int, bool, int]]) -> list[Overlap]:
     """Return an overlap for each section that began while another node was in its own, in the order of time.
 
     Equal times never count, because a coarse clock shows the same time before and after the lock has changed hands.
@@ -138,7 +138,7 @@ def find_overlaps(sections: Iterable[CriticalSection]) -> list[Overlap]:
     """
     overlaps = []
     current: list[CriticalSection] = []
-    for section in sorted(sections):
+    for section in map(CriticalSection._make, sorted(sections)):  # the displays have their own type with the same fields
         current = [other for other in current if other.end > section.start]
         others = [other for other in current if other.node != section.node]
         holders = [other for other in others if other.start < section.end and section.start + section.uncertainty < other.end]

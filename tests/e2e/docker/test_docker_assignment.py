@@ -9,6 +9,7 @@ import pytest
 
 from tests.e2e.local.test_readme import clone
 from tests.support.cli import ROOT
+from tests.support.rules import PASSES_ALL
 from tests.support.waiting import LIMIT, until
 
 pytestmark = pytest.mark.skipif(not shutil.which("docker-compose"), reason="needs docker-compose")
@@ -30,7 +31,7 @@ def test_with_text_logs_compose_shows_sentences_and_leaves_the_votes(make_cluste
         assert "{" not in printed
         assert len(cluster.rows("tail", "--no-follow", "--event", "round")) == 2 * batch
         cluster.compose("down")
-        assert "passes 11 rules" in verify(cluster, "--strict")
+        assert PASSES_ALL in verify(cluster, "--strict")
 
 
 @pytest.mark.long
@@ -81,4 +82,4 @@ def test_the_compose_commands_of_the_readme_let_five_clients_compete(make_cluste
     output = subprocess.check_output(cat, cwd=cluster.directory, text=True)
     assert re.search(r"(Container \d \nMensagem: client \d time: \d+ - message: \d+\n){2}#{56}\n", output)
     cluster.compose(*down[1:])
-    assert "passes 11 rules" in verify(cluster)
+    assert PASSES_ALL in verify(cluster)

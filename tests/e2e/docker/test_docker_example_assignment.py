@@ -10,6 +10,7 @@ from tests.compose.real import require_compose
 from tests.e2e.docker.docker_cluster import docker
 from tests.e2e.docker.test_docker_standalone import give_to
 from tests.support.assignment import EDITS, add_two_nodes, copy_assignment, edit_line, read_block
+from tests.support.rules import BUILT_IN_RULES, name_unchecked, passes_all_but
 from tests.support.waiting import LIMIT, until
 
 
@@ -51,7 +52,9 @@ def test_a_copy_runs_and_its_output_belongs_to_its_owner(make_cluster, tmp_path,
         running.wait(LIMIT)
     assert shown.read_text().count("sent all") == nodes, shown.read_text()
     assert subprocess.check_output(cat, text=True, **options).count("Mensagem") == 2 * nodes
-    assert "passes 9 of 11 rules; not checked: majority, agreement" in " ".join(cluster.cli("verify").stdout.split())
+    assert f"{passes_all_but(*BUILT_IN_RULES)}; {name_unchecked(BUILT_IN_RULES)}" in " ".join(
+        cluster.cli("verify").stdout.split()
+    )
 
     subprocess.run([*compose, *down[1:]], capture_output=True, check=True, **options)
     assert "Mutual exclusion was not checked: the nodes are gone" in " ".join(cluster.cli("verify").stdout.split())

@@ -6,6 +6,7 @@ import subprocess
 
 import pytest
 
+from tests.support.rules import PASSES_ALL
 from tests.support.waiting import LIMIT, until
 
 
@@ -15,7 +16,7 @@ def test_messages_counted_by_bench_are_in_the_file(five):
     written = re.findall(rf"client {figures['name']}\.\d+ time: \d+ - message: \d{{16}}\n".encode(), five.data())
     assert len(written) == figures["acked"] > 0
     assert figures["p50_us"] > 0
-    assert "passes 11 rules" in five.cli("verify").stdout
+    assert PASSES_ALL in five.cli("verify").stdout
 
 
 @pytest.mark.long

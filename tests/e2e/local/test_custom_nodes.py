@@ -7,9 +7,11 @@ import pytest
 
 from tests.e2e.workspace import Workspace
 from tests.support.cli import ROOT, votesync
+from tests.support.rules import passes_all_but, rules_needing
 from tests.support.waiting import until
 from votesync_cli import Cluster
 from votesync_cli.errors import CommandFailed
+from votesync_cli.verify.promises import JOURNALS, VOTES
 
 EXAMPLES = ROOT / "examples" / "nodes"
 
@@ -72,7 +74,7 @@ def test_the_commands_work_as_far_as_the_nodes_tell(running):
     assert [row["state"] for row in Workspace(running).rows("ps") if row["role"] == "node"] == ["running"] * 3
     checked = run("verify").stdout
     assert "print no vote-log events" in checked
-    assert "passes 8 of 11 rules" in checked
+    assert passes_all_but(*rules_needing(VOTES, JOURNALS)) in checked
     run("report", "--markdown", "report.md", "--html", "report.html")
     for name in "report.md", "report.html":
         report = (running / name).read_text("utf-8")

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.local.cluster import processes_of
+from tests.support.rules import PASSES_ALL
 
 EXAMPLE = Path(__file__).resolve().parents[3] / "examples" / "test_client.py"
 
@@ -78,7 +79,7 @@ def test_a_failure_tells_what_happened_to_the_cluster(tmp_path):
     assert "2 failed, 1 passed" in report, report
     error, violation = report.partition("= FAILURES =")[2].split("\n____")[1:]
     assert "There is no node 7 in compose.yml.\nE       Node ids go from 0 to 0." in error
-    assert "passes 11 rules" in error
+    assert PASSES_ALL in error
     assert "leads term 1" in error
     assert "no-loss: message 1 of session send-" in violation
     assert "| Mensagem: client send-" in violation

@@ -9,6 +9,7 @@ import subprocess
 import pytest
 
 from tests.e2e.local.tour import ROOT, Shell
+from tests.support.rules import PASSES_ALL
 from tests.support.waiting import LIMIT
 
 PAGE = (ROOT / "README.md").read_text("utf-8")
@@ -63,7 +64,7 @@ def test_the_commands_of_the_readme_work_on_a_clean_clone(tmp_path, request, eng
         assert f"5 nodes and 5 clients on the {engine_name} engine" in printed["votesync up --nodes 5"]
         assert "of 5: majority" in printed["votesync tail"]
         assert printed["votesync tail --event leader"].count("leads term") >= 2, "the elections before and after the kill"
-        assert "passes 11 rules" in printed["votesync verify"]
+        assert PASSES_ALL in printed["votesync verify"]
         assert "repair" in printed["votesync verify"].lower()
         assert "Who leads now?" in (tmp_path / "lab/shared_data/output.txt").read_text("utf-8")
     finally:

@@ -6,6 +6,8 @@ import shutil
 import pytest
 
 from node_runtime.protocol.blocks import SEPARATOR
+from tests.support.rules import PASSES_ALL, passes_all_but, rules_needing
+from votesync_cli.verify.promises import HISTORIES
 
 
 @pytest.mark.long
@@ -13,11 +15,11 @@ def test_a_real_run_is_fully_checked_until_its_last_round_is_cut(make_cluster):
     cluster = make_cluster("strict", 3)
     cluster.up("--messages", "10")
     cluster.await_clients()
-    assert "passes 11 rules" in cluster.cli("verify", "--strict").stdout
+    assert PASSES_ALL in cluster.cli("verify", "--strict").stdout
 
     cluster.cli("stop", "all")
     shutil.rmtree(cluster.directory / "shared_data" / "history")
-    assert "passes 7 of 11 rules" in cluster.cli("verify", "--strict", code=3).stdout
+    assert passes_all_but(*rules_needing(HISTORIES)) in cluster.cli("verify", "--strict", code=3).stdout
     data = cluster.output.read_bytes()
     cluster.output.write_bytes(data[: data.rindex(SEPARATOR, 0, -1) + len(SEPARATOR)])
     assert "violates agreement" in cluster.cli("verify", code=1).stdout

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import defaultdict, deque
 from collections.abc import Iterator
-from itertools import chain, islice
+from itertools import islice
 from operator import attrgetter
 from pathlib import PurePath
 
@@ -26,8 +26,9 @@ from votesync_cli.evidence.votelog.events import Fault, Heal
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
 from votesync_cli.evidence.votelog.node_output import NodeOutput
 from votesync_cli.evidence.votelog.recording import Recording, add_histories, find_downtimes, find_stops
-from votesync_cli.evidence.votelog.sections import is_section_marker, read_sections
+from votesync_cli.evidence.votelog.sections import CriticalSection, is_section_marker
 from votesync_cli.jsonlines import parse_json_lines
+from votesync_cli.verify.sections import pair_markers, read_markers
 
 MAX_MESSAGES = 50_000
 MAX_PRINTED = 20_000
@@ -50,10 +51,8 @@ def read_custom_run(evidence: RunEvidence, index: VoteLogIndex) -> Recording | N
     clock_origin_us = recording.base or _find_client_clock_base(evidence)
     messages = sorted((message.shifted(-clock_origin_us) for message in logs.messages), key=attrgetter("t"))
     printed = sorted((line._replace(t=line.t - clock_origin_us) for line in logs.printed), key=attrgetter("t"))
-    # The critical sections that the nodes reported in their output.
-    sections = sorted(
-        chain.from_iterable(read_sections(node, output.lines, shift=-clock_origin_us) for node, output in outputs.items())
-    )
+    # The sections are those of the checker, so that the diagram shows the overlaps of the verdict.
+    sections = [CriticalSection(*section) for section in pair_markers(read_markers(logs.lines.items()), -clock_origin_us)]
     actions = evidence.manual_actions(recording.clocks, clock_origin_us)
     times = [event.t for event in recording.events]
     times += [action.time_on_axis(clock_origin_us) for action in actions]

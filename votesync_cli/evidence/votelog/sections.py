@@ -1,18 +1,17 @@
-"""The critical sections that a custom node prints (`ENTER <time>`, `LEAVE <time>`), and their overlaps. Does no I/O.
+"""The critical sections that a custom node prints (`ENTER <time>`, `LEAVE <time>`), for the displays that follow its lines.
 
-The node takes the times itself, while it holds its lock. So an overlap is real however late its output is read.
+Verdicts and overlaps come from `verify/sections`, which reads a whole output. Does no I/O.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from decimal import Decimal
 from typing import NamedTuple
 
 # Not anchored to the line: threads that print at the same time share lines.
 _MARKER = re.compile(r"(ENTER|LEAVE):?[ \t]+(\d{10,19}(?:\.\d+)?)")
-_BARE_MARKER = re.compile(r"\s*(ENTER|LEAVE)\b")
 # The number of digits of a Unix time shows its unit.
 _MICROSECONDS_PER_UNIT = {10: Decimal(1_000_000), 13: Decimal(1000), 16: Decimal(1), 19: Decimal("0.001")}
 
@@ -29,18 +28,6 @@ class CriticalSection(NamedTuple):
     node: int
     has_left: bool = True
     uncertainty: int = 0
-
-
-class Overlap(NamedTuple):
-    """Two nodes in their critical sections: `intruder` entered before `holder` left."""
-
-    holder: CriticalSection
-    intruder: CriticalSection
-
-    @property
-    def text(self) -> str:
-        """The overlap as a clause."""
-        return f"node {self.intruder.node} entered the critical section while node {self.holder.node} was in it"
 
 
 def read_sections(node: int, lines: Iterable[str], shift: int = 0) -> list[CriticalSection]:
@@ -75,43 +62,3 @@ def parse_unix_time(number: str) -> tuple[int, int] | None:
 def is_section_marker(line: str) -> bool:
     """Return whether a line has an ENTER or a LEAVE with its time."""
     return any(_find_markers(line))
-
-
-def is_marker_without_time(line: str) -> bool:
-    """Return whether a line begins with ENTER or LEAVE, but has no Unix time."""
-    return _BARE_MARKER.match(line) is not None and not is_section_marker(line)
-
-
-def explain_unusable_sections(sections: Sequence[CriticalSection], has_marker_without_time: bool) -> str:
-    """Say why these sections could not have overlapped, whatever the nodes did; "" if they could."""
-    entered = {section.node for section in sections}
-    if not entered and has_marker_without_time:
-        return "ENTER and LEAVE have no Unix time"
-    if not entered:
-        return "needs ENTER and LEAVE lines, printed and flushed (docs/reference/node-contract.md)"
-    if len(entered) == 1:
-        return "only one node at all printed ENTER"
-    left = [section for section in sections if section.has_left]
-    if len({section.node for section in left}) < 2:
-        return "the nodes print ENTER, but no LEAVE"
-    if len({section.node for section in left if section.end > section.start}) < 2:
-        return "ENTER and LEAVE have the same time: print microseconds"
-    return ""
-
-
-def find_overlaps(sections: Iterable[CriticalSection]) -> list[Overlap]:
-    """Return an overlap for each section that began while another node was in its own, in the order of time.
-
-    Equal times never count, because a coarse clock shows the same time before and after the lock has changed hands.
-    Nor does an entry that may have been after the holder left.
-    """
-    overlaps = []
-    current: list[CriticalSection] = []
-    for section in sorted(sections):
-        current = [other for other in current if other.end > section.start]
-        others = [other for other in current if other.node != section.node]
-        holders = [other for other in others if other.start < section.end and section.start + section.uncertainty < other.end]
-        if holders:
-            overlaps.append(Overlap(holders[0], section))
-        current.append(section)
-    return overlaps

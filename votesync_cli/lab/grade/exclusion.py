@@ -6,13 +6,13 @@ from collections.abc import Iterable, Sequence
 from itertools import pairwise
 from math import gcd
 
-from votesync_cli.evidence.votelog.sections import (
+from votesync_cli.lab.grade.trial import SeenWrite, Trial
+from votesync_cli.verify.sections import (
     CriticalSection,
     explain_unusable_sections,
     find_overlaps,
     is_marker_without_time,
 )
-from votesync_cli.lab.grade.trial import SeenWrite, Trial
 
 SPLIT_DELAY = 0.2  # seconds for which a writer is held while both sides of a cut answer
 CALM_DELAY = 0.02  # the same in a phase that `stalls`

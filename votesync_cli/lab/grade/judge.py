@@ -12,7 +12,6 @@ from enum import StrEnum
 
 from node_runtime.protocol.block_parser import find_blocks
 from votesync_cli.evidence.votelog.node_output import describe_failure, quote_output
-from votesync_cli.evidence.votelog.sections import find_overlaps
 from votesync_cli.lab.grade import promises as named
 from votesync_cli.lab.grade.exclusion import NO_PROGRESS_REASON, explain_doubt, explain_untested_exclusion, find_outside_writes
 from votesync_cli.lab.grade.failure_report import (
@@ -26,6 +25,7 @@ from votesync_cli.lab.grade.failure_report import (
 )
 from votesync_cli.lab.grade.stall import EARLY_ANSWER_HINT, MORE_TIME_HINT, Stall
 from votesync_cli.lab.grade.trial import PhaseOutcome, Trial, TrialMessage, WrongLastSeq
+from votesync_cli.verify.sections import find_overlaps
 from votesync_cli.verify.verdict import Status, Verdict
 
 TEXT_PROTOCOL_REASON = "the text protocol cannot show it"

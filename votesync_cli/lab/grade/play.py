@@ -10,7 +10,6 @@ from threading import Event
 
 from node_runtime.client.history import History, now_mono
 from node_runtime.protocol.blocks import SEPARATOR
-from votesync_cli.evidence.votelog.sections import is_marker_without_time
 from votesync_cli.lab.grade.card import ScenarioResult
 from votesync_cli.lab.grade.client_group import ClientGroup
 from votesync_cli.lab.grade.clients import JsonClient, TextClient, TrialClient
@@ -28,6 +27,7 @@ from votesync_cli.lab.grade.steering import NoLeader, Steering
 from votesync_cli.lab.grade.trial import PhaseOutcome, SplitWriting, Trial, TrialMessage, read_all_blocks
 from votesync_cli.lab.grade.trial_cluster import REUSE_ADVICE, TrialCluster
 from votesync_cli.lab.grade.waiting import Waiter, await_clients, create_stalling_waiter
+from votesync_cli.verify.sections import is_marker_without_time
 
 NO_ANSWER_WAIT = 1.0  # seconds that clients keep trying in a phase that requires no answers
 HEAD_START = 3  # answers that the first client gets alone under an uneven load, so that its node's logical clock is ahead

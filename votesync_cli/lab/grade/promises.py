@@ -36,14 +36,8 @@ SUITE_NAMES = PROMISES | {
 }
 
 # The rules of `verify` behind a promise; the first is the one that proves it.
-RULES = {
-    NO_LOSS: ("no-loss",),
-    NO_DUPLICATE: ("no-duplicate",),
-    NO_INVENTION: ("no-invention",),
-    ORDER: ("framing", "order", "complete", "majority", "agreement"),
-    REAL_TIME: ("real-time",),
-    ONE_WRITER: ("one-writer",),
-}
+_GRADED_RULES = {name: rule.promise for name, rule in promises.RULES.items() if rule.is_graded}
+RULES = {promise: [name for name in _GRADED_RULES if _GRADED_RULES[name] == promise] for promise in _GRADED_RULES.values()}
 
 # What a counterexample should have shown instead.
 EXPECTED = {

@@ -12,7 +12,6 @@ import time
 
 from node_runtime.client.history import now_mono
 from votesync_cli.errors import CommandFailed, EnvironmentFault
-from votesync_cli.evidence.votelog.sections import find_overlaps
 from votesync_cli.lab.grade.client_group import ClientGroup
 from votesync_cli.lab.grade.exclusion import SPLIT_DELAY
 from votesync_cli.lab.grade.fault_log import FaultLog
@@ -20,6 +19,7 @@ from votesync_cli.lab.grade.reader import FileWatcher
 from votesync_cli.lab.grade.trial import SplitWriting
 from votesync_cli.lab.grade.trial_cluster import TrialCluster
 from votesync_cli.lab.grade.waiting import FAST_POLL, Waiter, create_stalling_waiter
+from votesync_cli.verify.sections import find_overlaps
 
 
 class SplitSearch:

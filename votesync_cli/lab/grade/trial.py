@@ -10,11 +10,11 @@ from typing import NamedTuple
 from node_runtime.protocol.blocks import native_body
 from votesync_cli.evidence.votelog.activity import PrintedLine
 from votesync_cli.evidence.votelog.node_output import NodeOutput
-from votesync_cli.evidence.votelog.sections import CriticalSection
 from votesync_cli.lab.grade.setup import DEFAULT_NODES, Protocol
 from votesync_cli.lab.grade.stall import PeerLog
 from votesync_cli.verify.findings import locate_block
 from votesync_cli.verify.reader import BlockBatch, read_blocks
+from votesync_cli.verify.sections import CriticalSection
 from votesync_cli.verify.verdict import Place, Report
 
 

@@ -23,7 +23,6 @@ from votesync_cli.cluster.engines.polling import poll_for, wait_until
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 from votesync_cli.evidence.votelog.activity import PrintedLine
 from votesync_cli.evidence.votelog.node_output import NodeOutput, excerpt_output
-from votesync_cli.evidence.votelog.sections import CriticalSection, read_sections
 from votesync_cli.lab.capacity import measure_process_memory
 from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.lab.grade.stall import PeerLog
@@ -31,6 +30,7 @@ from votesync_cli.lab.grade.traffic import Traffic
 from votesync_cli.lab.grade.trial import SeenWrite
 from votesync_cli.lab.testbed import TemporaryCluster
 from votesync_cli.progress import print_progress
+from votesync_cli.verify.sections import CriticalSection, pair_markers, read_markers
 
 LINKS_LIMIT = 60.0  # seconds for the service that holds the links to start
 TIME_WAIT_LIMIT = 75.0  # seconds; Linux keeps a closed connection for 60
@@ -124,8 +124,7 @@ class TrialCluster:
 
     def read_sections(self) -> tuple[CriticalSection, ...]:
         """Return the critical sections that the nodes have printed so far, on the clock of the clients."""
-        outputs = self.cluster.read_output()
-        return tuple(section for node, parts in outputs for section in read_sections(node, parts, self._clock_offset))
+        return tuple(pair_markers(read_markers(self.cluster.read_output()), self._clock_offset))
 
     def count_enter_words(self) -> int:
         """Return how often the nodes have printed ENTER so far, with or without a time after it."""

@@ -15,6 +15,7 @@ from votesync_cli.evidence.votelog.events import Fault, Heal, Leader, Start
 from votesync_cli.evidence.votelog.fault_intervals import find_fault_periods
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
 from votesync_cli.evidence.votelog.recording import ManualAction, Recording, find_downtimes, find_stops
+from votesync_cli.verify.promises import RULES
 from votesync_cli.verify.verdict import Report
 from votesync_cli.views.report.clients import ClientStats, ClientSummary, Overtaking
 from votesync_cli.views.report.event_rows import EventRow, event_rows, manual_action_rows
@@ -44,8 +45,8 @@ MISSING_NOTES = {  # notes for the sections that lack evidence
     "histories": "There are no client histories (history/*.jsonl, or --history DIR): how long clients waited is unknown.",
     "votes": "There are no vote logs (votes/*.log, or --votes FILE).",
 }
-VOTE_RULES = ("one-writer", "majority", "agreement")
-NO_VOTES_NOTE = "Rules about votes and journals do not apply to these nodes. `votesync grade` checks their critical sections."
+BUILT_IN_RULES = frozenset(name for name, rule in RULES.items() if rule.needs_of_custom_nodes)
+NO_VOTES_NOTE = "Rules about votes and journals do not apply to these nodes."
 
 
 class ReportEvidence(NamedTuple):
@@ -112,7 +113,7 @@ class RunReport:
         if self.verdict is None or self.has_votes:
             return self.verdict
         unchecked = self.verdict.unchecked
-        applicable = (row for row in self.verdict.verdicts if row.rule not in VOTE_RULES or row not in unchecked)
+        applicable = (row for row in self.verdict.verdicts if row.rule not in BUILT_IN_RULES or row not in unchecked)
         return replace(self.verdict, verdicts=tuple(applicable), notes=(*self.verdict.notes, NO_VOTES_NOTE))
 
     @property

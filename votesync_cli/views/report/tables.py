@@ -56,12 +56,14 @@ class ShortenedTable(NamedTuple):
 
 
 def build_headline(model: RunReport) -> tuple[str, str]:
-    """Return PASS, FAIL or NOT CHECKED, and an explanation. A PASS says how many rules were not checked."""
+    """Return PASS, UNFINISHED, FAIL or NOT CHECKED, and an explanation. A PASS says how many rules were not checked."""
     verdict = model.shown_verdict
     if verdict is None:
         return "NOT CHECKED", model.missing.get("file", "Nothing was checked.")
     word = {0: "PASS", 1: "FAIL"}.get(verdict.exit_code, "NOT CHECKED")
-    if word == "PASS" and verdict.unchecked:
+    if word == "PASS" and verdict.unanswered:
+        word = "UNFINISHED"
+    elif word == "PASS" and verdict.unchecked:
         word += f", {plural(len(verdict.unchecked), 'rule')} not checked"
     elif word == "PASS" and verdict.unchecked_bytes:
         word += f", {plural(verdict.unchecked_bytes, 'byte')} not checked"

@@ -15,8 +15,9 @@ from votesync_cli.evidence.votelog.activity import PrintedLine
 from votesync_cli.evidence.votelog.blocks import Block
 from votesync_cli.evidence.votelog.custom_run import CustomRun
 from votesync_cli.evidence.votelog.recording import Recording, SentMessage
-from votesync_cli.evidence.votelog.sections import CriticalSection, find_overlaps
+from votesync_cli.evidence.votelog.sections import CriticalSection
 from votesync_cli.evidence.votelog.timing import RoundSpan
+from votesync_cli.verify.sections import find_overlaps
 from votesync_cli.views.timeline.diagram import WHOLE_RUN, Bar, DiagramScope, Timeline, Violation, draw_without_votes
 
 OVERLAP_RULE = "one-writer"
@@ -138,6 +139,7 @@ def _add_overlaps(
     for overlap in overlaps[:MAX_OVERLAPS]:
         start = overlap.intruder.start - diagram.origin
         end = min(overlap.holder.end, overlap.intruder.end) - diagram.origin
-        diagram.violations.append(Violation(OVERLAP_RULE, start, end, round_of_section[overlap.intruder], overlap.text))
+        round_ = round_of_section[CriticalSection(*overlap.intruder)]
+        diagram.violations.append(Violation(OVERLAP_RULE, start, end, round_, overlap.text))
     if len(overlaps) > MAX_OVERLAPS:
         diagram.notes.append(f"Only the first {MAX_OVERLAPS} of {len(overlaps):,} overlaps of critical sections are marked.")

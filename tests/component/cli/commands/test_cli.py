@@ -9,10 +9,12 @@ from pathlib import Path
 import pytest
 
 from tests.support.cli import python, votesync
+from tests.support.rules import passes_without
 from votesync_cli.cluster.engines.selection import project_lock
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands.app import COMMANDS
 from votesync_cli.commands.options import parse_timeout
+from votesync_cli.verify.promises import HISTORIES, JOURNALS, VOTES
 
 MAIN = ("-m", "votesync_cli")
 
@@ -272,7 +274,7 @@ def test_down_and_ps_work_with_a_damaged_compose_file(tmp_path, text):
 
 def test_verify_reads_standard_input_too(tmp_path):
     text = "Container 2 \nMensagem: client 2 time: 368186 - message: 3\n" + "#" * 56 + "\n"
-    assert "passes 4 of 11 rules" in python(*MAIN, "verify", "-", cwd=tmp_path, input=text).stdout
+    assert passes_without(HISTORIES, VOTES, JOURNALS) in python(*MAIN, "verify", "-", cwd=tmp_path, input=text).stdout
     votesync(tmp_path, "verify", "-", code=3)
     assert "which a pipe does not allow" in python(*MAIN, "verify", "-", "--self-test", code=2, cwd=tmp_path, input=text).stderr
     assert "There is no nowhere" in python(*MAIN, "verify", "-", "--votes", "nowhere", code=4, cwd=tmp_path, input=text).stderr

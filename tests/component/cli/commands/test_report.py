@@ -10,9 +10,11 @@ from pathlib import Path
 import pytest
 
 from tests.support import cli
+from tests.support.rules import passes_all_but, passes_without, rules_needing
 from tests.support.run_builders import EPOCH, FakeCluster, disordered_sample_run, sample_run
 from tests.support.verify_builders import write_history
 from votesync_cli.evidence.runs import store
+from votesync_cli.verify.promises import JOURNALS
 
 EVIL = '<img src=x onerror="alert(1)">'
 
@@ -60,7 +62,7 @@ class Page(HTMLParser):
 def test_the_report_is_written_into_the_run_and_its_path_printed(run):
     done = votesync("report", "--run", run)
     assert f"Wrote {run / 'report.html'}" in done.stderr
-    assert "passes 10 of 11 rules; not checked: agreement (8 blocks in 4 rounds)" in " ".join(done.stdout.split())
+    assert f"{passes_without(JOURNALS)} (8 blocks in 4 rounds)" in " ".join(done.stdout.split())
     page = Page(run / "report.html")
     assert page.open == []
     assert "votesync report: a run" in page.text
@@ -151,7 +153,7 @@ def test_torn_and_foreign_lines_are_passed_over(run):
     for path in [*(run / "votes").iterdir(), *(run / "history").iterdir()]:
         path.write_bytes(b"\xff\xfe nonsense\n[1]\n" + path.read_bytes() + b'{"event":"vote","ts":1,"node":2,"tor')
     done = votesync("report", "--run", run)
-    assert "passes 10 of 11 rules" in done.stdout
+    assert passes_all_but(*rules_needing(JOURNALS)) in done.stdout
 
 
 # --- what is broken, and what would break the page ---

@@ -105,6 +105,15 @@ def test_the_verdict_stays_and_counts_the_messages(nodes):
     assert nodes.run("verify").endswith("(4 blocks in 2 rounds); 2 messages have no answer.")
     totals = json.loads(votesync(nodes.project.directory, "verify", "--json").stdout.splitlines()[-1])
     assert (totals["verdict"], totals["unanswered"]) == ("PASS", 2)
+    nodes.run("report")
+    page = (nodes.project.directory / "report.html").read_text("utf-8")
+    assert '<div class="verdict open"' in page
+    assert "<strong>UNFINISHED</strong>" in page
+
+
+def test_the_report_says_that_one_writer_was_not_checked(nodes):
+    nodes.write(ROUNDS)
+    assert "; not checked: one-writer (6 blocks in 3 rounds)." in nodes.run("report")
 
 
 @pytest.mark.parametrize("has_file", [True, False])

@@ -12,10 +12,11 @@ import pytest
 
 from node_runtime.protocol.votelog import encode
 from tests.support.cli import ROOT, votesync
+from tests.support.rules import LISTED_RULES, passes_without
 from tests.support.verify_builders import closed_round, file_of, good_rounds, write_histories, write_output
 from tests.support.vote_builders import NODES, logs_of
 from votesync_cli.evidence.runs import store
-from votesync_cli.verify.promises import PROMISES, RULES, promise_of
+from votesync_cli.verify.promises import HISTORIES, JOURNALS, PROMISES, RULES, VOTES, promise_of
 
 ROUNDS = good_rounds(10, sessions=NODES)
 
@@ -26,7 +27,7 @@ def run(directory: Path, *arguments: object, code: int | None = 0):
 
 def test_exit_code_0_if_all_rules_hold(tmp_path):
     out = run(tmp_path, write_output(tmp_path, file_of(ROUNDS))).stdout
-    assert "passes 4 of 11 rules; 7 were not checked (50 blocks in 10 rounds)" in out
+    assert f"{passes_without(HISTORIES, VOTES, JOURNALS)} (50 blocks in 10 rounds)" in out
 
 
 def test_exit_code_1_for_a_violation(tmp_path):
@@ -69,7 +70,7 @@ def test_histories_next_to_the_file_are_found(tmp_path):
     (tmp_path / "history").mkdir()
     write_histories(tmp_path / "history", ROUNDS)
     out = run(tmp_path, write_output(tmp_path, file_of(ROUNDS))).stdout
-    assert "passes 8 of 11 rules; not checked: one-writer, majority, agreement" in out
+    assert passes_without(VOTES, JOURNALS) in out
 
 
 def test_votes_are_read_from_a_file_or_a_directory(tmp_path):
@@ -80,13 +81,13 @@ def test_votes_are_read_from_a_file_or_a_directory(tmp_path):
     together.write_bytes(b"".join(path.read_bytes() for path in sorted((tmp_path / "logs").iterdir())))
     for place in (tmp_path / "logs", together):
         out = run(tmp_path, write_output(tmp_path, file_of(ROUNDS)), "--votes", str(place)).stdout
-        assert "passes 6 of 11 rules" in out
+        assert passes_without(HISTORIES, JOURNALS) in out
 
 
 def test_json_lines(tmp_path):
     out = run(tmp_path, write_output(tmp_path, file_of(ROUNDS)), "--json").stdout
     lines = [json.loads(line) for line in out.splitlines()]
-    assert len(lines) == 12
+    assert len(lines) == len(LISTED_RULES) + 1
     assert lines[-1]["verdict"] == "PASS"
     assert lines[-1]["blocks"] == 50
 
@@ -114,7 +115,7 @@ def test_a_copy_is_judged_by_what_it_says(tmp_path, change, difference):
     file = write_output(tmp_path, change(file_of(ROUNDS).decode()))
     out = run(tmp_path, file, "--history", str(tmp_path)).stdout
     assert f"This copy has {difference}; only its text is checked" in out
-    assert "passes 8 of 11 rules" in out
+    assert passes_without(VOTES, JOURNALS) in out
 
 
 def test_an_empty_line_inside_a_copy_is_a_violation_that_is_named(tmp_path):

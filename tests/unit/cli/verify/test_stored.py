@@ -7,8 +7,10 @@ import pytest
 
 from tests.support.cli import votesync
 from tests.support.files import find_files
+from tests.support.rules import name_unchecked, passes_all_but, rules_needing
 from tests.support.verify_builders import closed_round, file_of, good_rounds, write_histories, write_output
 from votesync_cli.evidence.runs import store
+from votesync_cli.verify.promises import HISTORIES, JOURNALS, VOTES
 from votesync_cli.verify.summary import summarize
 
 ROUNDS = good_rounds(10)
@@ -68,9 +70,10 @@ def test_a_deleted_file_of_a_project_fails_only_if_messages_were_acknowledged(tm
 
 def test_the_report_and_stored_rows_say_what_verify_says(run):
     (run / "history" / "client_2.jsonl").unlink()
+    partly = ", ".join(rules_needing(HISTORIES))
     summary = (
-        "passes 4 of 11 rules; no-loss, no-duplicate, no-invention, real-time checked for only 20 of 30 messages; "
-        "not checked: one-writer, majority, agreement (30 blocks in 10 rounds)."
+        f"{passes_all_but(*rules_needing(HISTORIES, VOTES, JOURNALS))}; {partly} checked for only 20 of 30 messages; "
+        f"{name_unchecked(rules_needing(VOTES, JOURNALS))} (30 blocks in 10 rounds)."
     )
     assert verify(run, code=0).endswith(f"output.txt {summary}\n")
     assert summarize(list(map(json.loads, verify(run, "--json", code=0).splitlines()))) == ("PASS", f"The file {summary}")

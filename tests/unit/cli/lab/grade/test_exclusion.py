@@ -7,10 +7,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.support.grade_builders import SECOND, make_trial, round_bytes, sent_message
-from votesync_cli.evidence.votelog.sections import CriticalSection, read_sections
 from votesync_cli.lab.grade.exclusion import explain_doubt, explain_weak_contest, find_outside_writes, measure_tick
 from votesync_cli.lab.grade.judge import judge_trial
 from votesync_cli.lab.grade.trial import SeenWrite, Trial
+from votesync_cli.verify.sections import CriticalSection, read_sections
 
 MS = 1000
 SECTIONS = tuple(CriticalSection(100 * MS * turn, 100 * MS * turn + 77, turn % 3) for turn in range(6))

@@ -6,7 +6,6 @@ import pytest
 
 from tests.support.grade_builders import SECOND, make_trial, resend, round_bytes, sent_message
 from votesync_cli.evidence.votelog.node_output import NodeOutput
-from votesync_cli.evidence.votelog.sections import CriticalSection
 from votesync_cli.lab.grade import promises as named
 from votesync_cli.lab.grade.judge import Grade, find_wrong_last_seq, judge_trial
 from votesync_cli.lab.grade.trial import (
@@ -19,6 +18,7 @@ from votesync_cli.lab.grade.trial import (
     TrialMessage,
     WrongLastSeq,
 )
+from votesync_cli.verify.sections import CriticalSection
 
 FIRST, SECOND_ONE = sent_message("c0", 1, 0.0, 0.1), sent_message("c1", 1, 0.2, 0.3, node=1)
 GOOD = round_bytes(FIRST) + round_bytes(SECOND_ONE, node=1)

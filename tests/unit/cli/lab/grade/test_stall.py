@@ -9,7 +9,6 @@ from node_runtime.protocol.blocks import SEPARATOR
 from tests.support.grade_builders import SECOND, make_trial, round_bytes, sent_message
 from votesync_cli.evidence.votelog.activity import PeerMessage
 from votesync_cli.evidence.votelog.node_output import NodeOutput
-from votesync_cli.evidence.votelog.sections import CriticalSection
 from votesync_cli.lab.grade.card import CONTRACT, ScenarioResult, ScoreCard
 from votesync_cli.lab.grade.card_output import CardOutput
 from votesync_cli.lab.grade.contract_rules import Exchange, judge_exchange, judge_missing_block
@@ -18,6 +17,7 @@ from votesync_cli.lab.grade.promises import PROMISES
 from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.lab.grade.stall import MAX_MESSAGES, PeerLog, Stall
 from votesync_cli.lab.grade.trial import PhaseOutcome, TrialFault
+from votesync_cli.verify.sections import CriticalSection
 
 
 def peer_message(seconds, source, target, kind, fate=""):

@@ -3,14 +3,12 @@
 import json
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from node_runtime.protocol.blocks import SEPARATOR, native_block
 from node_runtime.protocol.votelog import encode
 from tests.support.cli import votesync
 from votesync_cli.evidence.votelog.activity import label_message
-from votesync_cli.evidence.votelog.sections import CriticalSection, find_overlaps, is_marker_without_time, read_sections
+from votesync_cli.evidence.votelog.sections import CriticalSection, read_sections
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.lab.live.command import render_recorded_page
 
@@ -22,37 +20,6 @@ def test_times_may_be_in_seconds_or_smaller_units(time):
     assert read_sections(1, [f"ENTER {time}", f"[node 1] LEAVE: {time}\r"], -NOW * 10**6) == [
         CriticalSection(250_000, 250_000, 1)
     ]
-
-
-def test_a_node_that_died_in_its_section_holds_nothing_afterwards():
-    died = read_sections(0, [f"ENTER {NOW}", f"ENTER {NOW + 5}LEAVE {NOW + 6}", f"LEAVE {NOW + 9}"], -NOW * 10**6)
-    assert died == [CriticalSection(0, 0, 0, has_left=False, uncertainty=999_999), CriticalSection(5_000_000, 6_000_000, 0)]
-    assert find_overlaps([*died, CriticalSection(1_000_000, 2_000_000, 1), CriticalSection(7_000_000, 8_000_000, 1)]) == []
-    assert len(find_overlaps([*died, CriticalSection(-5, 1_000_000, 1)])) == 1
-
-
-@given(st.integers(1, 10**6 - 2), st.sampled_from(["{}.{:06}", "{}{:06}", "{}{:06}000"]), st.integers(0, 30), st.booleans())
-def test_output_that_is_cut_off_anywhere_shows_no_false_overlap(microseconds, form, length, is_restarted):
-    cut_off = f"ENTER {form.format(NOW, microseconds)}"[:length]
-    line = f"{cut_off}ENTER {NOW + 5}.5" if is_restarted else cut_off
-    entered = read_sections(0, [line], -NOW * 10**6)
-    assert find_overlaps([*entered, CriticalSection(-5, microseconds, 1)]) == []
-
-
-def test_a_mark_without_a_unix_time_is_recognized():
-    assert [is_marker_without_time(line) for line in ("ENTER", "LEAVE 12.5", f"ENTER {NOW}", "ENTERING")] == [
-        True,
-        True,
-        False,
-        False,
-    ]
-
-
-@given(st.lists(st.tuples(st.integers(0, 30), st.integers(0, 5), st.integers(0, 2))))
-def test_an_overlap_is_found_exactly_if_two_nodes_were_inside_at_once(rows):
-    sections = [CriticalSection(start, start + length, node) for start, length, node in rows]
-    is_there = any(a.node != b.node and a.start < b.end and b.start < a.end for a in sections for b in sections)
-    assert bool(find_overlaps(sections)) == is_there
 
 
 @pytest.fixture
