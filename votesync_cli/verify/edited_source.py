@@ -16,23 +16,15 @@ from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.cluster.project.node_source import LINE_FORM_FILE, SourceEdits
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.diagnosis import MAX_FILE_BYTES, diagnose
-from votesync_cli.verify.findings import locate_block
 from votesync_cli.verify.promises import RULES
 from votesync_cli.verify.reader import BlockBatch, read_blocks
+from votesync_cli.verify.rules_file import FREE_FORM, FramingChecker
 from votesync_cli.verify.rules_journal import FileFacts, JournalChecker
 from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, Verdict
 from votesync_cli.verify.wording import NEEDS_KNOWN_FORM
 
 _MESSAGE_RULES = frozenset(name for name, rule in RULES.items() if rule.reads_messages)
 _ROUND_RULES = frozenset(name for name, rule in RULES.items() if rule.reads_rounds)
-
-
-class _Messages(NamedTuple):
-    """How many blocks of a file name their client and their time, how many do not, and the first that does not."""
-
-    known: int
-    free_form: int
-    first_free_form: Place | None
 
 
 class _OtherForm(NamedTuple):
@@ -64,7 +56,7 @@ def withdraw_form_failures(report: Report, path: Path, evidence: Evidence, edits
     may_differ = LINE_FORM_FILE in edits.files
     other_messages = _find_other_messages(report, path, evidence, may_differ=may_differ)
     withdrawn = other_messages.rules if other_messages else frozenset[str]()
-    if may_differ and (other_messages or _count_messages(path).known) and _has_other_separator(path):
+    if may_differ and (other_messages or _read_form(path).first_message) and _has_other_separator(path):
         withdrawn |= _ROUND_RULES
     elif other_messages is None:
         return report
@@ -94,7 +86,7 @@ def _find_other_messages(report: Report, path: Path, evidence: Evidence, *, may_
             decided_report = check(decided, Evidence(evidence.histories, evidence.votes))
             return _judge_written_file(decided_report, decided, may_differ=True)
     # Nothing shows what the nodes wrote. A single message of the known form is then a reason to report every failure.
-    return None if _count_messages(path).known else _judge_written_file(report, path, may_differ=True)
+    return None if _read_form(path).first_message else _judge_written_file(report, path, may_differ=True)
 
 
 def _write_decided_file(report: Report, path: Path, evidence: Evidence, target_path: Path) -> bool:
@@ -112,25 +104,19 @@ def _judge_written_file(report: Report, path: Path, *, may_differ: bool) -> _Oth
         return _OtherForm(rules)
     if may_differ and "no-loss" in failed:
         # `framing` allows any text after `Mensagem:`, as clients of the text protocol send it.
-        messages = _count_messages(path)
-        if messages.free_form >= failed["no-loss"].violations:
-            return _OtherForm(rules, messages.first_free_form)
+        form = _read_form(path)
+        if form.free_form_blocks >= failed["no-loss"].violations:
+            return _OtherForm(rules, form.first_free_form)
     return None
 
 
-def _count_messages(path: Path) -> _Messages:
-    blocks = 0
-    free_form = 0
-    first_free_form = None
+def _read_form(path: Path) -> FramingChecker:
+    framing = FramingChecker()
     with path.open("rb") as file:
         for batch in read_blocks(file):
-            if not isinstance(batch, BlockBatch):
-                continue
-            blocks += len(batch)
-            free_form += batch.times.count(b"")
-            if free_form and first_free_form is None:
-                first_free_form = locate_block(batch, batch.times.index(b""))
-    return _Messages(blocks - free_form, free_form, first_free_form)
+            if isinstance(batch, BlockBatch):
+                framing.feed(batch)
+    return framing
 
 
 def _has_other_separator(path: Path) -> bool:
@@ -150,7 +136,7 @@ def _strip_lines(lines: Iterable[bytes]) -> Iterable[bytes]:
 
 
 def _fail_framing(block: Place) -> Verdict:
-    what = f"line {block.line + 1} lacks `client <session> time: <microseconds> - message: <text>`"
+    what = FREE_FORM.format(line=block.line + 1)
     return Verdict("framing", Status.FAIL, "", violations=1, counterexample=Counterexample(what, (block,)))
 
 

@@ -27,6 +27,7 @@ EXPECTED_FORM = """Each message is two lines, the first with a space at its end,
   Container <node id>
   Mensagem: client <session> time: <microseconds> - message: <text>
   ########################################################"""
+FREE_FORM = "line {line} lacks `client <session> time: <microseconds> - message: <text>`"
 _RESTART_HINT = "If the nodes were stopped while they wrote it, starting them completes the file."
 _STOP_HINT = "The nodes may have been stopped while they wrote it."
 
@@ -38,11 +39,9 @@ class FramingChecker:
         self.findings = Violations()
         self.blocks = 0
         self.rounds = 0
-        self._free_form_blocks = 0
-        self._first_free_form: Place | None = None
-        self.first_message: tuple[bytes, bytes, bytes] | None = (
-            None  # the session, time and text of the first one that has them
-        )
+        self.free_form_blocks = 0
+        self.first_free_form: Place | None = None
+        self.first_message: tuple[bytes, bytes, bytes] | None = None  # its session, time and text
         self.has_zeros = False
         self._last: BlockBatch | None = None
 
@@ -52,19 +51,17 @@ class FramingChecker:
         self.blocks += len(batch)
         self.rounds += len(batch.round_starts)
         if not batch.is_uniform:
-            self._free_form_blocks += batch.times.count(b"")
-            if self._first_free_form is None and b"" in batch.times:
-                self._first_free_form = locate_block(batch, batch.times.index(b""))
+            self.free_form_blocks += batch.times.count(b"")
+            if self.first_free_form is None and b"" in batch.times:
+                self.first_free_form = locate_block(batch, batch.times.index(b""))
         if self.first_message is None:
-            self.first_message = next(
-                (row for row in zip(batch.sessions, batch.times, batch.texts, strict=True) if row[0]), None
-            )
+            rows = zip(batch.sessions, batch.times, batch.texts, strict=True)
+            self.first_message = next((row for row in rows if row[0]), None)
 
     def reject_free_form(self) -> None:
         """Count the blocks without a session and a time as violations. Only clients of the text protocol may send such."""
-        if block := self._first_free_form:
-            what = f"line {block.line + 1} lacks `client <session> time: <microseconds> - message: <text>`"
-            self.findings.add(what, block, count=self._free_form_blocks, hint=EXPECTED_FORM)
+        if block := self.first_free_form:
+            self.findings.add(FREE_FORM.format(line=block.line + 1), block, count=self.free_form_blocks, hint=EXPECTED_FORM)
 
     def add_malformed(self, malformed: Malformed) -> None:
         """Record malformed lines as violations."""
@@ -75,8 +72,8 @@ class FramingChecker:
     def finish(self) -> RuleResult:
         """Return the result of `framing`."""
         detail = f"{plural(self.blocks, 'block')}, {plural(self.rounds, 'separator')}"
-        if self._free_form_blocks:
-            detail += f"; {plural(self._free_form_blocks, 'free-form message')}"
+        if self.free_form_blocks:
+            detail += f"; {plural(self.free_form_blocks, 'free-form message')}"
         return RuleResult("framing", detail, self.findings, Coverage(self.blocks, self.blocks, "block"), "at least one block")
 
     def check_end(self, end: FileEnd, *, is_growing: bool, recorded_size: int = 0, can_repair: bool = True) -> RuleResult:

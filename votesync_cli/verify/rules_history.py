@@ -255,9 +255,8 @@ class HistoryChecker:
             real_time_needs = _NEEDS_COMMON_CLOCK
         invention_detail = f"{plural(recorded, 'block')} found in the histories of {sessions}"
         invention_coverage = Coverage(recorded - self._unknown_node, self._blocks, "message")
-        no_loss = RuleResult(
-            "no-loss", f"{plural(acked, 'acknowledged message')} from {sessions}", self._losses, coverage, needs
-        )
+        loss_detail = f"{plural(acked, 'acknowledged message')} from {sessions}"
+        no_loss = RuleResult("no-loss", loss_detail, self._losses, coverage, needs)
         if self.reworded:
             no_loss = no_loss._replace(coverage=Coverage(recorded, recorded + self.reworded, "message"), needs=NEEDS_KNOWN_FORM)
         return (

@@ -248,9 +248,9 @@ def runs_of_removed_cluster(project: ComposeProject) -> list[Run]:
 
 
 def has_recorded(run: Run, file: Path) -> bool:
-    """Return whether a run's copy of the shared file has all that `file` has now. Raises: OSError."""
+    """Return whether a run's copy of the shared file has all that `file` has now; True if it has no copy. Raises: OSError."""
     copy = run.path / OUTPUT_FILE
-    return copy.is_file() and file_starts_with(copy, file)
+    return not copy.is_file() or file_starts_with(copy, file)
 
 
 def update_latest_link(runs: Path) -> None:

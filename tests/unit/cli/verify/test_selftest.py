@@ -33,7 +33,7 @@ def test_with_all_evidence_every_damage_is_caught(tmp_path):
     assert [trial["damage"] for trial in result.rows[:-1]] == [damage.name for damage in (*DAMAGES, *HISTORY_DAMAGES)]
     assert not [trial for trial in result.rows if not trial["caught"] or trial["missed"]]
     assert result.exit_code == 0
-    assert "22 of 22 kinds of damage detected" in text_of(result.page)
+    assert f"{len(result.rows)} of {len(result.rows)} kinds of damage detected" in text_of(result.page)
 
 
 @pytest.mark.parametrize("rule", [*RULES, None])
