@@ -9,7 +9,8 @@ from pathlib import Path
 from node_runtime import platform
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.advice import format_command, format_command_line, quote_word
-from votesync_cli.cluster.engines.context import compose_sources, open_engine
+from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.context import compose_sources
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.file import authorship, read_project_name, read_text
 from votesync_cli.cluster.project.compose.sources import FILE_NAMES, ComposeSources, find_sources
@@ -71,7 +72,7 @@ def find_evidence_source(
             raise problem
         return StandaloneFile(project.name, usual_file, (f"No node's output was read. {problem.message}",))
     runs = store.runs_of_removed_cluster(project) if needs_votes else []
-    if not runs or _has_nodes(global_options, project):  # no run is open if Compose has started them
+    if not runs or _has_nodes(global_options, project):
         return project
     is_same_file = store.has_recorded(runs[-1], project.output)
     if gives_verdict and not is_same_file:
@@ -82,8 +83,9 @@ def find_evidence_source(
 
 
 def _has_nodes(global_options: GlobalOptions, project: ComposeProject) -> bool:
-    """Return whether nodes of the project are known to exist. A recorded run can be read without any engine."""
-    with contextlib.suppress(VotesyncError), open_engine(global_options, project) as engine:
+    """Return whether Compose is known to have created nodes, which opens no run. A recorded run needs no engine."""
+    name = global_options.project_flags.engine or "docker"
+    with contextlib.suppress(VotesyncError), contextlib.closing(selection.select(name, project)) as engine:
         return any(service.role == "node" for service in engine.observe(project))
     return False
 
