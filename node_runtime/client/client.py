@@ -9,16 +9,18 @@ A message without an acknowledgement may still be written, so its outcome is unk
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import time
 from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
-from node_runtime.client.async_driver import AsyncDriver, ask_last_seq
-from node_runtime.client.credentials import NO_CREDENTIALS, Access, Credentials
+from node_runtime.client.async_driver import AsyncDriver, ask_last_seq, time_limit
+from node_runtime.client.credentials import NO_CREDENTIALS, Access, Credentials, direct_session
 from node_runtime.client.failover import HelloReply, Link
 from node_runtime.client.history import History
+from node_runtime.client.real_time import monotonic
 from node_runtime.client.session import Message, NodeDisconnected, Session
 from node_runtime.client.writer import LOGGER, describe_event
 from node_runtime.errors import ClientProtocolError, NodeError
@@ -101,8 +103,8 @@ class Client(AsyncDriver):
             silence_s=silence_s,
             patience_s=patience_s,
         )
-        node_list = [*zip(nodes or range(len(addresses)), addresses, strict=True)]
-        session_state.set_cluster(node_list, cluster, credentials.token, credentials.cluster_id)
+        node_list = tuple(zip(nodes or range(len(addresses)), addresses, strict=True))
+        direct_session(session_state, Access(cluster, node_list, credentials))
         session_state.history = history
         super().__init__(session_state, credentials)
         self.session = session
@@ -177,22 +179,15 @@ class Client(AsyncDriver):
 
     async def close(self) -> int:
         """Close the client, and return how many messages have an unknown outcome. Their waiters get OutcomeUnknownError."""
+        reason = "the client was closed before the acknowledgement; the message may still be written"
         try:
-            return self._end_session()
+            self._give_up(OutcomeUnknownError(reason))
+            unknown = self._session.record_unknown(monotonic())
+            if self._history is not None:
+                self._history.flush()
+            return unknown
         finally:
             await self._stop_and_wait()
-
-    def stop(self) -> int:
-        """Like `close`, but do not wait until the tasks have ended."""
-        self._stop()
-        return self._end_session()
-
-    def _end_session(self) -> int:
-        self._give_up(OutcomeUnknownError("the client was closed before the acknowledgement; the message may still be written"))
-        unknown = self._session.record_unknown(time.monotonic())
-        if self._history is not None:
-            self._history.flush()
-        return unknown
 
     async def append(self, text: str, stamp: int | None = None, timeout: float | None = None) -> Ack:
         """Send one message, and wait until it is in the file.
@@ -212,7 +207,7 @@ class Client(AsyncDriver):
         """
         future: asyncio.Future[Ack] = asyncio.get_running_loop().create_future()
         try:
-            async with asyncio.timeout(timeout):
+            async with contextlib.nullcontext() if timeout is None else time_limit(timeout):
                 await self.post(text, stamp, future)
                 return await future
         except TimeoutError:
@@ -252,22 +247,6 @@ class Client(AsyncDriver):
         self._pump_soon()
         return self.last_seq
 
-    def withdraw(self, future: asyncio.Future[Ack]) -> bool:
-        """Withdraw the message of this future; later ones are renumbered. Return False if a node may have it."""
-        messages = [message for message, known in self._futures.items() if known is future]
-        if not self._session.withdraw(messages):
-            return False
-        del self._futures[messages[0]]
-        self._wake_waiters()
-        return True
-
-    def seq_of(self, future: asyncio.Future[Ack]) -> int | None:
-        """Return the number of the message with this future; None once it is acknowledged, refused or withdrawn."""
-        for seq, message in enumerate(self._session.pending, self._session.acked_seq + 1):
-            if self._futures.get(message) is future and not message.is_refused:
-                return seq
-        return None
-
     async def drain(self) -> None:
         """Wait until every message is acknowledged.
 
@@ -292,7 +271,7 @@ class Client(AsyncDriver):
     def heard(self, link: Link, reply: dict[str, Any]) -> None:
         """Process one `reply` that a node has sent on the connection `link`. The client calls this method itself."""
         session_state = self._session
-        for message in session_state.receive(link, reply, time.monotonic()):
+        for message in session_state.receive(link, reply, monotonic()):
             ack = Ack(message.seq, message.round, message.offset, link.node)
             future = self._futures.pop(message, None)
             if future is not None and not future.done():
