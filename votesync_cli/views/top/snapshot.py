@@ -221,7 +221,7 @@ def build_who_result(snapshot: ClusterSnapshot) -> CommandResult:
     queued = ", ".join(f"{count:,} at node {node}" for node, count in queues.items() if count)
     if queued:
         lines.append(f"Messages not written yet: {queued}.")
-    else:
+    elif snapshot.leader is not None:  # otherwise, the nodes refuse messages, and these wait at their clients
         lines.append("No messages are waiting.")
     row = pick_attributes(snapshot, "project", "term", "leader") | snapshot.turn_json() | {"queues": queues}
     return CommandResult(lines, [row], 0 if snapshot.leader is not None else 1)

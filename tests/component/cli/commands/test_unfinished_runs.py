@@ -151,6 +151,7 @@ def test_the_built_in_nodes_without_a_majority(tmp_path, monkeypatch):
     for said in nodes.run("verify"), nodes.run("report"), nodes.run("who", code=1):
         assert "Message 3 of session 0, sent to node 0, has had no answer for" in said
         assert "Nodes 1 and 2 have ended with exit code 137." in said
+        assert "No messages are waiting" not in said
 
 
 # --- starting over ---
