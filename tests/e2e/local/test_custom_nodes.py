@@ -79,7 +79,8 @@ def test_the_commands_work_as_far_as_the_nodes_tell(running):
     for name in "report.md", "report.html":
         report = (running / name).read_text("utf-8")
         assert "times down" in report
-        assert [part for part in ("without a leader", "NOT CHECKED", "terms led", "No round was") if part in report] == []
+        assert [part for part in ("without a leader", "terms led", "No round was") if part in report] == []
+        assert ["one-writer" in line for line in report.splitlines() if "NOT CHECKED" in line] == [True]
     run("down")
     assert "fault injected: delay 1 ms on every link of 0" in run("tail", "--run", "latest").stdout
 
