@@ -21,6 +21,7 @@ from tests.support.assignment import (
     run_with_votesync,
     undeclare_clients,
 )
+from tests.support.rules import BUILT_IN_RULES, name_unchecked, passes_all_but
 from tests.support.waiting import LIMIT, until
 
 UP = "--engine", "docker", "--timeout", "180"
@@ -64,7 +65,9 @@ def test_a_copy_runs_and_its_output_belongs_to_its_owner(make_cluster, tmp_path,
         running.wait(LIMIT)
     assert shown.read_text().count("sent all") == nodes, shown.read_text()
     assert subprocess.check_output(cat, text=True, **options).count("Mensagem") == 2 * nodes
-    assert "passes 9 of 11 rules; not checked: majority, agreement" in " ".join(cluster.cli("verify").stdout.split())
+    assert f"{passes_all_but(*BUILT_IN_RULES)}; {name_unchecked(BUILT_IN_RULES)}" in " ".join(
+        cluster.cli("verify").stdout.split()
+    )
 
     subprocess.run([*compose, *down[1:]], capture_output=True, check=True, **options)
     assert "Mutual exclusion was not checked: the nodes are gone" in " ".join(cluster.cli("verify").stdout.split())

@@ -10,11 +10,11 @@ from typing import NamedTuple
 from node_runtime.protocol.blocks import native_body
 from votesync_cli.evidence.votelog.activity import PrintedLine
 from votesync_cli.evidence.votelog.node_output import NodeOutput
-from votesync_cli.evidence.votelog.sections import CriticalSection
 from votesync_cli.lab.grade.setup import DEFAULT_NODES, Protocol
 from votesync_cli.lab.grade.stall import PeerLog
 from votesync_cli.verify.findings import locate_block
 from votesync_cli.verify.reader import BlockBatch, read_blocks
+from votesync_cli.verify.sections import CriticalSection
 from votesync_cli.verify.verdict import Place, Report
 
 
@@ -33,6 +33,14 @@ class WrongLastSeq(NamedTuple):
     session: str
     reply: bytes
     expected: int
+
+
+class SeenWrite(NamedTuple):
+    """A node opened the file `after` one moment, and wrote the block that begins in `line` `before` another."""
+
+    after: int
+    before: int
+    line: int
 
 
 @dataclass(slots=True)
@@ -55,6 +63,7 @@ class TrialMessage:
     silences: list[Reply] = field(default_factory=list)
     is_rejected: bool = False  # it got an error that a retry cannot fix
     is_abandoned: bool = False  # it got no answer, and the protocol does not allow sending it again
+    needs_several_reads: bool = False  # for a node that calls recv(1024), because it is long or was sent in two parts
     awaited_nodes: set[int] = field(default_factory=set)  # they got it, and have not acknowledged it since
 
     @property
@@ -155,6 +164,8 @@ class Trial:
     printed: tuple[PrintedLine, ...] = ()  # the output with its times, as far as they were recorded
     peer_log: PeerLog | None = None  # None if it was not read, or the nodes have no links
     sections: tuple[CriticalSection, ...] = ()
+    enter_words: int = 0  # how often the nodes printed ENTER; more than there are sections if some lines were garbled
+    writes: tuple[SeenWrite, ...] = ()  # some of those while the file was slow
     splits: tuple[SplitWriting, ...] = ()
     link_delay: float = 0.0  # as in `Scenario`
     is_contest: bool = False  # as in `Scenario`
