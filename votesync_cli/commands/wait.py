@@ -46,7 +46,7 @@ def wait(global_options: GlobalOptions, timeout: TimeoutOption = None) -> Comman
     with open_project(global_options) as (engine, project):
         if not project.clients and project.other_services:
             raise Inconclusive(
-                f"{project.file.name} has no clients to wait for. {describe_other_services(project.other_services)}",
+                f"{project.file.name} declares no service as a client. {describe_other_services(project.other_services)}",
                 f"{DECLARE_CLIENT_HINT} Or send messages with {format_command('send')}.",
             )
         if not project.clients:
