@@ -127,7 +127,7 @@ def find_differences(project, directory, exit_code, plan):
 
 
 def test_the_table_has_every_key_that_votesync_supports():
-    assert VALUES.keys() == CLUSTER_SERVICE.keys()
+    assert VALUES.keys() == CLUSTER_SERVICE.keys() - {"x-votesync"}  # the releases ignore that key
 
 
 @pytest.mark.parametrize("change", [*CHANGES, "comment"])

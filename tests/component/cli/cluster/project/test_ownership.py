@@ -176,7 +176,8 @@ def test_the_library_does_not_find_the_original_s_nodes_through_a_link(lab):
     variables = {"ID": "0", "PORT": "1", "CLUSTER": "lab", "SHARED_DIR": f"{lab}/shared_data", "DATA_DIR": f"{lab}/{JOURNAL}"}
     state = lab / ".votesync/local/lab/state.json"
     state.parent.mkdir(parents=True)
-    state.write_text(json.dumps({"records": {"cluster_sync_1": {"role": "node", "environment": variables}}}))
+    record = {"role": "node", "command": ["python", "-m", "node_runtime", "node"], "environment": variables}
+    state.write_text(json.dumps({"records": {"cluster_sync_1": record}}))
     assert locate(lab).output == lab / "shared_data/output.txt"
     with pytest.raises(NoClusterError, match="belongs to the project"):
         locate(copy(lab))
