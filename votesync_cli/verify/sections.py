@@ -7,14 +7,16 @@ the lines is never used, because stdout and stderr may be merged in any order.
 from __future__ import annotations
 
 import re
+import string
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from decimal import Decimal
 from itertools import pairwise
 from typing import NamedTuple
 
-# Not anchored to the line, and small letters before it do not count: threads that print at the same time share lines.
+# Not anchored to the line or to the start of a word: threads that print at the same time share lines.
 _MARKER = re.compile(r"(?<![A-Z_-])([A-Z_-]*?)(ENTER|LEAVE):?[ \t]+(\d{10,19}(?:\.\d+)?)")
+_PREFIX_CHARACTERS = f"{string.ascii_uppercase}_-"
 _BARE_MARKER = re.compile(r"\s*(ENTER|LEAVE)\b")
 # The number of digits of a Unix time shows its unit.
 _MICROSECONDS_PER_UNIT = {10: Decimal(1_000_000), 13: Decimal(1000), 16: Decimal(1), 19: Decimal("0.001")}
@@ -60,13 +62,24 @@ class Overlap(NamedTuple):
 def read_markers(outputs: Iterable[tuple[int, Iterable[str]]]) -> list[Marker]:
     """Return the markers in the lines of each node, in the order of time.
 
-    `REQUEST_ENTER` is no marker. But if the only pair of words is one such as `CS_ENTER` and `CS_LEAVE`, those are.
+    `REQUEST_ENTER` is no marker. But if the only pair of words is one such as `CS_ENTER` and `CS_LEAVE`, those are. In
+    `sent REPLYENTER`, two threads have printed at once, which shows in other lines that end with `REPLY`.
     """
-    markers = [marker for node, lines in outputs for line in lines for marker in _find_markers(node, line)]
+    markers: list[Marker] = []
+    line_ends = {""}
+    for node, lines in outputs:
+        for line in map(str.rstrip, lines):
+            markers += _find_markers(node, line)
+            line_ends.add(line[len(line.rstrip(_PREFIX_CHARACTERS)) :])
+
+    def is_prefix(text: str, prefix: str) -> bool:
+        return text.endswith(prefix) and text.removesuffix(prefix) in line_ends
+
     paired_prefixes = {marker.prefix for marker in markers if marker.word == "ENTER"}
     paired_prefixes &= {marker.prefix for marker in markers if marker.word == "LEAVE"}
-    prefix = paired_prefixes.pop() if len(paired_prefixes) == 1 else ""
-    return sorted(marker for marker in markers if marker.prefix == prefix)
+    shortest = min(paired_prefixes, key=len, default="")
+    prefix = shortest if all(is_prefix(text, shortest) for text in paired_prefixes) else ""
+    return sorted(marker for marker in markers if is_prefix(marker.prefix, prefix))
 
 
 def _find_markers(node: int, line: str) -> Iterator[Marker]:
@@ -80,8 +93,10 @@ def pair_markers(markers: Sequence[Marker], shift: int = 0) -> list[CriticalSect
     """Return the sections of markers that are in the order of time. `shift` is added to their Unix times.
 
     A section ends at the next time that its node printed, or else at its own time, if a LEAVE is left there. Later sections
-    choose first: after `ENTER 1`, a crash, `ENTER 5` and `LEAVE 5`, the node was not inside from 1 to 5.
+    choose first: after `ENTER 1`, a crash, `ENTER 5` and `LEAVE 5`, the node was not inside from 1 to 5. Nor was it after
+    `ENTER 1`, `LEAVE 1`, a garbled ENTER and `LEAVE 5`.
     """
+    open_moments = _find_open_moments(markers)
     leaves = Counter((marker.node, marker.time) for marker in markers if marker.word == "LEAVE")
     next_moments = dict(pairwise(sorted({(marker.node, marker.time) for marker in markers})))
     sections = []
@@ -89,7 +104,7 @@ def pair_markers(markers: Sequence[Marker], shift: int = 0) -> list[CriticalSect
         if word != "ENTER":
             continue
         next_node, end = next_moments.get((node, start), (node, start))
-        if next_node != node or not leaves[node, end]:
+        if next_node != node or not leaves[node, end] or (node, start) not in open_moments:
             end = start
         if leaves[node, end]:
             leaves[node, end] -= 1
@@ -97,6 +112,19 @@ def pair_markers(markers: Sequence[Marker], shift: int = 0) -> list[CriticalSect
         else:
             sections.append(CriticalSection(start + shift, start + shift, node, has_left=False, uncertainty=resolution - 1))
     return sorted(sections)
+
+
+def _find_open_moments(markers: Sequence[Marker]) -> set[tuple[int, int]]:
+    """Return each node and time with an ENTER for which no LEAVE is left at that time, if earlier sections choose first."""
+    counts = Counter((marker.node, marker.time, marker.word) for marker in markers)
+    open_counts: Counter[int] = Counter()
+    moments = set()
+    for node, time in sorted({(marker.node, marker.time) for marker in markers}):
+        unused_leaves = max(0, counts[node, time, "LEAVE"] - open_counts[node])
+        open_counts[node] = max(0, counts[node, time, "ENTER"] - unused_leaves)
+        if open_counts[node]:
+            moments.add((node, time))
+    return moments
 
 
 def parse_unix_time(number: str) -> tuple[int, int] | None:

@@ -240,6 +240,26 @@ def test_longer_words_are_markers_only_if_they_are_the_only_pair():
     assert read([f"CS_ENTER {NOW + 1}", f"CS_LEAVE {NOW + 3}"], asking) == [CriticalSection(10**6, 3 * 10**6, 0)]
 
 
+@pytest.mark.parametrize("prefix", ["", "CS_"])
+@pytest.mark.parametrize("other", ["sent REPLY", "-----"])
+def test_a_marker_counts_right_after_the_text_of_another_thread(prefix, other):
+    lines = [f"{prefix}ENTER {NOW}", f"{other}{prefix}LEAVE {NOW + 1}", other]
+    lines += [f"{other}{prefix}ENTER {NOW + 5}", f"{prefix}LEAVE {NOW + 6}", f"REQUEST_ENTER {NOW + 3}", "got REQUEST"]
+    assert read(lines) == [CriticalSection(0, 10**6, 0), CriticalSection(5 * 10**6, 6 * 10**6, 0)]
+
+
+@given(st.lists(st.tuples(st.integers(0, 1), st.integers(0, 2), st.integers(0, 1)), min_size=1), st.randoms())
+def test_one_lost_marker_gives_a_correct_lock_no_overlap(turns, random):
+    outputs = [], []
+    now = NOW
+    for node, pause, length in turns:
+        outputs[node].extend([f"ENTER {now + pause}.000000", f"LEAVE {now + pause + length}.000000"])
+        now += pause + length
+    for lines in filter(None, outputs):
+        del lines[random.randrange(len(lines))]
+    assert find_overlaps(read(*outputs)) == []
+
+
 def test_a_node_that_died_in_its_section_holds_nothing_afterwards():
     died = read([f"ENTER {NOW}", f"ENTER {NOW + 5}LEAVE {NOW + 6}", f"LEAVE {NOW + 9}"])
     assert died == [CriticalSection(0, 0, 0, has_left=False, uncertainty=999_999), CriticalSection(5_000_000, 6_000_000, 0)]
