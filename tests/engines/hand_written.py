@@ -120,6 +120,17 @@ def test_up_and_compose_start_the_same_containers_and_leave_those_of_the_other_a
     assert containers("lab") == networks("lab") == []
 
 
+@pytest.mark.skipif(ENGINE != "docker", reason="the comparison of two images is the same on the others")
+def test_up_builds_what_has_changed_since_compose_has_built(project):
+    write_project(project, "BuildKit and the whole context")
+    (project.directory / "notes.txt").touch()
+    project.compose("up", "--build", "--detach")
+    (project.directory / "notes.txt").unlink()
+    project.cli(*UP)
+    assert "notes.txt" not in docker("exec", project.inspect("a")["Id"], "ls", "/app")
+    assert "votesync-previous" not in docker("images")
+
+
 @pytest.mark.skipif(ENGINE not in {"userns", "rootless"}, reason="these map the users of a container")
 def test_the_example_of_the_assignment_runs_and_its_output_is_the_users(project):
     copy_quick_assignment(project.directory)

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import glob
 import io
-import os
 import re
 import tarfile
 import tempfile
@@ -119,20 +118,6 @@ def _normalize_entry(entry: tarfile.TarInfo) -> tarfile.TarInfo:
     if not platform.IS_POSIX:  # Windows has no modes
         entry.mode = entry.mode & 0o755 | 0o111
     return entry
-
-
-def has_changed_since(project: ComposeProject, build: Build, moment: float) -> bool:
-    """Return whether a file that a build could read was changed or added after `moment`, in Unix seconds.
-
-    The cluster's own directories do not count. Raises: EnvironmentFault.
-    """
-    skipped = {project.state_dir, project.shared_dir}
-    paths = [build.dockerfile_path, *project.files]
-    for directory, subdirectories, names in os.walk(build.context):
-        subdirectories[:] = [name for name in subdirectories if Path(directory, name) not in skipped]
-        paths += [Path(directory, name) for name in (*subdirectories, *names)]
-    with translate_os_errors(build.context):
-        return any(max(status.st_mtime, status.st_ctime) > moment for status in map(Path.lstat, paths))
 
 
 def _find_inner_path(path: Path, context: Path) -> str:

@@ -7,6 +7,7 @@ from collections.abc import Collection
 from docker.api.client import APIClient
 
 from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool
+from votesync_cli.cluster.engines.docker.composed_images import ComposedImage, keep_equal_images
 from votesync_cli.cluster.engines.docker.image_builder import ImageBuilder, ensure_present, list_declared_builds
 from votesync_cli.cluster.engines.docker.image_identity import find_image, identify_image
 from votesync_cli.cluster.project.services import ComposeProject
@@ -31,9 +32,14 @@ def ensure_images(
             _try_to_pull(api, name)
     builder = ImageBuilder(api, project)
     groups = builder.group_by_recipe()
-    if project.node_kind.is_hand_written:
-        groups = [(recipe, left) for recipe, names in groups if (left := builder.drop_unedited(recipe, names, composed))]
-    builder.build_all(groups, compose)
+    by_compose = [
+        ComposedImage(name, image, recipe.build)
+        for recipe, names in (groups if project.node_kind.is_hand_written else ())
+        for name in names
+        if (image := find_image(api, name)) and image["Id"] in composed and not builder.is_recorded(name, image)
+    ]
+    with keep_equal_images(api, project, by_compose):
+        builder.build_all(groups, compose)
     if compose is None:
         return {name: _identify_service_image(api, project, name) for name in _list_image_names(project)}
     missing = [service.name for service in project.services if find_image(api, service.image) is None]

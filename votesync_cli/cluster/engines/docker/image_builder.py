@@ -8,8 +8,7 @@ read, so it skips their build if nothing has changed. Any other Dockerfile goes 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping, Sequence
-from datetime import datetime
+from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from docker.api.client import APIClient
@@ -30,7 +29,6 @@ from votesync_cli.cluster.engines.docker.buildkit import (
     run_docker_build,
 )
 from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool
-from votesync_cli.cluster.engines.docker.context_archive import has_changed_since
 from votesync_cli.cluster.engines.docker.image_content import (
     BASE_LABEL,
     CONTENT_LABEL,
@@ -109,6 +107,10 @@ class ImageBuilder:
             return recipe.shared_name, outdated
         return next((name for name in names if name not in outdated), ""), outdated
 
+    def is_recorded(self, name: str, image: Mapping[str, Any]) -> bool:
+        """Return whether votesync has recorded that it gave a name this inspected image."""
+        return self._record.find_tag(name, image["Id"]) is not None
+
     def has_older_source(self, recipe: _Recipe, name: str) -> bool:
         """Return whether an image of a standalone project has a `node_runtime` or a Dockerfile that the project has edited."""
         image = find_image(self._api, name) if recipe.build.context == self._project.source_dir else None
@@ -116,22 +118,6 @@ class ImageBuilder:
             return False
         edited = read_source(recipe.build.context)
         return any(edited.get(path, data) != data for path, data in self._reader.read(image).files.items())
-
-    def drop_unedited(self, recipe: _Recipe, names: Sequence[str], composed: Collection[str]) -> list[str]:
-        """Return the names without those of running images that Compose has built, if no file has changed since.
-
-        A build of votesync's would differ from them without any edit: it leaves the cluster's data out of the context.
-        """
-        images = {name: image for name in names if not recipe.content and (image := find_image(self._api, name))}
-        foreign = [name for name, image in images.items() if not self._record.find_tag(name, image["Id"])]
-        kept = [name for name in foreign if images[name]["Id"] in composed and images[name].get("Created")]
-        if not kept:
-            return list(names)
-        built_at = min(datetime.fromisoformat(images[name]["Created"]).timestamp() for name in kept)
-        if has_changed_since(self._project, recipe.build, built_at):
-            return list(names)
-        print_progress(f"note: No file has changed since Compose built {kept[0]}, so it is not built again.")
-        return [name for name in names if name not in kept]
 
     def build_all(self, groups: Sequence[tuple[_Recipe, list[str]]], compose: ComposeTool | None) -> None:
         """Bring these images up to date. A Dockerfile of the user's goes to BuildKit, or to the classic builder without it."""

@@ -5,11 +5,12 @@ votesync labels its own builds of these Dockerfiles with a hash of the source. C
 
 from __future__ import annotations
 
+import contextlib
 import io
 import os
 import stat
 import tarfile
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -89,20 +90,25 @@ def read_last_step(api: APIClient, image: Mapping[str, Any]) -> Mapping[str, Any
         return next(iter(client.history(image["Id"])), {})
 
 
-def _read_image_source(api: APIClient, image_id: str) -> Source:
-    """Read the source through a container, because the engine gives no access to the files of an image.
+@contextlib.contextmanager
+def open_image(api: APIClient, image_id: str) -> Iterator[str]:
+    """Yield the ID of a container of an image, because the engine gives no access to the files of the image itself.
 
     This container never starts, must not inherit the label of a project, and has no mounts, whose missing directories the
     engine would create.
     """
+    container = api.create_container(image_id, ["true"], labels={labels.PROJECT: ""}, network_disabled=True)["Id"]
+    try:
+        yield container
+    finally:
+        api.remove_container(container, v=True)
+
+
+def _read_image_source(api: APIClient, image_id: str) -> Source:
     archive = b""
-    with translate_sdk_errors("read the source in the image", ignore=[404]):
-        container = api.create_container(image_id, ["true"], labels={labels.PROJECT: ""}, network_disabled=True)["Id"]
-        try:
-            chunks, _ = api.get_archive(container, SOURCE_DIR)
-            archive = b"".join(chunks)
-        finally:
-            api.remove_container(container, v=True)
+    with translate_sdk_errors("read the source in the image", ignore=[404]), open_image(api, image_id) as container:
+        chunks, _ = api.get_archive(container, SOURCE_DIR)
+        archive = b"".join(chunks)
     return _unpack_source(archive) if archive else Source({})
 
 
