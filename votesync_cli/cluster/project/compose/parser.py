@@ -274,7 +274,8 @@ def read_service(
     values = _read_values(fields, directory, environment, obstacles)
     if obstacles and own_role in ("node", "links"):  # only votesync starts these
         raise obstacles[0]
-    values["image"] = values.get("image") or f"{environment['COMPOSE_PROJECT_NAME']}-{name}"
+    separator = "_" if environment.get("COMPOSE_COMPATIBILITY", "").lower() in {"1", "t", "true"} else "-"
+    values["image"] = values.get("image") or f"{environment['COMPOSE_PROJECT_NAME']}{separator}{name}"
     values.setdefault("environment", _fill_from(environment, fields.pairs("environment")))
     values.setdefault("command", ())
     if is_users_client:

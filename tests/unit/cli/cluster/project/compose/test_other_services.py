@@ -163,3 +163,14 @@ def test_a_service_is_found_by_the_name_of_its_container(tmp_path, project, serv
 def test_any_other_container_is_refused_by_the_name_that_was_typed(tmp_path, text):
     with pytest.raises(UsageError, match=f"There is no service '{text}'"):
         generated(tmp_path, cluster="lab").find_service(text)
+
+
+@pytest.mark.parametrize(("value", "image"), [("true", "lab_mine"), ("false", "lab-mine")])
+def test_an_image_without_a_name_gets_the_one_that_compose_gives_it(tmp_path, value, image):
+    node = {
+        "build": ".",
+        "volumes": ["./shared_data:/shared"],
+        "environment": {"ID": "0", "PORT": "5000", "PEERS": "0=mine:6000"},
+    }
+    (tmp_path / "compose.yml").write_text(yaml.safe_dump({"services": {"mine": node}}))
+    assert load(ComposeSources((tmp_path / "compose.yml",), {"COMPOSE_COMPATIBILITY": value}), "lab").nodes[0].image == image
