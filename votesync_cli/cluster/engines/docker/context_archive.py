@@ -29,8 +29,16 @@ from votesync_cli.progress import print_progress
 # The name in the archive of a Dockerfile that is outside of the context. The SDK would choose a new one for every build.
 _OUTSIDE_DOCKERFILE = ".votesync.Dockerfile"
 # In the shared directory: the file and what repairs have kept of it, the markers, the copies, the histories and older runs.
-_NODE_FILES = OUTPUT_FILE, f"{KEPT_PREFIX}*", MARKER_DIR
-_SHARED_FILES = *_NODE_FILES, *(f"node_*/{name}" for name in _NODE_FILES), HISTORY_DIR, "old-????????T??????Z", OWNER_FILE
+_STAMP = "????????T??????Z"
+_NODE_FILES = OUTPUT_FILE, f"output-{_STAMP}.txt", f"{KEPT_PREFIX}*", MARKER_DIR
+_SHARED_FILES = (
+    *_NODE_FILES,
+    *(f"node_*/{name}" for name in _NODE_FILES),
+    HISTORY_DIR,
+    f"{HISTORY_DIR}-{_STAMP}",
+    f"old-{_STAMP}",
+    OWNER_FILE,
+)
 _COPYABLE_STATE = "image", "tls"  # what a Dockerfile may want of `.votesync`
 # The SDK does not know escapes and negated classes, and does not look for an exception below a directory with a wildcard.
 _MISREAD_PATTERN = re.compile(r"\\|\[[!^]|^!.*[*?\[].*/")

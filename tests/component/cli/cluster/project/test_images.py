@@ -134,6 +134,7 @@ def test_a_context_has_the_files_of_the_user_but_the_data_of_votesync_only_on_re
     kept = {"Dockerfile", ".dockerignore", "shared_data/seed.txt", ".votesync/image/Dockerfile", ".votesync/tls/ca.pem"}
     kept |= {"shared_data/node_1.conf", "shared_data/old-2024.csv"}
     data = {f"shared_data/{name}" for name in ("output.txt", "history/client_0.jsonl", "node_1/output.txt", ".votesync/0")}
+    data |= {"shared_data/output-20261229T120000Z.txt", "shared_data/history-20261229T120000Z/client_0.jsonl"}
     for name in kept | data | {f".votesync/data/{FIRST}/state", ".votesync/runs/1/run.json", "ignored.log"}:
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).touch()
