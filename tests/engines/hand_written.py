@@ -131,6 +131,19 @@ def test_up_builds_what_has_changed_since_compose_has_built(project):
     assert "votesync-previous" not in docker("images")
 
 
+@pytest.mark.skipif(ENGINE != "docker", reason="the wait is the same on the others")
+def test_a_client_starts_after_the_health_check_that_it_depends_on(project):
+    write_project(project, "nothing special")
+    check = {"test": "echo >> /shared/checks; test $$(wc -l < /shared/checks) -ge 8", "interval": "1s", "retries": 99}
+    client = {**NODE, "x-votesync": {"role": "client"}, "command": "cp /shared/checks /shared/seen"}
+    client["depends_on"] = {"a": {"condition": "service_healthy"}}
+    override = {"services": {"a": {"healthcheck": check}, "client": client}}
+    (project.directory / "compose.override.yml").write_text(json.dumps(override), "utf-8")
+    project.cli(*UP)
+    project.cli("wait")
+    assert len((project.output.parent / "seen").read_bytes()) >= 8
+
+
 @pytest.mark.skipif(ENGINE not in {"userns", "rootless"}, reason="these map the users of a container")
 def test_the_example_of_the_assignment_runs_and_its_output_is_the_users(project):
     copy_quick_assignment(project.directory)

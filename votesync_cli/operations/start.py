@@ -476,6 +476,8 @@ def _start_clients(rollout: Rollout, steps: Sequence[Operation], *, wait: bool) 
     """Start the clients. With `wait`, first wait until the cluster is ready, and return the status of its nodes."""
     nodes = rollout.wait_until_ready() if wait else None
     starting = [step.service for step in steps if step.kind in {"create", "recreate", "start"}]
+    if wait:
+        rollout.wait_for_dependencies(starting)
     announce_client_group(rollout.engine, rollout.project, starting)
     rollout.execute(steps)
     if wait:

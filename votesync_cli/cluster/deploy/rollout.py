@@ -208,6 +208,27 @@ class Rollout:
         hint = prepend_fault_hint(self._advise_on_timeout(nodes, unmet[0]), nodes)
         raise TimedOut(f"The cluster is not ready: timed out waiting for {progress}{reason}.", hint)
 
+    def wait_for_dependencies(self, clients: Sequence[str]) -> None:
+        """Wait for the health checks that the user's own clients among these name in `depends_on`.
+
+        Raises: TimedOut.
+        """
+        conditions = [each.depends_on for each in map(self.project.service, clients) if not each.runs_votesync]
+        awaited = {name for each in conditions for name, condition in each.items() if condition == "service_healthy"}
+        if not awaited:
+            return
+        pending = sorted(awaited)
+        for _ in self.poll():
+            observed = self.engine.observe(self.project)
+            pending = [each.service for each in observed if each.service in awaited and each.health not in {"", "healthy"}]
+            if not pending:
+                return
+            report_activity("Waiting for the health checks of the nodes")
+        raise TimedOut(
+            f"A client depends on {', '.join(pending)}, whose health check has not passed.",
+            "Correct the `healthcheck`, or allow more time with --timeout.",
+        )
+
     def _advise_on_timeout(self, nodes: Sequence[NodeStatus], unmet: UnmetCondition) -> str:
         hint = f"Allow more time with --timeout, or run {format_command('up --no-wait')} and see {format_command('status')}."
         if not self.project.node_kind.keeps_journals:
