@@ -78,6 +78,7 @@ SILENT_COMMANDS = (
     "generate",
     "fault delay 0 5ms",
     "fault heal",
+    "start all",
     "chaos --for 1s --kinds delay",
     "replace 0",
     "recover --yes",

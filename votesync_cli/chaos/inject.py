@@ -409,10 +409,12 @@ def _describe_unreached(project: ComposeProject, unreached: Mapping[str, str]) -
 
 
 def resolve_role(engine: Engine, project: ComposeProject, role: str) -> list[int]:
-    """Ask the nodes for their status, and return those that have a role.
+    """Return the nodes that have a role. Except for `all`, they are asked for their status.
 
     Raises: CommandFailed if there is none.
     """
+    if role == "all" and project.nodes:
+        return sorted(node.id for node in project.nodes)
     nodes = query_after_election(engine, project, 1.0)
     matching = nodes_with_role(role, nodes)
     answers = [node.status for node in nodes if node.status]
