@@ -15,7 +15,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 # Not anchored to the line or to the start of a word: threads that print at the same time share lines.
-_MARKER = re.compile(r"(?<![A-Z_-])([A-Z_-]*?)(ENTER|LEAVE):?[ \t]+(\d{10,19}(?:\.\d+)?)")
+_MARKER = re.compile(r"(?<![A-Z_-])(?:(?<![a-z])-++)?+([A-Z_-]*?)(ENTER|LEAVE):?[ \t]+(\d{10,19}(?:\.\d+)?)")
 _PREFIX_CHARACTERS = f"{string.ascii_uppercase}_-"
 _BARE_MARKER = re.compile(r"\s*(ENTER|LEAVE)\b")
 # The number of digits of a Unix time shows its unit.
@@ -75,8 +75,11 @@ def read_markers(outputs: Iterable[tuple[int, Iterable[str]]]) -> list[Marker]:
     def is_prefix(text: str, prefix: str) -> bool:
         return text.endswith(prefix) and text.removesuffix(prefix) in line_ends
 
-    paired_prefixes = {marker.prefix for marker in markers if marker.word == "ENTER"}
-    paired_prefixes &= {marker.prefix for marker in markers if marker.word == "LEAVE"}
+    enter_prefixes = {marker.prefix for marker in markers if marker.word == "ENTER"}
+    leave_prefixes = {marker.prefix for marker in markers if marker.word == "LEAVE"}
+    if len(enter_prefixes) == len(leave_prefixes) == 1:
+        return sorted(markers)
+    paired_prefixes = enter_prefixes & leave_prefixes
     shortest = min(paired_prefixes, key=len, default="")
     prefix = shortest if all(is_prefix(text, shortest) for text in paired_prefixes) else ""
     return sorted(marker for marker in markers if is_prefix(marker.prefix, prefix))

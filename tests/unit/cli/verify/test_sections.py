@@ -240,6 +240,17 @@ def test_longer_words_are_markers_only_if_they_are_the_only_pair():
     assert read([f"CS_ENTER {NOW + 1}", f"CS_LEAVE {NOW + 3}"], asking) == [CriticalSection(10**6, 3 * 10**6, 0)]
 
 
+@pytest.mark.parametrize(
+    ("enter", "leave"), [("->ENTER", "<-LEAVE"), ("GRANTED-ENTER", "RELEASE-LEAVE"), ("CS_ENTER", "LEAVE")]
+)
+def test_the_two_words_may_begin_differently(enter, leave):
+    assert read([f"{enter} {NOW}", f"{leave} {NOW + 1}"]) == [CriticalSection(0, 10**6, 0)]
+
+
+def test_an_arrow_is_no_part_of_a_word():
+    assert read([f"REQUEST_ENTER {NOW}", f"->ENTER {NOW + 1}", f"<-LEAVE {NOW + 2}"]) == [CriticalSection(10**6, 2 * 10**6, 0)]
+
+
 @pytest.mark.parametrize("prefix", ["", "CS_"])
 @pytest.mark.parametrize("other", ["sent REPLY", "-----"])
 def test_a_marker_counts_right_after_the_text_of_another_thread(prefix, other):
