@@ -237,11 +237,19 @@ class RunEvidence:
         kept_logs = [] if cluster_exists else list_kept_logs(project)
         self.logs = LogFiles(kept_logs) if kept_logs or cluster is None else cluster
         self.earlier_runs = find_project_history(project, self.file, cluster_exists=cluster_exists)
+        if self.earlier_runs and not cluster_exists:
+            self._adopt_end_of_run(self.earlier_runs[-1])
         if self.earlier_runs:
             label = "Vote logs of earlier rounds:" if cluster_exists or kept_logs else "Vote logs: recorded"
             self.notes.append(f"{label} {self.name_earlier_runs()}.")
         if cluster is not None and self.size:
             self.lost_vote_notes = list(explain_lost_votes(project, cluster, self.earlier_runs))
+
+    def _adopt_end_of_run(self, run: store.Run) -> None:
+        """Take the time and the exit codes from the run of a removed cluster, if no client has done anything since."""
+        if run.kept and run.histories == {path.name: size for path, size in (self.history_sizes or {}).items()}:
+            self.observed_at = run.kept.timestamp()
+            self.exit_codes = run.exit_codes
 
     def name_earlier_runs(self, skipped: int = 0) -> str:
         """Return the names of the earlier runs but the `skipped` newest, for a sentence; of many, the first and the last."""

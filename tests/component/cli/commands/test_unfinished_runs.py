@@ -129,7 +129,7 @@ def test_a_recorded_run_has_the_nodes_that_had_ended_before_it_did(nodes):
     nodes.write(ROUNDS[:2], answered=2, is_done=True)
     nodes.end(1, 137)
     nodes.remove_all()
-    for said in nodes.run("verify", "--run", "latest"), nodes.run("report"):
+    for said in nodes.run("verify", "--run", "latest"), nodes.run("verify"), nodes.run("report"):
         assert "sent to node 1, got no answer for 3.00s. Node 1 has ended with exit code 137." in said
         assert "143" not in said
 
