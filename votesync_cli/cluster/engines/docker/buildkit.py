@@ -57,7 +57,8 @@ def is_podman(api: APIClient) -> bool:
 def has_here_document(build: Build) -> bool:
     """Return whether a Dockerfile has a here-document, which the classic builder skips. Raises: EnvironmentFault."""
     with translate_os_errors(build.dockerfile_path):
-        return bool(_HERE_DOCUMENT.search(build.dockerfile_path.read_text("utf-8", "replace")))
+        lines = build.dockerfile_path.read_text("utf-8", "replace").split("\n")
+    return bool(_HERE_DOCUMENT.search("\n".join(line for line in lines if not line.lstrip().startswith("#"))))
 
 
 def is_from_buildkit(api: APIClient, image: Mapping[str, Any]) -> bool:

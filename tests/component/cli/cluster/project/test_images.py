@@ -188,6 +188,7 @@ def test_a_pattern_that_only_buildkit_reads_correctly_gets_a_warning(tmp_path, p
         ('RUN echo "use <<EOT"', False),
         ("RUN python3 -c 'print(1 <<n)'", False),
         ("# RUN <<EOT", False),
+        ("RUN true \\\n  # not with cat <<EOT\n  && true", False),
     ],
 )
 def test_a_here_document_is_recognized(tmp_path, instruction, expected):
