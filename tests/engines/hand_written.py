@@ -131,6 +131,16 @@ def test_up_builds_what_has_changed_since_compose_has_built(project):
     assert "votesync-previous" not in docker("images")
 
 
+@pytest.mark.skipif(ENGINE != "docker", reason="Compose builds in the same way on the others")
+def test_a_build_that_only_compose_can_read_gets_none_of_the_clusters_data(project):
+    write_project(project, "BuildKit and the whole context")
+    (project.directory / "base.yml").write_text("services: {base: {build: .}}", "utf-8")
+    project.edit("compose.yml", '"a": {"build": "."', '"a": {"extends": {"file": "base.yml", "service": "base"}')
+    project.cli(*UP)
+    assert "Everything is up to date" in project.cli(*UP).stdout
+    assert ".votesync" not in docker("exec", project.inspect("a")["Id"], "ls", "-A", "/app").split()
+
+
 @pytest.mark.skipif(ENGINE != "docker", reason="the wait is the same on the others")
 def test_a_client_starts_after_the_health_check_that_it_depends_on(project):
     write_project(project, "nothing special")

@@ -12,7 +12,7 @@ from votesync_cli.cluster.engines.docker.containers import ContainerFinder, get_
 from votesync_cli.cluster.engines.docker.labels import labelled_service
 from votesync_cli.cluster.engines.docker.sdk_errors import known_error
 from votesync_cli.cluster.engines.docker.tool_output import ToolOutput, print_last_lines, run_docker_tool
-from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.project.services import Build, ComposeProject
 from votesync_cli.errors import EnvironmentFault, UsageError
 from votesync_cli.programs import command_output, find_compose
 
@@ -64,6 +64,18 @@ class ComposeTool:
         output = run_docker_tool([*self._command, "config", "--quiet"], self._project.directory, _VARIABLES, _QUERY_TIMEOUT)
         if output.has_failed:
             raise UsageError(f"Compose refuses {self._project.file.name}: {output.last_line}.", "Correct the file.")
+
+    def read_builds(self, names: Sequence[str]) -> dict[str, Build]:
+        """Return the context and the Dockerfile of those of these services that have both on this machine."""
+        text = command_output([*self._command, "config", "--format", "json"], _QUERY_TIMEOUT) if names else ""
+        services = json.loads(text)["services"] if text else {}  # if Compose refuses the files, the build says why
+        sections = {name: services.get(name, {}).get("build") for name in names}
+        builds = {
+            name: Build(self._project.directory / section.get("context", "."), dockerfile=section.get("dockerfile", ""))
+            for name, section in sections.items()
+            if section and not section.get("dockerfile_inline")
+        }
+        return {name: build for name, build in builds.items() if build.dockerfile_path.is_file()}
 
     def build(self, names: Sequence[str], dockerfiles: Mapping[str, Path], directory: Path) -> ToolOutput:
         """Build the images of these services, and return the output, also if that fails.

@@ -7,8 +7,9 @@ read, so it skips their build if nothing has changed. Any other Dockerfile goes 
 
 from __future__ import annotations
 
+import contextlib
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from docker.api.client import APIClient
@@ -147,13 +148,16 @@ class ImageBuilder:
             return
         for name in services:
             report_step(Step("image", name, "building"), f"Building the image {name}")
-        with open_build_directory(project) as directory:
-            dockerfiles = {services[name]: copy_dockerfile(project, builds[name], directory) for name in services}
+        builds_by_service = {service: builds[name] for name, service in services.items()} | compose.read_builds(unread)
+        with open_build_directory(project) as directory, contextlib.ExitStack() as bases:
+            for name in services:
+                bases.enter_context(self._starting_from_base(name, builds[name]))
+            dockerfiles = {service: copy_dockerfile(project, build, directory) for service, build in builds_by_service.items()}
             output = compose.build([*services.values(), *unread], dockerfiles, directory)
-        if output.has_failed:  # its last line names the service, if it has built several
-            failed = [name for name, service in services.items() if f"target {service}:" in output.last_line]
-            name = next(iter([*failed, *services, *unread]))
-            raise explain_buildkit_failure(output, name, builds.get(name, Build(project.directory)))
+            if output.has_failed:  # its last line names the service, if it has built several
+                failed = [name for name, service in services.items() if f"target {service}:" in output.last_line]
+                name = next(iter([*failed, *services, *unread]))
+                raise explain_buildkit_failure(output, name, builds.get(name, Build(project.directory)))
         for name in services:
             self._record_result([name], _Recipe(builds[name]), name, is_removable=True)
             report_step(Step("image", name, "built", "done"))
@@ -227,12 +231,17 @@ class ImageBuilder:
         report_step(Step("image", name, "built", "done"))
 
     def _build_users_dockerfile(self, name: str, build: Build, *, with_buildkit: bool) -> list[BuildStep]:
-        """Build it. If it extends the image that has its own name, begin from the same image each time, not from the result.
-
-        Only the classic builder returns steps.
-        """
+        """Build it. Only the classic builder returns steps."""
         if not with_buildkit and has_here_document(build) and not is_podman(self._api):
             raise NeedsBuildKit(build, [name], "it has a here-document")
+        with self._starting_from_base(name, build):
+            if with_buildkit and (output := run_docker_build(self._project, name, build)).has_failed:
+                raise explain_buildkit_failure(output, name, build)
+            return [] if with_buildkit else build_image(self._api, self._project, name, build, {})
+
+    @contextlib.contextmanager
+    def _starting_from_base(self, name: str, build: Build) -> Iterator[None]:
+        """Return a context for a build. If it extends its own name, it begins from the same image each time."""
         previous = (find_image(self._api, name) or {}).get("Id", "")
         start = previous
         base = self._record.bases.get(name)
@@ -240,9 +249,7 @@ class ImageBuilder:
             start = base
             self._move_tag(name, base)
         try:
-            if with_buildkit and (output := run_docker_build(self._project, name, build)).has_failed:
-                raise explain_buildkit_failure(output, name, build)
-            steps = [] if with_buildkit else build_image(self._api, self._project, name, build, {})
+            yield
         except BaseException:
             if start != previous:
                 self._move_tag(name, previous)
@@ -250,7 +257,6 @@ class ImageBuilder:
         self._record.bases.pop(name, None)
         if start and _may_extend(build, name):
             self._record.bases[name] = start
-        return steps
 
     def _move_tag(self, name: str, image: str) -> None:
         with translate_sdk_errors(f"tag the image {image}"):
