@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 
 from node_runtime.client.credentials import Access, Credentials
 from node_runtime.client.places import ClusterLocation
-from node_runtime.client.session import UNIDENTIFIED_NODE
+from node_runtime.client.session import UNIDENTIFIED_NODE, names_cluster
 from node_runtime.errors import Timeout
 from node_runtime.protocol.client_lines import hello_request
 from node_runtime.protocol.config import Address
@@ -239,7 +239,8 @@ class Read:
             for line in lines:
                 reply = self._decode_reply(line)
                 if awaits_id:
-                    if "cluster_id" not in reply:  # a node with another one refuses the read itself
+                    # A node with another identity refuses the read itself.
+                    if "cluster_id" not in reply and not names_cluster(reply, access.cluster):
                         raise NodeFailed(FailureCause.OTHER_CLUSTER, UNIDENTIFIED_NODE)
                     awaits_id = False
                     continue

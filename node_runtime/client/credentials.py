@@ -30,7 +30,7 @@ class Credentials(NamedTuple):
         read_token: The token that permits reading.
         cluster_id: The identity of the cluster. Nodes with another identity refuse the client.
         nodes_tell_id: Whether all nodes of the cluster tell that identity, or None if that is not known. If they do, the
-            client refuses a node that tells none, unless TLS shows whose node it is.
+            client refuses a node that tells neither that nor the cluster's name, unless TLS shows whose node it is.
     """
 
     tls: ssl.SSLContext | None = None

@@ -47,6 +47,7 @@ class Locator:
         self.where = resolve_target(where)
         self.cached_location: ClusterLocation | None = None
         self._told_id: str | None = None  # the cluster's identity, if a node has told it
+        self._told_name: str | None = None
 
     def location(self) -> ClusterLocation:
         """Return the location. The first call looks it up.
@@ -61,8 +62,9 @@ class Locator:
         with contextlib.suppress(NodeError):  # a cluster that is down may come back at the same addresses
             self.cached_location = self._add_told_id(self._find(self.where))
 
-    def remember_cluster_id(self, cluster_id: str | None) -> None:
-        """Accept only nodes that tell this identity, unless the directory or the access file says otherwise."""
+    def remember_cluster(self, name: str | None, cluster_id: str | None) -> None:
+        """Accept only nodes of this cluster, unless the directory or the access file says otherwise."""
+        self._told_name = name
         self._told_id = cluster_id
         self.cached_location = self._add_told_id(self.location())
 
@@ -71,7 +73,8 @@ class Locator:
         credentials = credentials._replace(cluster_id=credentials.cluster_id or self._told_id)
         if credentials.nodes_tell_id is None and self._told_id is not None:
             credentials = credentials._replace(nodes_tell_id=True)
-        return location._replace(access=location.access._replace(credentials=credentials))
+        name = location.access.cluster or self._told_name
+        return location._replace(access=location.access._replace(cluster=name, credentials=credentials))
 
 
 def resolve_target(where: Where) -> str:

@@ -33,6 +33,11 @@ UNIDENTIFIED_NODE = "the node there does not tell the cluster's identity, so it 
 _MAX_BATCH = 200  # messages per call of `outgoing`: the node works on these while the client encodes the next ones
 
 
+def names_cluster(hello_reply: dict[str, Any], cluster: str | None) -> bool:
+    """Return whether a node says that it is of the cluster with this name. One that Compose has created has no identity."""
+    return cluster is not None and hello_reply.get("cluster") == cluster
+
+
 class Message:
     """A message, and what is known of it.
 
@@ -126,6 +131,7 @@ class Session:
         self.acked = 0  # the number of messages that were acknowledged
         self.has_connected = False
         self.cluster_id: str | None = None  # if it is not given, that of the first node
+        self.cluster: str | None = None  # the name; likewise
         self.nodes_tell_id = False  # becomes true when a node tells it; a node that tells none is then refused
         self.has_tls = False  # the certificate of a node shows its cluster, so it need not tell the id
         self.last_rejection: tuple[str, str] | None = None  # error code and message of the last rejection, until a node accepts
@@ -140,7 +146,6 @@ class Session:
         self._needs_offsets = needs_offsets
         self._is_name_shared = False  # the session is renamed as soon as the outcome of all sent messages is known
         self._displaced: list[Message] = []  # another writer got their numbers; they are sent again after the renaming
-        self._cluster: str | None = None
         self._token: str | None = None
 
     @property
@@ -155,7 +160,7 @@ class Session:
         """Set the nodes for all later connections, the session's own node first."""
         self.failover.set_nodes(nodes)
         self.cluster_id = cluster_id or self.cluster_id
-        self._cluster = cluster
+        self.cluster = cluster or self.cluster
         self._token = token
         if self.refusal is not None:
             self.refusal = None
@@ -249,7 +254,7 @@ class Session:
         claims_name = self._writer is not None and not self._is_name_shared
         writer = str(self._writer) if claims_name else None
         options = {"match_time": self._match_time or None, "offsets": self._needs_offsets or None}
-        return hello_request(self.name, self._cluster, self._token, cluster_id=self.cluster_id, writer=writer, **options)
+        return hello_request(self.name, self.cluster, self._token, cluster_id=self.cluster_id, writer=writer, **options)
 
     def drop(self, link: Link, now: float) -> None:
         """Drop a link because its connection has failed or its node cannot serve the session."""
@@ -311,7 +316,9 @@ class Session:
                 self.drop(link, now)
                 return
             self.nodes_tell_id = True
-        elif self.nodes_tell_id and not self.has_tls:
+            if type(reply.get("cluster")) is str:
+                self.cluster = self.cluster or reply["cluster"]
+        elif self.nodes_tell_id and not self.has_tls and not names_cluster(reply, self.cluster):
             self.last_rejection = ("wrong_cluster", f"{link.address}: {UNIDENTIFIED_NODE}")
             self.drop(link, now)
             return

@@ -329,7 +329,7 @@ class Writer:
                 self.name_lock.release()
             elif isinstance(event, NodeConnected):
                 if session.nodes_tell_id:
-                    self._locator.remember_cluster_id(session.cluster_id)
+                    self._locator.remember_cluster(session.cluster, session.cluster_id)
                 self._settings.search_at = math.inf
                 self._settings.search_pause = FIRST_SEARCH_S
                 if event.missing:

@@ -407,6 +407,7 @@ class JsonHandler:
         if last is not None:
             self._announced_leader = self._backend.leader_id()
             fields = {"session": session, "last_seq": last, "node": self._node, "leader": self._announced_leader}
+            fields["cluster"] = self._backend.cluster
             if self._backend.cluster_id is not None:
                 fields["cluster_id"] = self._backend.cluster_id
             if is_in_use:

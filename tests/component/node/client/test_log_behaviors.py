@@ -180,13 +180,13 @@ async def test_a_writer_continues_in_a_log_that_was_replaced(writer):
 
 
 @each_writer
-@pytest.mark.parametrize("other_id", ["second", None])
-async def test_a_writer_refuses_another_cluster_at_its_address(writer, other_id):
+@pytest.mark.parametrize("other_cluster", [{"cluster_id": "second"}, {"cluster": "other"}], ids=["identity", "name"])
+async def test_a_writer_refuses_another_cluster_at_its_address(writer, other_cluster):
     port = free_port()
     user = writer(port, session="job")
     async with FakeNode(port=port, cluster_id="first"):
         await user.write("here")
-    async with FakeNode(port=port, cluster_id=other_id) as other:
+    async with FakeNode(port=port, **other_cluster) as other:
         writing = asyncio.create_task(user.write("not there"))
         await eventually(lambda: len(other.refused) + other.hellos > 1 or writing.done())
     async with FakeNode(port=port, cluster_id="first") as node:

@@ -1,12 +1,14 @@
 """Writers that share a name, and clusters that share a name or an address."""
 
 import asyncio
+import contextlib
 import json
 import os
 import pickle
 import shutil
 import socket
 import threading
+from functools import partial
 
 import pytest
 
@@ -90,24 +92,41 @@ async def test_a_log_refuses_another_cluster_at_its_address():
             await post
 
 
+async def test_a_log_continues_when_compose_has_recreated_its_node_without_the_identity():
+    port = free_port()
+    async with votesync.open_async(f"127.0.0.1:{port}", timeout=LIMIT) as log:
+        async with FakeNode(port=port, cluster="lab", cluster_id="first"):
+            await log.append("before")
+        await log.close()
+        async with FakeNode(port=port, cluster="lab"):
+            await log.append("after")
+            assert [entry.text async for entry in log.read()] == ["after"]
+
+
+async def answer_as_a_users_node(requests, reader, writer):
+    with contextlib.closing(writer), contextlib.suppress(ConnectionError):
+        async for line in reader:
+            requests.append(json.loads(line))
+            writer.write(b'{"ok":true,"last_seq":0}\n')
+
+
 @pytest.mark.parametrize("place", [".", "compose.yml", "team.votesync"])
 async def test_a_new_log_neither_writes_nor_reads_at_a_node_that_does_not_tell_the_identity(tmp_path, place):
-    """The other node even has the cluster's name, as that of a copy has which Compose has started."""
     with Cluster(1, engine="local", directory=tmp_path / "lab") as own:
         access = votesync_in(own.directory, "access").stdout
         (own.directory / "team.votesync").write_text(access)
         port = int(own.addresses[0].rpartition(":")[2])
         own.send("ours")
         own.kill("all")
+        requests = []
         async with (
-            FakeNode(port=port, cluster=json.loads(access)["cluster"]) as other,
+            await asyncio.start_server(partial(answer_as_a_users_node, requests), "127.0.0.1", port),
             votesync.open_async(own.directory / place, timeout=LIMIT) as log,
         ):
-            other.write("theirs")
             append = asyncio.create_task(log.append("not there"))
-            await eventually(lambda: other.hellos > 1 or append.done())
+            await eventually(lambda: len(requests) > 1 or append.done())
             append.cancel()
-            assert other.file == []
+            assert {request["op"] for request in requests} == {"hello"}
             if place == "team.votesync":
                 with pytest.raises(votesync.ReadDenied, match="does not tell the cluster's identity"):
                     await anext(log.read())

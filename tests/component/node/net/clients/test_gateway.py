@@ -40,7 +40,7 @@ async def test_a_conversation_as_in_the_documentation():
         writer.write(b'{"op":"append","session":"c2","seq":1,"time":368186,"message":"3"}\n')
         assert await reader.readline() == b'{"ok":true,"session":"c2","seq":1,"round":1,"offset":0}\n'
         writer.write(b'{"op":"hello","session":"c2"}\n')
-        assert await reader.readline() == b'{"ok":true,"session":"c2","last_seq":1,"node":1,"leader":null}\n'
+        assert await reader.readline() == b'{"ok":true,"session":"c2","last_seq":1,"node":1,"leader":null,"cluster":"test"}\n'
         writer.write(b'{"op":"status"}\n')
         assert json.loads(await reader.readline())["role"] == "leader"
         assert [m.block for m in node.file] == [b"Container 1 \nMensagem: client c2 time: 368186 - message: 3\n"]
