@@ -91,7 +91,9 @@ class _RecordQueue(BlockingDriver):
             return
         self._reported_drops = self.dropped
         self._report_drops_at = monotonic() + DROP_REPORT_INTERVAL_S
-        cause = self._last_error or f"the queue is full: {self.writer.explain_delay()}."
+        is_served = self.writer.session.is_ready and self.writer.session.last_rejection is None
+        delay = "records come faster than the nodes acknowledge them" if is_served else self.writer.explain_delay()
+        cause = self._last_error or f"the queue is full: {delay}."
         write(f"dropped {plural(self.dropped, 'log record')} so far: {cause}")
 
     def _drain_records(self) -> str | None:
