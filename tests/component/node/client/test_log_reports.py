@@ -44,6 +44,15 @@ def emit(handler, count):
         handler.handle(logging.makeLogRecord({"msg": "record"}))
 
 
+def test_a_burst_is_not_blamed_on_a_cluster_that_answers(drop_reports, cluster):
+    handler = votesync.LogHandler(cluster.directory, capacity=1)
+    emit(handler, 1)
+    handler.flush()
+    until(lambda: emit(handler, 10) or handler.dropped, "a drop")
+    assert until(drop_reports, "the report")[0].endswith("records come faster than the nodes acknowledge them.")
+    handler.close()
+
+
 def test_invariant_118_the_first_drop_is_reported_with_its_cause_and_the_next_ones_are_not(drop_reports, monkeypatch, cluster):
     monkeypatch.setattr(log_handler, "DROP_REPORT_INTERVAL_S", LIMIT)
     link = cluster.directory.with_name("mistyped")
