@@ -7,13 +7,10 @@ different IDs although nothing was edited, and the containers would be recreated
 from __future__ import annotations
 
 import contextlib
-import fnmatch
 import hashlib
-import re
 import tarfile
 from collections.abc import Iterator, Mapping, Sequence
-from glob import escape
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import Any, NamedTuple
 
 from docker.api.client import APIClient
@@ -29,6 +26,8 @@ from votesync_cli.progress import report_activity
 
 _SETTINGS = "Env", "Cmd", "Entrypoint", "WorkingDir", "User", "Volumes", "ExposedPorts", "Healthcheck", "StopSignal", "Shell"
 _HOLDING_REPOSITORY = "votesync-previous"
+
+ImageFiles = Mapping[PurePosixPath, object]  # for each path, what has to be equal: its type, mode, owner and content
 
 
 class ComposedImage(NamedTuple):
@@ -50,17 +49,21 @@ def keep_equal_images(api: APIClient, project: ComposeProject, images: Sequence[
         for image_id in {each.image["Id"] for each in images if each.image.get("Descriptor")}:
             held.enter_context(_hold_image(api, image_id))
         yield
-        hashes: dict[tuple[str, ...], bytes] = {}
+        files: dict[tuple[str, ...], ImageFiles] = {}  # by the layers, which the images of several services share
+
+        def read_files(image: Mapping[str, Any]) -> ImageFiles:
+            if list_layers(image) not in files:
+                report_activity("Comparing the new images with those that Compose has built")
+                files[list_layers(image)] = _read_files(api, image["Id"])
+            return files[list_layers(image)]
+
         for name, old, build in images:
             new = find_image(api, name)
             if new is None or new["Id"] == old["Id"] or _read_settings(new) != _read_settings(old):
                 continue
             with translate_sdk_errors(f"compare the image {name} with the one that Compose has built", ignore=[404]):
-                for image in (old, new) if list_layers(old) != list_layers(new) else ():
-                    if list_layers(image) not in hashes:
-                        report_activity("Comparing the new images with those that Compose has built")
-                        hashes[list_layers(image)] = _hash_files(api, image["Id"], _compile_data_paths(project, build))
-                if hashes.get(list_layers(old)) == hashes.get(list_layers(new)):
+                is_equal = list_layers(old) == list_layers(new)
+                if is_equal or differ_only_in_data(read_files(old), read_files(new), project, build.context):
                     api.tag(old["Id"], *parse_repository_tag(name))
 
 
@@ -83,25 +86,27 @@ def _read_settings(image: Mapping[str, Any]) -> list[object]:
     return [labels, *(config.get(key) or None for key in _SETTINGS)]
 
 
-def _compile_data_paths(project: ComposeProject, build: Build) -> re.Pattern[str]:
-    """Return a pattern for the cluster's data in a copy of the context, wherever in an image that is."""
-    patterns = [f"*/{pattern}{below}" for pattern in list_data_patterns(project, build.context) for below in ("", "/*")]
-    if shared_dir := find_relative_path(project.shared_dir, build.context):  # the first start may have created it
-        patterns.append(f"*/{escape(Path(shared_dir).as_posix())}")
-    return re.compile("|".join(map(fnmatch.translate, patterns)) or "(?!)")
+def differ_only_in_data(old: ImageFiles, new: ImageFiles, project: ComposeProject, context: Path) -> bool:
+    """Return whether the `new` image is the `old` one without the cluster's data, wherever in them the context was copied."""
+    # The first start may have created the shared directory.
+    shared_parts = Path(find_relative_path(project.shared_dir, context) or "").parts
+    added = [path for path in new.keys() - old.keys() if path.parts[-len(shared_parts) :] != shared_parts]
+    if added or any(old[path] != new[path] for path in old.keys() & new.keys()):
+        return False
+    removed = old.keys() - new.keys()
+    patterns = list(list_data_patterns(project, context))
+    return all(path.parent in removed or any(map(path.match, patterns)) for path in removed)
 
 
-def _hash_files(api: APIClient, image_id: str, skipped: re.Pattern[str]) -> bytes:
-    """Return a hash of the names, owners, modes and contents of the files in an image."""
+def _read_files(api: APIClient, image_id: str) -> ImageFiles:
     client: Any = api  # the SDK has no public way to read an export as a file
-    entries = []
+    files = {}
     with open_image(api, image_id) as container:
         response = client._get(client._url("/containers/{0}/export", container), stream=True)
         client._raise_for_status(response)
         with response, tarfile.open(fileobj=response.raw, mode="r|", bufsize=1 << 20) as archive:
             for member in archive:
-                if not skipped.match(f"/{member.name}"):
-                    file: Any = archive.extractfile(member) if member.isfile() else None
-                    content = hashlib.file_digest(file, "sha256").hexdigest() if file else member.linkname
-                    entries.append((member.name, member.type, member.mode, member.uid, member.gid, content))
-    return hashlib.sha256(ascii(sorted(entries)).encode()).digest()
+                file: Any = archive.extractfile(member) if member.isfile() else None
+                content = hashlib.file_digest(file, "sha256").hexdigest() if file else member.linkname
+                files[PurePosixPath(member.name)] = member.type, member.mode, member.uid, member.gid, content
+    return files

@@ -2,7 +2,9 @@
 
 import json
 import os
+import shutil
 import tarfile
+from pathlib import PurePosixPath
 
 import pytest
 
@@ -10,6 +12,7 @@ from node_runtime import platform
 from tests.support.cli import votesync
 from tests.support.projects import generated
 from votesync_cli.cluster.engines.docker.buildkit import has_here_document
+from votesync_cli.cluster.engines.docker.composed_images import differ_only_in_data
 from votesync_cli.cluster.engines.docker.context_archive import pack_context
 from votesync_cli.cluster.project.compose.file import load, render
 from votesync_cli.cluster.project.compose.images import is_generated_name
@@ -194,3 +197,24 @@ def test_a_pattern_that_only_buildkit_reads_correctly_gets_a_warning(tmp_path, p
 def test_a_here_document_is_recognized(tmp_path, instruction, expected):
     (tmp_path / "Dockerfile").write_text(f"FROM base\n{instruction}\n", "utf-8")
     assert has_here_document(Build(tmp_path)) == expected
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "is_equal"),
+    [
+        (
+            {"app/shared_data": "", "app/shared_data/history": "", "app/shared_data/history/0.jsonl": "a"},
+            {"app/shared_data": ""},
+            True,
+        ),
+        ({"app/.votesync": "", "app/.votesync/engine": "docker"}, {"app/shared_data": ""}, True),
+        ({"app/shared_data/output.txt": "a"}, {"app/shared_data/output.txt": "b"}, False),
+        ({"app/deleted.py": "a"}, {}, False),
+        ({}, {"app/added.py": "a"}, False),
+    ],
+)
+def test_an_image_of_compose_is_kept_only_if_the_new_one_lacks_nothing_but_data(tmp_path, old, new, is_equal):
+    project = write_project(tmp_path, {})
+    shutil.rmtree(project.state_dir, ignore_errors=True)
+    old, new = ({PurePosixPath(path): content for path, content in files.items()} for files in (old, new))
+    assert differ_only_in_data(old, new, project, tmp_path) == is_equal
