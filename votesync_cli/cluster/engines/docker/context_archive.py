@@ -92,16 +92,17 @@ def pack_context(project: ComposeProject, build: Build) -> tuple[IO[bytes], str]
     return archive, inner_path or _OUTSIDE_DOCKERFILE
 
 
-class _CaseSensitivePattern(Pattern):
-    """A pattern that tells capitals from small letters, as those of Docker's client do."""
+class _DockerPattern(Pattern):
+    """A pattern that tells capitals from small letters, and covers all that is below a match, as in Docker's client."""
 
     def match(self, filepath: str) -> bool:
-        return fnmatchcase(Path(filepath).as_posix(), self.cleaned_pattern)
+        path = Path(filepath)
+        return any(fnmatchcase(each.as_posix(), self.cleaned_pattern) for each in (path, *path.parents[:-1]))
 
 
 def _list_included_paths(context: Path, patterns: list[str]) -> list[str]:
     matcher = PatternMatcher([])
-    matcher.patterns[:0] = [pattern for pattern in map(_CaseSensitivePattern, patterns) if pattern.dirs]
+    matcher.patterns[:0] = [pattern for pattern in map(_DockerPattern, patterns) if pattern.dirs]
     return sorted(matcher.walk(str(context)))
 
 

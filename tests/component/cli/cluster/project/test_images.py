@@ -164,6 +164,13 @@ def test_keys_that_the_user_excludes_stay_out_of_a_context(tmp_path, pattern, ig
     assert not [name for name in packed if "tls" in name]
 
 
+@pytest.mark.parametrize("pattern", ["**/.votesync", ".votesync", "**/tls", "*"])
+def test_an_exception_brings_back_no_other_file_of_an_excluded_directory(tmp_path, pattern):
+    files = [".votesync/tls/authority/key.pem", ".votesync/tls/clients/token"]
+    packed = list_packed(write_project(tmp_path, {}), files, f"{pattern}\n!.votesync/tls/clients")
+    assert [name for name in files if name in packed] == files[1:]
+
+
 def test_the_files_of_a_context_belong_to_root_and_patterns_mind_the_case(tmp_path):
     project = write_project(tmp_path, {})
     (tmp_path / "Notes.txt").touch()
