@@ -374,7 +374,18 @@ def _is_declared_client(fields: _Fields) -> bool:
     role = declaration.get("role", _parse_string)
     if role not in (None, "client"):
         declaration.fail(f"its `role` is {role!r}", "role", hint="The only role that can be declared is `client`.")
+    if role == "client":
+        _require_one_container(fields)
     return role == "client"
+
+
+def _require_one_container(fields: _Fields) -> None:
+    raw = fields.source.merge_service(fields.service, {"scale": True, "deploy": {"replicas": True}})
+    deploy = raw.get("deploy")
+    for count in raw.get("scale"), deploy.get("replicas") if isinstance(deploy, dict) else None:
+        if count not in (None, 1, "1"):
+            hint = "Write a service for each client, or remove `role: client`, so that the service is left to Compose."
+            fields.fail(f"a declared client has one container, not {count}", "x-votesync", hint=hint)
 
 
 def _find_node_role(fields: _Fields, directory: Path, environment: Mapping[str, str]) -> Role | None:

@@ -157,3 +157,11 @@ def test_one_line_declares_a_service_as_a_client_whatever_its_variables_are(tmp_
     )
     assert {client.name for client in project.clients} == {"writer", "monitor"}
     assert (project.own_clients, project.other_services, project.start_obstacle) == ((), (), None)
+
+
+@pytest.mark.parametrize("keys", [{"deploy": {"replicas": 2}}, {"deploy": {"replicas": 0}}, {"scale": 2}])
+def test_a_declared_client_has_one_container(tmp_path, keys):
+    client = {"image": "a", "x-votesync": {"role": "client"}, **keys}
+    (tmp_path / "compose.yml").write_text(yaml.safe_dump({"services": {"writer": client}}), "utf-8")
+    with pytest.raises(ComposeFileError, match="writer: a declared client has one container, not"):
+        load(find_sources(tmp_path / "compose.yml", {}))
