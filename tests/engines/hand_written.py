@@ -136,8 +136,11 @@ def test_a_build_that_only_compose_can_read_gets_none_of_the_clusters_data(proje
     write_project(project, "BuildKit and the whole context")
     (project.directory / "base.yml").write_text("services: {base: {build: .}}", "utf-8")
     project.edit("compose.yml", '"a": {"build": "."', '"a": {"extends": {"file": "base.yml", "service": "base"}')
-    project.cli(*UP)
+    project.compose("up", "--build", "--detach")
+    project.cli("send", "this changes the context", "--timeout", "180")
     assert "Everything is up to date" in project.cli(*UP).stdout
+    (project.directory / "notes.txt").touch()
+    assert "Recreating a" in project.cli(*UP).stderr
     assert ".votesync" not in docker("exec", project.inspect("a")["Id"], "ls", "-A", "/app").split()
 
 

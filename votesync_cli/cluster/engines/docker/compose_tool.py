@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Collection, Mapping, Sequence
+from functools import cached_property
 from pathlib import Path
 
 from votesync_cli.advice import format_compose_command
@@ -65,8 +66,15 @@ class ComposeTool:
         if output.has_failed:
             raise UsageError(f"Compose refuses {self._project.file.name}: {output.last_line}.", "Correct the file.")
 
-    def read_builds(self, names: Sequence[str]) -> dict[str, Build]:
-        """Return the context and the Dockerfile of those of these services that have both on this machine."""
+    @property
+    def unread_services(self) -> list[str]:
+        """The services that may have a `build` which votesync cannot read, for example through `extends`."""
+        return [each.name for each in self._project.services if each.build is None and self._project.start_obstacle is not None]
+
+    @cached_property
+    def unread_builds(self) -> dict[str, Build]:
+        """The context and the Dockerfile of those of them that have both on this machine, as Compose reads them."""
+        names = self.unread_services
         text = command_output([*self._command, "config", "--format", "json"], _QUERY_TIMEOUT) if names else ""
         services = json.loads(text)["services"] if text else {}  # if Compose refuses the files, the build says why
         sections = {name: services.get(name, {}).get("build") for name in names}

@@ -32,10 +32,12 @@ def ensure_images(
             _try_to_pull(api, name)
     builder = ImageBuilder(api, project)
     groups = builder.group_by_recipe()
+    builds = {name: recipe.build for recipe, names in groups for name in names} if project.node_kind.is_hand_written else {}
+    if compose is not None:
+        builds |= {project.service(name).image: build for name, build in compose.unread_builds.items()}
     by_compose = [
-        ComposedImage(name, image, recipe.build)
-        for recipe, names in (groups if project.node_kind.is_hand_written else ())
-        for name in names
+        ComposedImage(name, image, build)
+        for name, build in builds.items()
         if (image := find_image(api, name)) and image["Id"] in composed and not builder.is_recorded(name, image)
     ]
     with keep_equal_images(api, project, by_compose):

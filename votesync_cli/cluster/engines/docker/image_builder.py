@@ -143,12 +143,12 @@ class ImageBuilder:
         project = self._project
         builds = {name: recipe.build for recipe, names in groups if self._fetch_base(recipe, names) for name in names}
         services = {each.image: each.name for each in project.services if each.build and builds.get(each.image) == each.build}
-        unread = [each.name for each in project.services if each.build is None and project.start_obstacle is not None]
+        unread = compose.unread_services
         if not services and not unread:
             return
         for name in services:
             report_step(Step("image", name, "building"), f"Building the image {name}")
-        builds_by_service = {service: builds[name] for name, service in services.items()} | compose.read_builds(unread)
+        builds_by_service = {service: builds[name] for name, service in services.items()} | compose.unread_builds
         with open_build_directory(project) as directory, contextlib.ExitStack() as bases:
             for name in services:
                 bases.enter_context(self._starting_from_base(name, builds[name]))
