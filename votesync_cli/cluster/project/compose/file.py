@@ -259,7 +259,7 @@ def _build_project(
     start_obstacle = _check_project(source, kind, services, others, obstacles)
     limit_notes = []
     if start_obstacle is None:  # otherwise they would bury the reason why votesync cannot start the services
-        limit_notes = [*_notes_on_services(source, services, others, sources.directory), *_notes_on_file(source, name, others)]
+        limit_notes = [*_notes_on_services(source, services, sources.directory), *_notes_on_file(source, name, others)]
     services = [replace(each, has_ignored_keys=bool(obstacles) or has_ignored_keys(source, each)) for each in services]
     services.sort(key=lambda service: (_ROLES.index(service.role), service.id))
     return ComposeProject(
@@ -268,7 +268,11 @@ def _build_project(
         file=sources.main,
         services=tuple(services),
         settings=source.settings,
-        notes=tuple(filter(None, [sources.note, *limit_notes, describe_other_services(others)])),
+        notes=tuple(
+            filter(
+                None, [sources.note, *_notes_on_dependencies(services, others), *limit_notes, describe_other_services(others)]
+            )
+        ),
         start_notes=tuple(limit_notes) if kind.is_hand_written else (),
         python_image=environment.get(BASE_IMAGE_VARIABLE) or DEFAULT_BASE_IMAGE,
         other_services=others,
@@ -324,9 +328,14 @@ def _without_faults(service: Service) -> Service:
     return replace(service, environment={name: value for name, value in service.environment.items() if name != "FAULTS"})
 
 
-def _notes_on_services(
-    source: ComposeDocument, services: Iterable[Service], others: Collection[str], directory: Path
-) -> Iterator[str]:
+def _notes_on_dependencies(services: Sequence[Service], others: Iterable[str]) -> Iterator[str]:
+    """Yield a note for each of the `others` that a node or a client depends on, whoever creates the containers."""
+    for name in others:
+        if dependent := next((service.name for service in services if name in service.depends_on), None):
+            yield f"{dependent} depends on {name}, which you have to start with Compose: votesync does not wait for {name}."
+
+
+def _notes_on_services(source: ComposeDocument, services: Iterable[Service], directory: Path) -> Iterator[str]:
     """Yield a note for each part of a service that votesync ignores; one for a line that several services share."""
     services_by_note: dict[tuple[str, int, str], list[str]] = {}
     read_own_source = cache(lambda: b"".join(read_source(directory).values()) if source.settings.get("standalone") else b"")
@@ -334,8 +343,6 @@ def _notes_on_services(
         notes = list(notes_on_service(source, service))
         unread = [key for key in unknown_variables(service) if not _is_quoted_in(read_own_source(), key)]
         notes += [(("environment", key), f"the variable {key} has no effect.") for key in unread]
-        awaited = [name for name in service.depends_on if name in others]
-        notes += [(("depends_on", name), f"votesync does not wait for {name}.") for name in awaited]
         for path, note in notes:
             file, line = source.locate(("services", service.name, *path))
             services_by_note.setdefault((file, line, note), []).append(service.name)

@@ -165,3 +165,12 @@ def test_a_declared_client_has_one_container(tmp_path, keys):
     (tmp_path / "compose.yml").write_text(yaml.safe_dump({"services": {"writer": client}}), "utf-8")
     with pytest.raises(ComposeFileError, match="writer: a declared client has one container, not"):
         load(find_sources(tmp_path / "compose.yml", {}))
+
+
+def test_a_dependency_that_is_left_to_compose_is_named_also_if_compose_starts_the_nodes(tmp_path):
+    node = {"image": "a", "volumes": ["./shared_data:/shared"], "environment": {"ID": "0", "PEERS": "0=a:6000"}}
+    services = {"a": {**node, "depends_on": ["db"]}, "db": {"image": "postgres"}}
+    (tmp_path / "compose.yml").write_text(yaml.safe_dump({"services": services}), "utf-8")
+    project = load(find_sources(tmp_path / "compose.yml", {}))
+    assert project.notes[0].startswith("a depends on db, which you have to start with Compose")
+    assert project.notes[0] not in project.start_notes
