@@ -77,7 +77,7 @@ def read_markers(outputs: Iterable[tuple[int, Iterable[str]]]) -> list[Marker]:
 
     enter_prefixes = {marker.prefix for marker in markers if marker.word == "ENTER"}
     leave_prefixes = {marker.prefix for marker in markers if marker.word == "LEAVE"}
-    if len(enter_prefixes) == len(leave_prefixes) == 1:
+    if len(enter_prefixes) == len(leave_prefixes) == 1 and "" not in enter_prefixes | leave_prefixes:
         return sorted(markers)
     paired_prefixes = enter_prefixes & leave_prefixes
     shortest = min(paired_prefixes, key=len, default="")

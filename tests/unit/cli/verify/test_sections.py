@@ -236,13 +236,11 @@ def test_times_may_be_in_seconds_or_smaller_units(time):
 
 def test_longer_words_are_markers_only_if_they_are_the_only_pair():
     asking = [f"REQUEST_ENTER {NOW + 2}"]
-    assert read(asking) == []
+    assert read(asking) == read([*asking, f"LEAVE {NOW + 3}"]) == []
     assert read([f"CS_ENTER {NOW + 1}", f"CS_LEAVE {NOW + 3}"], asking) == [CriticalSection(10**6, 3 * 10**6, 0)]
 
 
-@pytest.mark.parametrize(
-    ("enter", "leave"), [("->ENTER", "<-LEAVE"), ("GRANTED-ENTER", "RELEASE-LEAVE"), ("CS_ENTER", "LEAVE")]
-)
+@pytest.mark.parametrize(("enter", "leave"), [("->ENTER", "<-LEAVE"), ("GRANTED-ENTER", "RELEASE-LEAVE")])
 def test_the_two_words_may_begin_differently(enter, leave):
     assert read([f"{enter} {NOW}", f"{leave} {NOW + 1}"]) == [CriticalSection(0, 10**6, 0)]
 
