@@ -131,6 +131,17 @@ def test_up_builds_what_has_changed_since_compose_has_built(project):
     assert "votesync-previous" not in docker("images")
 
 
+@pytest.mark.skipif(ENGINE != "docker", reason="the comparison of two images is the same on the others")
+def test_a_new_image_with_the_same_layers_and_settings_recreates_nothing(project):
+    write_project(project, "nothing special")
+    project.cli(*UP)
+    project.edit("Dockerfile", COPY_NODE, f"{COPY_NODE}ARG UNUSED\n")  # this changes only the history, and so the ID
+    for _ in range(2):
+        assert "Everything is up to date" in project.cli(*UP).stdout
+    project.cli("down")
+    assert "votesync-previous" not in docker("images")
+
+
 @pytest.mark.skipif(ENGINE != "docker", reason="Compose builds in the same way on the others")
 def test_a_build_that_only_compose_can_read_gets_none_of_the_clusters_data(project):
     write_project(project, "BuildKit and the whole context")

@@ -1,7 +1,8 @@
 """Keeps the images of Compose's containers if a new build has the same files and settings.
 
 votesync leaves the cluster's data out of a build's context, and Compose does not. With `COPY . .`, their images therefore have
-different IDs although nothing was edited, and the containers would be recreated.
+different IDs although nothing was edited, and the containers would be recreated. And when BuildKit builds one Dockerfile for
+several services at once, its cache may later give one of them the same layers with another time, and so another ID.
 """
 
 from __future__ import annotations
@@ -31,11 +32,15 @@ ImageFiles = Mapping[PurePosixPath, object]  # for each path, what has to be equ
 
 
 class ComposedImage(NamedTuple):
-    """An inspected `image` that Compose has built under a `name`, and from which it has created a container."""
+    """An inspected `image` with a `name`, from which Compose has created a container.
+
+    It `may_have_data` of the cluster unless votesync has had it built.
+    """
 
     name: str
     image: Mapping[str, Any]
     build: Build
+    may_have_data: bool
 
 
 @contextlib.contextmanager
@@ -57,13 +62,15 @@ def keep_equal_images(api: APIClient, project: ComposeProject, images: Sequence[
                 files[list_layers(image)] = _read_files(api, image["Id"])
             return files[list_layers(image)]
 
-        for name, old, build in images:
+        for name, old, build, may_have_data in images:
             new = find_image(api, name)
             if new is None or new["Id"] == old["Id"] or _read_settings(new) != _read_settings(old):
                 continue
             with translate_sdk_errors(f"compare the image {name} with the one that Compose has built", ignore=[404]):
                 is_equal = list_layers(old) == list_layers(new)
-                if is_equal or differ_only_in_data(read_files(old), read_files(new), project, build.context):
+                if may_have_data and not is_equal:
+                    is_equal = differ_only_in_data(read_files(old), read_files(new), project, build.context)
+                if is_equal:
                     api.tag(old["Id"], *parse_repository_tag(name))
 
 

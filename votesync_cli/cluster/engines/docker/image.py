@@ -36,12 +36,13 @@ def ensure_images(
     if compose is not None:
         builds |= {project.service(name).image: build for name, build in compose.unread_builds.items()}
     by_compose = [
-        ComposedImage(name, image, build)
+        ComposedImage(name, image, build, may_have_data=not builder.is_recorded(name, image))
         for name, build in builds.items()
-        if (image := find_image(api, name)) and image["Id"] in composed and not builder.is_recorded(name, image)
+        if (image := find_image(api, name)) and image["Id"] in composed
     ]
     with keep_equal_images(api, project, by_compose):
         builder.build_all(groups, compose)
+    builder.update_record([each.name for each in by_compose if not each.may_have_data])
     if compose is None:
         return {name: _identify_service_image(api, project, name) for name in _list_image_names(project)}
     missing = [service.name for service in project.services if find_image(api, service.image) is None]

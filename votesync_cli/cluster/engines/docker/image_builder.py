@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import Any, NamedTuple
 
 from docker.api.client import APIClient
@@ -111,6 +112,14 @@ class ImageBuilder:
     def is_recorded(self, name: str, image: Mapping[str, Any]) -> bool:
         """Return whether votesync has recorded that it gave a name this inspected image."""
         return self._record.find_tag(name, image["Id"]) is not None
+
+    def update_record(self, names: Sequence[str]) -> None:
+        """Record the IDs of these recorded names, which votesync may have moved back to their earlier images."""
+        for name in names:
+            image = find_image(self._api, name)
+            if image is not None and not self.is_recorded(name, image):
+                self._record.tags[name] = replace(self._record.tags[name], id=image["Id"])
+                write_image_record(self._project.state_dir, self._record)
 
     def has_older_source(self, recipe: _Recipe, name: str) -> bool:
         """Return whether an image of a standalone project has a `node_runtime` or a Dockerfile that the project has edited."""
