@@ -67,6 +67,8 @@ def _require_cluster_path(project: ComposeProject, path: Path) -> None:
         roots += [service.data_dir for service in project.services if service.data_dir is not None]
     # A link counts by where it is and by where it leads, because only one of the two may be named in the file.
     is_declared = any(is_inside(path, root) or is_inside(path.parent, root) for root in roots)
+    # Parts of `.votesync` may be links to another disk.
+    is_declared = is_declared or (path.is_relative_to(project.state_dir) and ".." not in path.parts)
     if not is_declared or any(is_inside(kept, path) for kept in (project.file, project.state_dir)):
         raise CheckFailed(
             f"{_display_path(path, project)} is more than the cluster's data, so votesync does not move or delete it.",

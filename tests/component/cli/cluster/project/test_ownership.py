@@ -16,6 +16,7 @@ from tests.support.posix import needs_symlinks
 from tests.support.stopped_cluster import OUTPUT, file_with, has_run
 from votesync_cli.cluster.engines.cluster_id import record_cluster_id
 from votesync_cli.cluster.engines.context import read_project
+from votesync_cli.cluster.project import removal
 from votesync_cli.cluster.project.ownership import find_foreign_data, record_owner
 from votesync_cli.cluster.project.state import ProjectState
 from votesync_cli.global_options import GlobalOptions
@@ -307,3 +308,14 @@ def test_the_journals_say_how_many_nodes_a_cluster_of_plain_compose_has(lab):
     assert read(lab).settings["first"] == 3
     assert state_of(lab) is ProjectState.STOPPED
     assert "only a majority of them can change that" in run(lab, "generate --nodes 1").stderr
+
+
+@pytest.mark.parametrize("part", ["shared_data", ".votesync", ".votesync/data"])
+def test_a_fresh_start_and_a_removed_member_follow_a_link_to_another_disk(lab, part):
+    link(lab, part)
+    (lab / ".votesync/data/members").write_text("3\n")
+    (lab / ".votesync/data/cluster_sync_4").mkdir()
+    removal.retire_journal(read(lab), "cluster_sync_4", 3)
+    removal.start_fresh(read(lab), removal.plan_fresh_start(read(lab)))
+    assert not list((lab / ".votesync/data").iterdir())
+    assert not (lab / "shared_data/output.txt").exists()
