@@ -317,5 +317,5 @@ def test_a_fresh_start_and_a_removed_member_follow_a_link_to_another_disk(lab, p
     (lab / ".votesync/data/cluster_sync_4").mkdir()
     removal.retire_journal(read(lab), "cluster_sync_4", 3)
     removal.start_fresh(read(lab), removal.plan_fresh_start(read(lab)))
-    assert not list((lab / ".votesync/data").iterdir())
+    assert os.listdir(lab / ".votesync/data") == [".votesync-owner"]
     assert not (lab / "shared_data/output.txt").exists()
