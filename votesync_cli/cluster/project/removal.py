@@ -145,10 +145,13 @@ def undo_fresh_start(project: ComposeProject, moves: list[Move]) -> bool:
 
     Raises: EnvironmentFault.
     """
-    members = project.state_dir / "data" / MEMBERS_FILE  # `up` itself writes that one
-    if any(source != members for source, _ in plan_fresh_start(project)):
+    # `up` itself and the service `links` write these, whatever the nodes do.
+    own_paths = [project.state_dir / "data" / MEMBERS_FILE]
+    own_paths += [service.data_dir for service in project.services if service.role == "links" and service.data_dir]
+    if any(source not in own_paths for source, _ in plan_fresh_start(project)):
         return False
-    delete_data(project, members)
+    for path in own_paths:
+        delete_data(project, path)
     for source, target in moves:
         if source.exists():  # an empty directory
             delete_data(project, source)
@@ -220,7 +223,7 @@ def retire_journal(project: ComposeProject, name: str, node: int) -> None:
 
     Raises: EnvironmentFault.
     """
-    journal = project.state_dir / "data" / name
+    journal = journals.list_data_dirs(project).get(name, project.state_dir / "data" / name)
     old = project.state_dir / f"old-{journals.timestamp()}" / name
     if journal.exists():
         move_data(project, journal, old)

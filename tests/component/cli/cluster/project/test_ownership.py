@@ -1,5 +1,6 @@
 """A copy of a project never changes the original, whatever its paths lead to."""
 
+import contextlib
 import json
 import os
 import re
@@ -319,3 +320,24 @@ def test_a_fresh_start_and_a_removed_member_follow_a_link_to_another_disk(lab, p
     removal.start_fresh(read(lab), removal.plan_fresh_start(read(lab)))
     assert os.listdir(lab / ".votesync/data") == [".votesync-owner"]
     assert not (lab / "shared_data/output.txt").exists()
+
+
+def test_a_replaced_node_loses_its_journal_also_if_an_override_mounts_that(lab):
+    (lab / JOURNAL).rename(lab / "disk")
+    (lab / "compose.override.yml").write_text('services: {cluster_sync_2: {volumes: ["./disk:/data"]}}')
+    with contextlib.chdir(lab):
+        removal.retire_journal(read_project(GlobalOptions()), "cluster_sync_2", 1)
+    assert not (lab / "disk").exists()
+    assert list(lab.glob(".votesync/old-*/cluster_sync_2/journal"))
+
+
+def test_a_fresh_start_is_undone_if_only_the_links_have_written(tmp_path):
+    votesync(tmp_path, "generate", "--nodes", "2", "--node", "python node.py")
+    project = read(tmp_path)
+    project.output.write_text("old")
+    moves = removal.plan_fresh_start(project)
+    removal.start_fresh(project, moves)
+    project.service("links").data_dir.mkdir(parents=True, exist_ok=True)
+    (project.service("links").data_dir / "host").write_text("new")
+    assert removal.undo_fresh_start(project, moves)
+    assert project.output.read_text() == "old"
