@@ -7,7 +7,8 @@ from collections.abc import Sequence
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, ServiceState
 from votesync_cli.cluster.engines.context import last_lines
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.evidence.votelog.node_output import EXCERPT_LINES, NodeOutput
+from votesync_cli.evidence.votelog.node_output import NodeOutput
+from votesync_cli.printed_errors import EXCERPT_LINES
 
 SIGNAL_EXIT_CODES = {137: "was killed", 143: "was stopped"}  # exit codes that say nothing about the program itself
 

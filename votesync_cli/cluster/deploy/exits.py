@@ -1,18 +1,37 @@
-"""Notices services that exit right after they were started, and says why they did."""
+"""Notices services that exit right after they were started, says why they did, and saves what they printed."""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+from functools import partial
+from itertools import chain
 
 from node_runtime.protocol import votelog
 from votesync_cli.advice import add_project_flags, format_command
+from votesync_cli.cluster.deploy.failures import (
+    QUOTED_LINES,
+    Failure,
+    find_failures,
+    format_quote,
+    group_failures,
+    has_crashed,
+    has_ended,
+    has_finished,
+    may_lack_cause,
+    name_services,
+    quote_group,
+)
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, ServiceState
-from votesync_cli.cluster.engines.context import last_lines
+from votesync_cli.cluster.engines.context import last_lines, read_log_lines
 from votesync_cli.cluster.engines.node_status import ask_if_started
 from votesync_cli.cluster.engines.polling import poll_for, query_in_parallel
+from votesync_cli.cluster.project.project_files import relative_to_cwd, write_chunks
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.errors import CommandFailed, EnvironmentFault, VotesyncError
+from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut, VotesyncError
+from votesync_cli.printed_errors import excerpt_output
+from votesync_cli.progress import print_progress
 
 _ENVIRONMENT_EXIT_CODE = EnvironmentFault.exit_code  # a node exits with this code too: a full disk, a port in use
 _ANSWER_SECONDS = 15.0  # after this, a node that runs but does not answer yet counts as started
@@ -20,6 +39,11 @@ _ANSWER_SECONDS = 15.0  # after this, a node that runs but does not answer yet c
 _CUSTOM_ANSWER_SECONDS = 5.0
 _WATCH_SECONDS = 0.5  # how long services are watched that cannot say that they have started
 _POLL_SECONDS = 0.1
+_CAUSE_POLL_SECONDS = 0.5
+
+
+class ServiceExited(CommandFailed):
+    """A service has exited while it was being started."""
 
 
 def find_failed_starts(engine: Engine, project: ComposeProject, names: Collection[str]) -> list[ServiceState]:
@@ -48,8 +72,72 @@ def _has_failed(service: ServiceState) -> bool:
     return service.role != "client" or bool(service.exit_code)
 
 
+def read_output(engine: Engine, project: ComposeProject, service: ServiceState) -> Sequence[str]:
+    """Return the lines that may show why a service has failed since its last start; none if the engine cannot tell."""
+    name = service.service
+    lines: Sequence[str]
+    if all(each.runs_votesync for each in project.services if each.name == name):
+        if not has_ended(service) or has_finished(service):  # votesync's programs do not run on after an error
+            return ()
+        lines = [add_project_flags(line) for line in last_lines(engine, project, name, QUOTED_LINES)]
+    else:
+        try:
+            logged = engine.logs(project, [name], follow=False, since=None)
+            lines = excerpt_output(each.line for each in logged if not 0 < each.ts < (service.started_at or 0))
+        except VotesyncError:
+            return ()
+    return [line for line in lines if votelog.decode(line) is None] or lines  # events would bury the reason
+
+
+def read_failures(engine: Engine, project: ComposeProject, observed: Sequence[ServiceState]) -> list[Failure]:
+    """Return the failures of those services that the compose file names, the earliest first."""
+    names = {service.name for service in project.services}
+    return find_failures((each for each in observed if each.service in names), partial(read_output, engine, project))
+
+
+def await_cause(engine: Engine, project: ComposeProject, observed: Sequence[ServiceState]) -> list[Failure]:
+    """Return the same, but if a client has only just failed, give a node of the user's the time to print its error and exit."""
+    failures = read_failures(engine, project, observed)
+    while not project.node_kind.keeps_journals and may_lack_cause(failures, time.time()):
+        time.sleep(_CAUSE_POLL_SECONDS)
+        others = [each for each in engine.observe(project) if each.role != "client"]
+        failures = read_failures(engine, project, [*others, *(each for each in observed if each.role == "client")])
+    return failures
+
+
+def check_services(
+    engine: Engine, project: ComposeProject, *, with_clients: bool, observed: Sequence[ServiceState] | None = None
+) -> None:
+    """Check that no node has exited or, once `up` has started the clients too, that no client has failed.
+
+    The error begins with the service that failed first. A node that crashes after it was ready gives only a warning, as long
+    as the clients go on. Raises: CommandFailed, EnvironmentFault.
+    """
+    names = {service.name for service in project.services if with_clients or service.role != "client"}
+    services = [each for each in (engine.observe(project) if observed is None else observed) if each.service in names]
+    exited = [each for each in services if each.state in EXITED_STATES]
+    if any(not with_clients or (each.role == "client" and each.exit_code) for each in exited):
+        raise _explain_failures(await_cause(engine, project, services), "up")
+    if any(map(has_crashed, exited)):
+        print_progress(f"warning: {_describe_failures(read_failures(engine, project, exited))}")
+
+
+def explain_timeout(engine: Engine, project: ComposeProject, error: TimedOut) -> TimedOut:
+    """Return the error of a wait for the nodes, with the errors that they have printed without ending for good."""
+    try:
+        failures = read_failures(engine, project, [each for each in engine.observe(project) if each.role != "client"])
+    except VotesyncError:  # the first error matters more
+        return error
+    return TimedOut(f"{error.message}\n{_describe_failures(failures)}", error.hint) if failures else error
+
+
 def explain_exit(engine: Engine, project: ComposeProject, service: ServiceState, command: str) -> VotesyncError:
     """Return the error for a service that has exited, with the end of its log. `command` is the one that started it."""
+    return _explain_failures(read_failures(engine, project, [replace(service, state="exited")]), command)
+
+
+def _explain_failures(failures: Sequence[Failure], command: str) -> VotesyncError:
+    service = failures[0].service
     if service.oom_killed:
         return EnvironmentFault(
             f"{service.service} was killed: out of memory.",
@@ -58,15 +146,40 @@ def explain_exit(engine: Engine, project: ComposeProject, service: ServiceState,
     if service.problem:
         hint = service.remedy or f"Then run {format_command(command)} again."
         return EnvironmentFault(f"{service.service} cannot start: {service.problem}", hint)
-    lines = last_lines(engine, project, service.service)
-    lines = [line for line in lines if votelog.decode(line) is None] or lines  # events would bury the reason
-    excerpt = "".join(f"\n  {service.service} | {line}" for line in lines) or " (none)"
-    if all(each.runs_votesync for each in project.services if each.name == service.service):  # others' lines stay as they are
-        excerpt = add_project_flags(excerpt)
-    code = "" if service.exit_code is None else f" with exit code {service.exit_code}"
-    is_environment = service.exit_code == _ENVIRONMENT_EXIT_CODE
-    error_class = EnvironmentFault if is_environment else CommandFailed
-    return error_class(
-        f"{service.service} exited{code}. Its last lines:{excerpt}",
-        f"Fix the cause and run {format_command(command)} again; {format_command('doctor')} checks this machine.",
-    )
+    hint = f"Fix the cause and run {format_command(command)} again"
+    if failures[0].error is None:
+        hint += f"; {format_command('doctor')} checks this machine"
+    error_class = EnvironmentFault if service.exit_code == _ENVIRONMENT_EXIT_CODE else ServiceExited
+    return error_class(_describe_failures(failures), f"{hint}.")
+
+
+def _describe_failures(failures: Sequence[Failure]) -> str:
+    parts: list[str] = []
+    for group in group_failures(failures):
+        service = group[0].service
+        quote = format_quote(quote_group(group, is_first=not parts)) or " (none)"
+        if has_ended(service):
+            code = "" if service.exit_code is None else f" with exit code {service.exit_code}"
+            parts.append(f"{service.service} exited{code}. Its last lines:{quote}")
+        else:
+            parts.append(f"{service.service} printed an error, and kept running:{quote}")
+        if group[1:]:
+            parts.append(f"So did {name_services(group[1:])}.")
+    return "\n".join(parts)
+
+
+def save_output(engine: Engine, project: ComposeProject, names: Collection[str]) -> None:
+    """Save what these services have printed, before a rollback removes them. A failure is only printed."""
+    path = project.state_dir / f"rollback-{project.name}.log"
+    try:
+        existing = [each.service for each in engine.observe(project) if each.service in names and not each.problem]
+        lines = (
+            f"{name} | {line.decode(errors='replace').rstrip()}\n"
+            for name in sorted(existing)
+            for line in read_log_lines(engine, project, name)
+        )
+        if first := next(lines, ""):
+            write_chunks(path, chain([first], lines))
+            print_progress(f"Saved what the services printed in {relative_to_cwd(path)}")
+    except VotesyncError as error:
+        print_progress(f"warning: What the services printed is not saved. {error.message}")

@@ -9,7 +9,7 @@ from functools import partial
 
 from node_runtime.errors import RECOVER_HINT
 from votesync_cli.advice import add_project_flags, format_command
-from votesync_cli.cluster.deploy.exits import explain_exit
+from votesync_cli.cluster.deploy.exits import check_services, explain_timeout, save_output
 from votesync_cli.cluster.deploy.fault_hints import prepend_fault_hint
 from votesync_cli.cluster.deploy.membership import transfer_leadership
 from votesync_cli.cluster.deploy.plan import Operation, group_operations, plan_rollback
@@ -187,7 +187,7 @@ class Rollout:
         for _ in self.poll():
             nodes = self.query_nodes()
             unmet = unmet_conditions(nodes)
-            if not keeps_journals or (unmet and unmet[0].condition == "answer"):
+            if not keeps_journals or any(node.state in EXITED_STATES for node in nodes):
                 self.check_alive("node")
             _report_readiness(nodes, unmet)
             if not unmet:
@@ -206,12 +206,13 @@ class Rollout:
                 report_activity(f"Waiting for {progress}", f"Waiting for {progress} …")
         reason = unmet[0].reason_suffix if unmet[0].condition == "answer" else ""
         hint = prepend_fault_hint(self._advise_on_timeout(nodes, unmet[0]), nodes)
-        raise TimedOut(f"The cluster is not ready: timed out waiting for {progress}{reason}.", hint)
+        error = TimedOut(f"The cluster is not ready: timed out waiting for {progress}{reason}.", hint)
+        raise explain_timeout(self.engine, self.project, error)
 
     def wait_for_dependencies(self, clients: Sequence[str]) -> None:
         """Wait for the health checks that the user's own clients among these name in `depends_on`.
 
-        Raises: TimedOut.
+        Raises: CommandFailed if a node exited, TimedOut.
         """
         conditions = [each.depends_on for each in map(self.project.service, clients) if not each.runs_votesync]
         awaited = {name for each in conditions for name, condition in each.items() if condition == "service_healthy"}
@@ -220,6 +221,7 @@ class Rollout:
         pending = sorted(awaited)
         for _ in self.poll():
             observed = self.engine.observe(self.project)
+            check_services(self.engine, self.project, with_clients=False, observed=observed)
             pending = [each.service for each in observed if each.service in awaited and each.health not in {"", "healthy"}]
             if not pending:
                 return
@@ -250,20 +252,14 @@ class Rollout:
 
         Raises: CommandFailed, EnvironmentFault.
         """
-        checks_clients = role == "client"
-        wanted = {service.name for service in self.project.services if (service.role == "client") == checks_clients}
-        for service in self.engine.observe(self.project):
-            if service.service not in wanted or service.state not in EXITED_STATES:
-                continue
-            if checks_clients and not service.exit_code:
-                continue  # it has finished its work
-            raise explain_exit(self.engine, self.project, service, "up")
+        check_services(self.engine, self.project, with_clients=role == "client")
 
     def roll_back(self, *, is_new_project: bool) -> None:
         """Undo this run in reverse order. With `is_new_project`, nothing existed before, so the network is removed too."""
         steps = plan_rollback(self.done, keeps_recreated=self.project.node_kind.is_hand_written)
         restores_services = all(step.kind not in {"recreate", "remove"} for step in self.done)
         if steps:
+            save_output(self.engine, self.project, [step.service for step in steps if step.kind == "remove"])
             print_progress(f"Rolling back {plural(len(steps), 'service')} (--no-rollback keeps them)")
         for group in group_operations(steps):
             change_in_parallel([partial(self._execute_step, step) for step in group], _try_undo, self.engine.parallel_limit)

@@ -64,7 +64,8 @@ class ServiceState:
 
     `is_misplaced` is True if it uses other directories than the project's, because those were moved, restored or deleted.
     `has_other_files` is True if these are known to be other files, not the project's under an old path.
-    `cluster_id` is the identity that a node was started with.
+    `cluster_id` is the identity that a node was started with. `started_at` is when it was last started, and `ended_at` when it
+    exited after that, both in Unix seconds, if the engine knows them.
     """
 
     service: str
@@ -86,6 +87,8 @@ class ServiceState:
     has_other_files: bool = False
     cluster_id: str | None = None
     container_facts: ContainerFacts = ContainerFacts()
+    started_at: float | None = None
+    ended_at: float | None = None
 
     @property
     def may_use_other_files(self) -> bool:

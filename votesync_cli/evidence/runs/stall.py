@@ -10,8 +10,9 @@ from operator import attrgetter
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.runs.evidence import RunEvidence
 from votesync_cli.evidence.runs.logs import group_by_node
-from votesync_cli.evidence.votelog.node_output import NodeOutput, excerpt_output
+from votesync_cli.evidence.votelog.node_output import NodeOutput
 from votesync_cli.evidence.votelog.text import format_duration, format_nodes
+from votesync_cli.printed_errors import excerpt_output
 from votesync_cli.result import plural
 from votesync_cli.verify.findings import printable_text
 from votesync_cli.verify.unanswered import UnansweredMessage

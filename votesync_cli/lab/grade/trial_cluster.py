@@ -22,13 +22,14 @@ from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.polling import poll_for, wait_until
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 from votesync_cli.evidence.votelog.activity import PrintedLine
-from votesync_cli.evidence.votelog.node_output import NodeOutput, excerpt_output
+from votesync_cli.evidence.votelog.node_output import NodeOutput
 from votesync_cli.lab.capacity import measure_process_memory
 from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.lab.grade.stall import PeerLog
 from votesync_cli.lab.grade.traffic import Traffic
 from votesync_cli.lab.grade.trial import SeenWrite
 from votesync_cli.lab.testbed import TemporaryCluster
+from votesync_cli.printed_errors import excerpt_output
 from votesync_cli.progress import print_progress
 from votesync_cli.verify.sections import CriticalSection, pair_markers, read_markers
 

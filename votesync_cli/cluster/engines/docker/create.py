@@ -9,6 +9,7 @@ import math
 import os
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from datetime import datetime
 from pathlib import PurePath, PurePosixPath
 from typing import Any
 
@@ -238,7 +239,14 @@ def parse_container_state(
         has_other_files=has_other_files,
         cluster_id=environment.get("CLUSTER_ID"),
         container_facts=facts,
+        started_at=_parse_time(state.get("StartedAt")),
+        ended_at=_parse_time(state.get("FinishedAt")) if status in EXITED_STATES else None,
     )
+
+
+def _parse_time(text: str | None) -> float | None:
+    """Return a time of `inspect` in Unix seconds. What has not happened has a time in the year 1."""
+    return datetime.fromisoformat(text).timestamp() if text and not text.startswith("0001") else None
 
 
 def _identify_container(config: Mapping[str, Any], environment: Mapping[str, str], service: Service | None) -> tuple[str, str]:

@@ -373,6 +373,8 @@ def _observe_service(project: ComposeProject, lifecycle: Lifecycle, name: str) -
         client_address=client_address,
         is_misplaced=_is_misplaced(project, record),
         cluster_id=record.environment.get("CLUSTER_ID"),
+        started_at=record.started_at,
+        ended_at=lifecycle.find_exit_time(record) if current.state == "exited" else None,
     )
 
 

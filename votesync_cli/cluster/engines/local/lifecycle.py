@@ -134,6 +134,13 @@ class Lifecycle:
         _wait_until(is_settled, _KILL_TIMEOUT)
         return self.inspect(name)
 
+    def find_exit_time(self, record: ServiceRecord) -> float | None:
+        """Return when the supervisor wrote a service's exit code, in Unix seconds, or None if it has not."""
+        try:
+            return self._exit_file(record).stat().st_mtime
+        except FileNotFoundError:
+            return None
+
     def require_state(self, name: str, state: str) -> None:
         """Check that a service is in this state: running or paused.
 

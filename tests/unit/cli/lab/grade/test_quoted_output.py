@@ -6,9 +6,10 @@ import pytest
 
 from tests.support.grade_builders import SECOND, make_trial, sent_message
 from votesync_cli.evidence.votelog.activity import PrintedLine
-from votesync_cli.evidence.votelog.node_output import ERROR_LINES, NodeOutput
+from votesync_cli.evidence.votelog.node_output import NodeOutput
 from votesync_cli.lab.grade.contract_rules import FLUSH_HINT, Exchange, judge_exchange
 from votesync_cli.lab.grade.failure_report import describe_violation
+from votesync_cli.printed_errors import ERROR_LINES
 
 THREAD_ERROR = ("Exception in thread Thread-1:", "Traceback (most recent call last):", '  File "node.py"', "KeyError: 'x'")
 

@@ -1,0 +1,123 @@
+"""Decides which services have failed, in which order, and which of their lines show why. Does no I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from math import inf
+from typing import NamedTuple
+
+from votesync_cli.cluster.engines.base import EXITED_STATES, ServiceState
+from votesync_cli.printed_errors import PrintedError, find_error
+
+SIGNAL_EXIT_CODES = {130: "interrupted", 137: "killed", 143: "stopped"}  # these say nothing about the program itself
+# A node closes its connections first, then prints its error, and then exits. So its clients may end that much before it does.
+EXIT_SECONDS = 3.0
+QUOTED_LINES = 10  # of a service that printed no error
+_CLOSING_LINES = 3  # quoted after an error that was not the end of the output
+
+
+class Failure(NamedTuple):
+    """A service that has ended, unless it is a client that has finished, or that runs on after an uncaught `error`."""
+
+    service: ServiceState
+    error: PrintedError | None
+    last_lines: Sequence[str]
+
+    @property
+    def lines(self) -> Sequence[str]:
+        """The lines that show why it failed."""
+        if self.error is None:
+            return self.last_lines
+        if not has_crashed(self.service):
+            return self.error.lines
+        closing: list[str] = []
+        for line in self.last_lines[-_CLOSING_LINES:]:
+            if line in self.error.lines:
+                closing.clear()
+            elif any(map(str.isalnum, line)):
+                closing.append(line)
+        return (*self.error.lines, *closing)
+
+
+def has_ended(service: ServiceState) -> bool:
+    """Return whether a service has exited, even if it is a node that its `restart` policy is about to start again."""
+    return service.state in EXITED_STATES or (service.state == "restarting" and service.role == "node" and not service.problem)
+
+
+def has_finished(service: ServiceState) -> bool:
+    """Return whether a service is a client that has done its work."""
+    return service.role == "client" and service.exit_code == 0
+
+
+def has_crashed(service: ServiceState) -> bool:
+    """Return whether a service has ended by itself, and not with success."""
+    if service.state == "restarting":
+        return has_ended(service)
+    return service.oom_killed or service.exit_code not in (None, 0, *SIGNAL_EXIT_CODES)
+
+
+def find_failures(services: Iterable[ServiceState], read_output: Callable[[ServiceState], Sequence[str]]) -> list[Failure]:
+    """Return the failures among these services, the earliest first."""
+    failures = []
+    for service in services:
+        lines = read_output(service)
+        error = find_error(lines, has_exited=has_crashed(service))
+        if error is not None and not (has_crashed(service) or error.is_unusual):
+            error = None
+        if error is not None or (has_ended(service) and not has_finished(service)):
+            failures.append(Failure(service, error, lines[-QUOTED_LINES:]))
+    return _sort_failures(failures)
+
+
+def _sort_failures(failures: Sequence[Failure]) -> list[Failure]:
+    """Sort by the time of the end. A node without one, such as a node that still runs, comes before the clients."""
+    services = [failure.service for failure in failures]
+    client_ends = {each.service: (each.ended_at or inf) + EXIT_SECONDS for each in services if each.role == "client"}
+    first_client_end = min(client_ends.values(), default=inf)
+
+    def rank(failure: Failure) -> tuple[float, bool, bool, int]:
+        service = failure.service
+        moment = client_ends.get(service.service, service.ended_at or first_client_end)
+        return moment, service.role == "client", not has_ended(service), service.id
+
+    return sorted(failures, key=rank)
+
+
+def may_lack_cause(failures: Sequence[Failure], now: float) -> bool:
+    """Return whether a client has failed first, and so recently that it may have lost a node which is still exiting."""
+    if not failures:
+        return False
+    first = failures[0].service
+    return first.role == "client" and has_crashed(first) and abs(now - (first.ended_at or inf)) < EXIT_SECONDS
+
+
+def group_failures(failures: Iterable[Failure]) -> list[list[Failure]]:
+    """Put together the services that have failed in the same way, as copies of one program do. The order is kept."""
+    groups: dict[object, list[Failure]] = {}
+    for failure in failures:
+        service = failure.service
+        message = failure.error.message if failure.error else ""
+        key = service.role, has_ended(service), service.exit_code, service.oom_killed, message
+        groups.setdefault(key, []).append(failure)
+    return list(groups.values())
+
+
+def quote_group(group: Sequence[Failure], *, is_first: bool) -> list[tuple[str, str]]:
+    """Return the lines that show why a group has failed, each with its service. An error is quoted only once."""
+    first, *others = group
+    lines = first.lines if is_first or first.error else first.lines[-_CLOSING_LINES:]
+    quoted = [(first.service.service, line) for line in lines]
+    if first.error is None:
+        quoted += [(other.service.service, line) for other in others for line in other.lines[-1:] if line not in lines]
+    return quoted
+
+
+def format_quote(quoted: Iterable[tuple[str, str]]) -> str:
+    """Return quoted lines as a text that can follow a sentence."""
+    return "".join(f"\n  {service} | {line}" for service, line in quoted)
+
+
+def name_services(group: Sequence[Failure]) -> str:
+    """Return the names of a group's services, for a sentence."""
+    *others, last = (failure.service.service for failure in group)
+    return f"{', '.join(others)} and {last}" if others else last
