@@ -11,7 +11,7 @@ import pytest
 
 from tests.e2e.docker.docker_cluster import format_compose_up
 from tests.e2e.workspace import Workspace
-from tests.released.versions import PRODUCT, ROOT, code_of
+from tests.released.versions import COMMITS, LAST_RELEASE, select_releases, PRODUCT, ROOT, code_of
 from tests.support.files import find_files
 from tests.support.waiting import LIMIT, until
 from votesync_cli.progress import redirect_progress
@@ -98,17 +98,11 @@ def project(request, tmp_path):
 @pytest.mark.parametrize(
     ("version", "options"),
     [
-        ("adc70a9", ""),
-        pytest.param("adc70a9", "--copies --tls", marks=long),
-        ("b59a5d6", ""),
-        pytest.param("b59a5d6", "--copies --tls", marks=long),
-        ("5b816d0", ""),
-        pytest.param("5b816d0", "--copies --tls", marks=long),
-        ("ea60145", ""),
-        pytest.param("ea60145", "--copies --tls", marks=long),
-        pytest.param("1bf6994", "--copies --tls", marks=long),
-        pytest.param("c070be3", "--copies --tls", marks=long),
-        pytest.param("ee370d4", "--copies --tls", marks=long),
+        *(
+            pytest.param(commit, "", marks=() if release in {"0.6.0", LAST_RELEASE} else long)
+            for release, commit in select_releases("0.6.0").items()
+        ),
+        *(pytest.param(commit, "--copies --tls", marks=long) for commit in select_releases("0.3.0").values()),
         pytest.param("229abfe", "", marks=long),
         pytest.param("549f58a", "", marks=long),
         pytest.param("549f58a", "--copies --tls", marks=long),
@@ -117,7 +111,7 @@ def project(request, tmp_path):
 def test_the_previous_release_is_upgraded_and_can_take_over_again(project, version, options, tmp_path):
     previous = code_of(version, tmp_path / "previous")
     project.start_with(previous, *options.split())
-    if version not in ("c070be3", "1bf6994", "ea60145", "5b816d0", "b59a5d6", "adc70a9"):  # since 0.4.0, nodes know this fault
+    if version not in select_releases("0.4.0").values():  # since 0.4.0, nodes know this fault
         assert "older version of votesync on nodes 0, 1 and 2" in project.cli("fault", "hold", code=1).stderr
     elif not options:  # but they do not know the identity of a fault
         project.cli("fault", "delay", "0:1", "1ms")
@@ -133,9 +127,7 @@ def test_the_previous_release_is_upgraded_and_can_take_over_again(project, versi
 
 
 @long
-@pytest.mark.parametrize(
-    "version", ["1274c96", "549f58a", "229abfe", "ee370d4", "c070be3", "1bf6994", "ea60145", "5b816d0", "b59a5d6", "adc70a9"]
-)
+@pytest.mark.parametrize("version", COMMITS.values())
 def test_every_release_is_upgraded_with_its_leader_last(project, version, tmp_path):
     steady = "--election-min", "4000", "--election-max", "6000"  # so that a busy machine causes no election
     project.start_with(code_of(version, tmp_path / "old"), *steady)
@@ -145,7 +137,7 @@ def test_every_release_is_upgraded_with_its_leader_last(project, version, tmp_pa
 
 
 @long
-@pytest.mark.parametrize("version", ["ea60145", "5b816d0", "b59a5d6", "adc70a9"])
+@pytest.mark.parametrize("version", select_releases("0.6.0").values())
 def test_a_cluster_that_compose_has_started_is_upgraded_one_node_at_a_time(project, version, tmp_path):
     if project.engine != "docker":
         pytest.skip("Compose starts containers")

@@ -275,9 +275,12 @@ def play_hand_written(version):
     version.enter("hand-written")
     shutil.copytree(version.code / "examples/assignment", version.project, dirs_exist_ok=True)
     version.run_each("""
+        up --engine local --dry-run --json
         up --engine local --json
         send one two --json
         send --node 3 three --json
+        wait --timeout 600 --json
+        tail --no-follow --event round --json
         ps --json
         status --json
         who --json

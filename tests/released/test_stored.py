@@ -6,7 +6,8 @@ import tarfile
 
 import pytest
 
-from tests.released.replay import HERE, unpack
+from tests.released.versions import COMMITS, select_releases
+from tests.released.replay import RELEASES, HERE, unpack
 from tests.support.cli import votesync
 from tests.support.files import find_files
 from tests.support.rules import PASSES_ALL
@@ -24,16 +25,21 @@ RUNS += ["b59a5d6/compacted-run", "b59a5d6/defaults-run", "b59a5d6/recovered-run
 RUNS += ["b59a5d6/text-logs-run", "b59a5d6/standalone-run"]
 RUNS += ["adc70a9/compacted-run", "adc70a9/defaults-run", "adc70a9/recovered-run", "adc70a9/foreign", "adc70a9/secured"]
 RUNS += ["adc70a9/hand-written-run", "adc70a9/text-logs-run", "adc70a9/standalone-run"]
+RUNS += ["4193494/compacted-run", "4193494/defaults-run", "4193494/recovered-run", "4193494/foreign", "4193494/secured"]
+RUNS += ["4193494/hand-written-run", "4193494/text-logs-run", "4193494/standalone-run"]
 NEED_HISTORIES = ("session-order", "no-loss", "no-duplicate", "real-time")
 KILLED = ["1274c96/killed", "549f58a/copies", "229abfe/compacted", "ee370d4/compacted", "c070be3/compacted"]  # all at once
 KILLED += ["1bf6994/compacted", "ea60145/compacted", "5b816d0/compacted", "b59a5d6/compacted", "adc70a9/compacted"]
+KILLED += ["4193494/compacted"]
 REMOVED = ["1274c96/turns", "549f58a/members", "229abfe/defaults", "ee370d4/defaults", "c070be3/defaults"]  # with `down`
 REMOVED += ["ee370d4/recovered", "c070be3/recovered", "1bf6994/defaults", "ea60145/defaults", "ea60145/recovered"]
 REMOVED += ["5b816d0/defaults", "5b816d0/recovered", "5b816d0/text-logs"]
 REMOVED += ["b59a5d6/defaults", "b59a5d6/recovered", "b59a5d6/text-logs"]
 REMOVED += ["adc70a9/defaults", "adc70a9/recovered", "adc70a9/text-logs"]
+REMOVED += ["4193494/defaults", "4193494/recovered", "4193494/text-logs"]
 # These were removed too, and are tested for every change.
 QUICK = ["1bf6994/recovered", "ea60145/text-logs", "5b816d0/standalone", "b59a5d6/standalone", "adc70a9/standalone"]
+QUICK += ["4193494/standalone"]
 
 
 def mark_first_and_last_as_smoke(names):
@@ -41,8 +47,14 @@ def mark_first_and_last_as_smoke(names):
     return [pytest.param(name, marks=pytest.mark.smoke if name in (names[0], names[-1]) else ()) for name in names]
 
 
-def test_a_stored_hand_written_project_goes_on(tmp_path):
-    directory = unpack("adc70a9/hand-written", tmp_path)
+def test_each_recorded_release_is_in_the_lists():
+    for commits in COMMITS.values(), *([name.partition("/")[0] for name in names] for names in (RUNS, KILLED, REMOVED)):
+        assert set(commits) == set(RELEASES)
+
+
+@pytest.mark.parametrize("release", select_releases("0.9.0").values())
+def test_a_stored_hand_written_project_goes_on(release, tmp_path):
+    directory = unpack(f"{release}/hand-written", tmp_path)
     before = _file(directory)
     try:
         votesync(directory, "up", "--engine", "local", "--timeout", "180")

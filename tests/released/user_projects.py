@@ -8,7 +8,9 @@ import json
 import re
 from typing import NamedTuple
 
-LAST_RELEASES = {"0.6.0": "ea60145", "0.7.0": "5b816d0", "0.8.0": "b59a5d6", "0.9.0": "adc70a9"}
+from tests.released.versions import select_releases
+
+LAST_RELEASES = select_releases("0.6.0")
 OPTIONS = "--nodes", "3", "--clients", "1", "--messages", "2"  # the user repeats them in every `up`
 NODES = "cluster_sync_1", "cluster_sync_2", "cluster_sync_3"
 OWN_IMAGE = "${OWN_IMAGE}"  # a variable, so that each test can have an image of its own

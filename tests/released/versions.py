@@ -12,6 +12,26 @@ from tests.support.ports import RESERVED
 ROOT = Path(__file__).resolve().parents[2]
 # Patterns, since the package `votesync` exists only from 0.2.0 on. A standalone project gets a copy of the license.
 PRODUCT = ("node_runtime", "votesync*", "templates", "LICENSE")
+# The commit of each release, the oldest first. The tests that run the code of releases derive their cases from this table.
+COMMITS = {
+    "0.1.0": "1274c96",
+    "0.1.0 with additions": "549f58a",
+    "0.2.0": "229abfe",
+    "0.3.0": "ee370d4",
+    "0.4.0": "c070be3",
+    "0.5.0": "1bf6994",
+    "0.6.0": "ea60145",
+    "0.7.0": "5b816d0",
+    "0.8.0": "b59a5d6",
+    "0.9.0": "adc70a9",
+    "0.10.0": "4193494",
+}
+LAST_RELEASE = list(COMMITS)[-1]
+
+
+def select_releases(first):
+    """Return the commits of this release and of all later ones, by version."""
+    return dict(list(COMMITS.items())[list(COMMITS).index(first) :])
 
 
 def code_of(version, place):

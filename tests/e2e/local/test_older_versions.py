@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.released.versions import code_of
+from tests.released.versions import COMMITS, code_of
 from tests.support.ports import free_ports
 from tests.support.waiting import until
 
@@ -85,9 +85,7 @@ def mixed(tmp_path):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    "version", ["1274c96", "549f58a", "229abfe", "ee370d4", "c070be3", "1bf6994", "ea60145", "5b816d0", "b59a5d6", "adc70a9"]
-)
+@pytest.mark.parametrize("version", COMMITS.values())
 def test_invariant_89_nodes_are_updated_one_after_the_other_while_clients_write(version, mixed, tmp_path):
     old = code_of(version, tmp_path / "old")
     for node in NODES:
