@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import sys
 
 _INTERRUPTED = 130
+_GC_THRESHOLD = 50_000  # new objects between two collections; most objects of a command are modules and classes, which stay
 
 
 def main() -> None:
@@ -19,6 +21,7 @@ def main() -> None:
 def _run() -> None:
     import signal
 
+    gc.set_threshold(_GC_THRESHOLD)
     # An import may turn KeyboardInterrupt into another error, or ignore it. So while there is nothing to undo, just exit.
     while_running = signal.getsignal(signal.SIGINT)
     while_idle = _exit_at_once if while_running is signal.default_int_handler else while_running
@@ -33,6 +36,7 @@ def _run() -> None:
         run()
     finally:
         signal.signal(signal.SIGINT, while_idle)
+        gc.freeze()  # or Python would search all objects for garbage as it exits, which takes an eighth of a short command
 
 
 def _exit_at_once(*_: object) -> None:
