@@ -8,10 +8,21 @@ from itertools import cycle
 from pathlib import Path
 from typing import IO
 
-from node_runtime.platform import try_lock
+from node_runtime.platform import IS_POSIX, try_lock
+from votesync_cli.cluster.engines.local.ports import PortReservations
 
 _RANGE = 500
+_RESERVED_COUNT = 50
 _locks: list[IO[str]] = []
+
+
+def clear_reservations(ports):
+    """Take these ports from the projects that a killed test run has left. Return False if one of those still runs."""
+    reservations = PortReservations()
+    try:
+        return not IS_POSIX or all(reservations.reserve("", port, is_published=True) for port in ports)
+    finally:
+        reservations.release()
 
 
 def _lock_range():
@@ -23,14 +34,14 @@ def _lock_range():
         with contextlib.suppress(OSError):  # another user's file
             lock = (Path(tempfile.gettempdir()) / f"votesync-test-ports-{first}").open("w")
             _locks.append(lock)
-            if try_lock(lock.fileno()):
+            if try_lock(lock.fileno()) and clear_reservations(range(first, first + _RESERVED_COUNT)):
                 return first
     raise AssertionError("all ranges of ports are in use by other tests")
 
 
 FIRST = _lock_range()
-RESERVED = range(FIRST, FIRST + 50)  # for tests that count ports themselves
-_numbers: Iterator[int] = cycle(range(FIRST + 50, FIRST + _RANGE))
+RESERVED = range(FIRST, FIRST + _RESERVED_COUNT)  # for tests that count ports themselves
+_numbers: Iterator[int] = cycle(range(RESERVED.stop, FIRST + _RANGE))
 
 
 def free_port():

@@ -26,8 +26,8 @@ from tests.support.local_projects import (
     start_all,
 )
 from tests.support.memory_engine import MemoryEngine
-from tests.support.ports import RESERVED, free_port
-from tests.support.waiting import LIMIT
+from tests.support.ports import RESERVED, clear_reservations, free_port
+from tests.support.waiting import LIMIT, until
 from votesync_cli.cluster.deploy.plan import plan
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.local import state
@@ -230,6 +230,16 @@ def test_a_port_is_reserved_for_one_project_of_all_users_of_the_machine(tmp_path
     one.release()
     assert other.reserve("/home/other", RESERVED[0])
     other.release()
+
+
+def test_the_projects_of_a_killed_test_run_do_not_keep_the_ports_of_the_next_one(local, waiter):
+    assert not clear_reservations(RESERVED[:1]), "a node still runs"
+    local.kill(waiter, "cluster_sync_1")
+    reservations = PortReservations()
+    assert not reservations.reserve("/home/next", RESERVED[0])
+    until(lambda: clear_reservations(RESERVED[:1]), "no process holds the reservation")
+    assert reservations.reserve("/home/next", RESERVED[0])
+    reservations.release()
 
 
 def test_a_port_stays_reserved_while_its_node_is_down(local, launch, tmp_path):
