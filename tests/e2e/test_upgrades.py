@@ -11,7 +11,7 @@ import pytest
 
 from tests.e2e.docker.docker_cluster import format_compose_up
 from tests.e2e.workspace import Workspace
-from tests.released.versions import COMMITS, LAST_RELEASE, select_releases, PRODUCT, ROOT, code_of
+from tests.released.versions import COMMITS, LAST_RELEASE, PRODUCT, ROOT, code_of, select_releases
 from tests.support.files import find_files
 from tests.support.waiting import LIMIT, until
 from votesync_cli.progress import redirect_progress
@@ -108,8 +108,8 @@ def project(request, tmp_path):
         pytest.param("549f58a", "--copies --tls", marks=long),
     ],
 )
-def test_the_previous_release_is_upgraded_and_can_take_over_again(project, version, options, tmp_path):
-    previous = code_of(version, tmp_path / "previous")
+def test_the_previous_release_is_upgraded_and_can_take_over_again(project, version, options):
+    previous = code_of(version)
     project.start_with(previous, *options.split())
     if version not in select_releases("0.4.0").values():  # since 0.4.0, nodes know this fault
         assert "older version of votesync on nodes 0, 1 and 2" in project.cli("fault", "hold", code=1).stderr
@@ -128,9 +128,9 @@ def test_the_previous_release_is_upgraded_and_can_take_over_again(project, versi
 
 @long
 @pytest.mark.parametrize("version", COMMITS.values())
-def test_every_release_is_upgraded_with_its_leader_last(project, version, tmp_path):
+def test_every_release_is_upgraded_with_its_leader_last(project, version):
     steady = "--election-min", "4000", "--election-max", "6000"  # so that a busy machine causes no election
-    project.start_with(code_of(version, tmp_path / "old"), *steady)
+    project.start_with(code_of(version), *steady)
     (leader,) = [row["service"] for row in project.rows("status") if row["role"] == "leader"]
     assert project.upgrade()[-1] == leader
     project.verify()
@@ -138,10 +138,10 @@ def test_every_release_is_upgraded_with_its_leader_last(project, version, tmp_pa
 
 @long
 @pytest.mark.parametrize("version", select_releases("0.6.0").values())
-def test_a_cluster_that_compose_has_started_is_upgraded_one_node_at_a_time(project, version, tmp_path):
+def test_a_cluster_that_compose_has_started_is_upgraded_one_node_at_a_time(project, version):
     if project.engine != "docker":
         pytest.skip("Compose starts containers")
-    environment = project.environment | {"PYTHONPATH": str(code_of(version, tmp_path / "old"))}
+    environment = project.environment | {"PYTHONPATH": str(code_of(version))}
     generate = project.command("generate", "--nodes", "3", "--messages", "1000000", "--rate", "10")
     for command in generate, format_compose_up():
         subprocess.run(command, cwd=project.directory, env=environment, check=True)
@@ -151,8 +151,8 @@ def test_a_cluster_that_compose_has_started_is_upgraded_one_node_at_a_time(proje
 
 
 @long
-def test_keep_recent_may_come_with_the_upgrade_and_ends_the_way_back(project, tmp_path):
-    previous = code_of("549f58a", tmp_path / "previous")
+def test_keep_recent_may_come_with_the_upgrade_and_ends_the_way_back(project):
+    previous = code_of("549f58a")
     project.start_with(previous, "--copies")
     project.checkpoint_often()
     project.upgrade("--keep", "recent")
@@ -161,14 +161,14 @@ def test_keep_recent_may_come_with_the_upgrade_and_ends_the_way_back(project, tm
     assert "need votesync 0.3.0 or newer" in project.up_with(previous, code=2)
     assert project.pids() == running
     project.cli("up", "--keep", "all")
-    assert "need votesync 0.3.0 or newer" in project.up_with(code_of("229abfe", tmp_path / "last"), code=2)
+    assert "need votesync 0.3.0 or newer" in project.up_with(code_of("229abfe"), code=2)
     project.await_writes()
     project.verify()
 
 
 @long
-def test_the_first_release_refuses_upgraded_journals_and_harms_nothing(project, tmp_path):
-    first = code_of("1274c96", tmp_path / "first")
+def test_the_first_release_refuses_upgraded_journals_and_harms_nothing(project):
+    first = code_of("1274c96")
     project.start_with(first)
     project.upgrade()
     project.cli("down")
@@ -197,8 +197,8 @@ def test_a_version_that_cannot_talk_to_the_others_says_so_and_costs_one_node(pro
 
 
 @long
-def test_the_log_of_a_release_is_compacted_and_that_release_then_refuses_it(project, tmp_path):
-    previous = code_of("549f58a", tmp_path / "previous")
+def test_the_log_of_a_release_is_compacted_and_that_release_then_refuses_it(project):
+    previous = code_of("549f58a")
     project.start_with(previous, "--copies")
     small = {f"cluster_sync_{number}": {"environment": {"CHECKPOINT_BYTES": "1024"}} for number in (1, 2, 3)}
     (project.directory / "compose.override.yml").write_text(json.dumps({"services": small}))

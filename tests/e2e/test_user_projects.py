@@ -1,24 +1,33 @@
-"""What worked with the last four releases still works on projects that users have changed. The release is the oracle.
+"""What worked with the releases since 0.6.0 still works on projects that users have changed. The release is the oracle.
 
 These tests start no container: they compare the plan of `up`, and what Compose makes of the files before and after it.
+Every change is compared with the last release, and a sample with the others. `make long` compares all with all.
 """
 
 import json
 import shutil
 import subprocess
+from functools import cache
 
 import pytest
 
 from tests.compose.real import require_compose
 from tests.released.replay import HERE
 from tests.released.user_projects import CHANGES, LAST_RELEASES, OPTIONS, VALUES, list_projects
-from tests.released.versions import ROOT, code_of
+from tests.released.versions import LAST_RELEASE, ROOT, code_of
 from tests.support.cli import python, votesync
 from votesync_cli.cluster.project.compose.parser import CLUSTER_SERVICE
 
 VARIABLES = {"COMPOSE_PROJECT_NAME": "lab", "COMPOSE_PROFILES": "lab", "OWN_IMAGE": "mine:1", "OWN_USER": "1234:1234"}
 VARIABLES["OWN_CONTEXT"] = "./mine"
 DRY_RUN = "up", "--engine", "local", "--dry-run", "--json", *OPTIONS
+# "many keys" has most keys at once. The releases differ in their builds, and in what they make of an edited file.
+SAMPLE = "many keys", "own build", "comment"
+TABLE = [
+    pytest.param(release, change, marks=() if release == LAST_RELEASE or change in SAMPLE else pytest.mark.long)
+    for release in LAST_RELEASES
+    for change in (*CHANGES, "comment")
+]
 
 # Where today's version deliberately differs from a release, and why.
 DIFFERENT_PROJECTS = {
@@ -40,8 +49,6 @@ DIFFERENT_CALLS = {
             f"cluster.send({value})" for value in ("None", "b'paid'", "['paid']")
         ],
     },
-    "0.8.0": {},
-    "0.9.0": {},
 }
 
 
@@ -53,16 +60,17 @@ def run_release(code, commands):
 
 
 @pytest.fixture(scope="session")
-def releases(tmp_path_factory):
-    """For each release, its code and the compose file that it generates."""
-    found = {}
-    for release, commit in LAST_RELEASES.items():
-        code = code_of(commit, tmp_path_factory.mktemp(commit))
+def generate_file(tmp_path_factory):
+    """A function that returns the compose file which a release generates."""
+
+    @cache
+    def generate(release):
         directory = tmp_path_factory.mktemp("lab")
-        [(exit_code, _, errors)] = run_release(code, [(directory, ["generate", *OPTIONS])])
+        [(exit_code, _, errors)] = run_release(code_of(LAST_RELEASES[release]), [(directory, ["generate", *OPTIONS])])
         assert exit_code == 0, errors
-        found[release] = code, directory / "compose.yml"
-    return found
+        return directory / "compose.yml"
+
+    return generate
 
 
 def list_planned_services(json_lines):
@@ -130,14 +138,13 @@ def test_the_table_has_every_key_that_votesync_supports():
     assert VALUES.keys() == CLUSTER_SERVICE.keys() - {"x-votesync"}  # the releases ignore that key
 
 
-@pytest.mark.parametrize("change", [*CHANGES, "comment"])
-@pytest.mark.parametrize("release", LAST_RELEASES)
-def test_a_changed_project_means_what_it_meant_to_the_release(releases, release, change, tmp_path):
-    code, generated = releases[release]
+@pytest.mark.parametrize(("release", "change"), TABLE)
+def test_a_changed_project_means_what_it_meant_to_the_release(generate_file, release, change, tmp_path):
+    code = code_of(LAST_RELEASES[release])
     directories = {project: tmp_path / str(project) for project in list_projects(release, change)}
     for project, directory in directories.items():
         directory.mkdir()
-        shutil.copy(generated, directory)
+        shutil.copy(generate_file(release), directory)
         project.apply(directory)
     answers = run_release(code, [(directory, DRY_RUN) for directory in directories.values()])
     assert any(exit_code == 0 for exit_code, _, _ in answers) or (release, change) == ("0.7.0", "comment"), answers
@@ -153,15 +160,20 @@ def call_cluster(code, directory):
     return json.loads(python("-P", str(HERE / "cluster_calls.py"), cwd=directory, env={"PYTHONPATH": str(code)}).stdout)
 
 
+@pytest.fixture(scope="module")
+def today(tmp_path_factory):
+    """What today's `Cluster` does with each call."""
+    return call_cluster(ROOT, tmp_path_factory.mktemp("calls"))
+
+
 @pytest.mark.parametrize("release", LAST_RELEASES)
-def test_cluster_treats_arguments_as_the_release_did(releases, release, tmp_path):
+def test_cluster_treats_arguments_as_the_release_did(today, release, tmp_path):
     """A call writes the same messages. It succeeds if it did, and raises the same error if that was one of votesync's."""
-    today = call_cluster(ROOT, tmp_path)
     different = {}
-    for call, (error, is_deliberate, messages) in call_cluster(releases[release][0], tmp_path).items():
+    for call, (error, is_deliberate, messages) in call_cluster(code_of(LAST_RELEASES[release]), tmp_path).items():
         new_error, _, new_messages = today[call]
         is_accident = error is not None and not is_deliberate and new_error is not None  # any error will do
         if new_messages != messages or not (new_error == error or is_accident):
             different[call] = f"{error} {messages}, today {new_error} {new_messages}"
-    expected = {call for calls in DIFFERENT_CALLS[release].values() for call in calls}
+    expected = {call for calls in DIFFERENT_CALLS.get(release, {}).values() for call in calls}
     assert different.keys() == expected, different

@@ -46,9 +46,8 @@ class Lab:
         if version is None:
             self.run(*words)
             return
-        code = self.directory.parent / version
         environment = {
-            "PYTHONPATH": str(code if code.exists() else code_of(version, code)),
+            "PYTHONPATH": str(code_of(version)),
             "DOCKER_HOST": self.machines.engine(1),
         }
         timeout = ("--timeout", "600") if words[0] in {"up", "replace"} else ()

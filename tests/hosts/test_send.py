@@ -14,11 +14,11 @@ from tests.support.waiting import LIMIT
 
 @pytest.mark.long
 @pytest.mark.parametrize("version", [None, "c070be3", "1bf69948"])
-def test_a_stream_survives_its_node_and_verify_gets_its_history(lab, tmp_path, version):
+def test_a_stream_survives_its_node_and_verify_gets_its_history(lab, version):
     operator = Workspace(lab.directory, DOCKER_HOST=lab.machines.engine(1), VOTESYNC_SWARM_HEARTBEAT="120")
     environment = operator.environment
     if version is not None:
-        environment["PYTHONPATH"] = str(code_of(version, tmp_path / "code"))
+        environment["PYTHONPATH"] = str(code_of(version))
     up = ["up", "--engine", "swarm", "--nodes", "3", "--clients", "0", "--timeout", "600"]
     with lab.machines.as_operator():
         subprocess.run([sys.executable, "-m", "votesync_cli", *up], cwd=lab.directory, env=environment, check=True)

@@ -6,8 +6,8 @@ import tarfile
 
 import pytest
 
+from tests.released.replay import HERE, RELEASES, unpack
 from tests.released.versions import COMMITS, select_releases
-from tests.released.replay import RELEASES, HERE, unpack
 from tests.support.cli import votesync
 from tests.support.files import find_files
 from tests.support.rules import PASSES_ALL

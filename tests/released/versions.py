@@ -1,7 +1,11 @@
 """The code of released versions, from the history of this checkout."""
 
+import atexit
+import shutil
 import subprocess
 import tarfile
+import tempfile
+from functools import cache
 from io import BytesIO
 from pathlib import Path
 
@@ -34,11 +38,17 @@ def select_releases(first):
     return dict(list(COMMITS.items())[list(COMMITS).index(first) :])
 
 
-def code_of(version, place):
-    """The code as it was released; skips the test where the history is missing."""
+@cache
+def code_of(version):
+    """Return a directory with the code of a commit, or skip the test where the history is missing.
+
+    The tests of a process share it, because Python needs seconds to compile a release. They must not change it.
+    """
     packed = subprocess.run(["git", "archive", version, *PRODUCT], cwd=ROOT, capture_output=True, check=False)
     if packed.returncode:
         pytest.skip(f"this copy of the project has no history back to {version}")
+    place = Path(tempfile.mkdtemp(prefix=f"votesync-{version}-"))
+    atexit.register(shutil.rmtree, place)
     with tarfile.open(fileobj=BytesIO(packed.stdout)) as archive:
         archive.extractall(place, filter="data")
     # These versions do not see the ports that today's has reserved for other tests, so they begin their search elsewhere.

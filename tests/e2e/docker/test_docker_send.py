@@ -62,9 +62,9 @@ def test_a_stream_reaches_custom_nodes(make_cluster):
 
 @pytest.mark.long
 @pytest.mark.parametrize("version", ["c070be3", "1bf69948"])
-def test_a_stream_reaches_the_containers_of_a_release(make_cluster, tmp_path, version):
+def test_a_stream_reaches_the_containers_of_a_release(make_cluster, version):
     cluster = make_cluster(f"old{version}")
-    environment = {**cluster.environment, "PYTHONPATH": str(code_of(version, tmp_path / "code"))}
+    environment = {**cluster.environment, "PYTHONPATH": str(code_of(version))}
     command = [sys.executable, "-m", "votesync_cli", *UP, "--nodes", "1"]
     subprocess.run(command, cwd=cluster.directory, env=environment, check=True)
     stop_and_check(cluster, begin_through_exec(cluster))

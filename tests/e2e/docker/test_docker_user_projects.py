@@ -1,8 +1,8 @@
 """Today's `up` takes over a running project that a release has written and a user has changed. The release is the oracle.
 
 Whichever tool has started it, the same services run afterwards, a majority of the nodes runs all the time, the user's images
-keep their names, and neither a second `up` nor Compose changes anything. Each kind of project is started once for every change.
-`make long` starts it with both releases and both tools.
+keep their names, and neither a second `up` nor Compose changes anything. For every change, each kind of project is started
+with the last release. `make long` starts it with each release since 0.7.0, and with both tools.
 """
 
 import json
@@ -15,31 +15,22 @@ from node_runtime import __version__
 from tests.e2e.docker.docker_cluster import containers, count_fewest_running, docker, find_image_id, format_compose_up, wipe
 from tests.e2e.docker.project_kinds import KINDS, UP, User
 from tests.released.user_projects import LAST_RELEASES, NODES
-from tests.released.versions import code_of
+from tests.released.versions import LAST_RELEASE, code_of, select_releases
 from tests.support.waiting import LIMIT, until
 from votesync_cli.cluster.engines.docker.build_context import image_name
 
 SERVICES = *NODES, "client_1"
+STARTED_BY_COMPOSE = {"edited keys", "prebuilt image", "own build", "named standalone image"}
 FOR_EVERY_CHANGE = [
-    ("comment", "0.6.0", "up"),
-    ("overridden keys", "0.7.0", "up"),
-    ("edited keys", "0.6.0", "compose"),
-    ("prebuilt image", "0.7.0", "compose"),
-    ("ours and ENV", "0.8.0", "up"),
-    ("ours and RUN", "0.8.0", "up"),
-    ("ours and ENV in our repository", "0.8.0", "up"),
-    ("ours and RUN in our repository", "0.7.0", "up"),
-    ("own build", "0.8.0", "compose"),
-    ("build argument", "0.7.0", "up"),
-    ("whole project as context", "0.7.0", "up"),
-    ("renamed image", "0.8.0", "up"),
-    ("named standalone image", "0.7.0", "compose"),
-    ("clone", "0.8.0", "up"),
+    *((kind, LAST_RELEASE, "compose" if kind in STARTED_BY_COMPOSE else "up") for kind in KINDS),
+    ("edited keys", "0.6.0", "compose"),  # all projects share one tag
+    ("build argument", "0.7.0", "up"),  # one service builds for all
 ]
 # In these kinds, the first node runs an image of the user, which `up` does not upgrade.
 WITH_SOURCE_OF_RELEASE = {"whole project as context", "renamed image", "clone"}
 REFUSED_BY_RELEASE = {("comment", "0.7.0", "up")}  # it took the override's MESSAGES for a new option for an edited file
-ROWS = sorted({*FOR_EVERY_CHANGE, *product(KINDS, ("0.7.0", "0.8.0", "0.9.0"), ("up", "compose"))} - REFUSED_BY_RELEASE)
+PRODUCT = product(KINDS, select_releases("0.7.0"), ("up", "compose"))
+ROWS = sorted({*FOR_EVERY_CHANGE, *PRODUCT, ("comment", "0.6.0", "up")} - REFUSED_BY_RELEASE)
 TABLE = [
     pytest.param(*row, marks=() if row in FOR_EVERY_CHANGE else pytest.mark.long, id="-".join(row).replace(" ", "_"))
     for row in ROWS
@@ -93,7 +84,7 @@ def user(make_cluster, base_image, tmp_path, release, starter):
     """
     cluster = make_cluster("users")
     cluster.variables |= {"COMPOSE_PROFILES": "lab", "OWN_USER": f"{os.getuid()}:4321"}
-    user = User(cluster, release, code_of(LAST_RELEASES[release], tmp_path / "release"), starter, tmp_path / "context")
+    user = User(cluster, release, code_of(LAST_RELEASES[release]), starter, tmp_path / "context")
     if release == "0.6.0":
         own_base = cluster.variables["VOTESYNC_BASE_IMAGE"] = user.name_image("base")
         docker("tag", base_image, own_base)
@@ -105,10 +96,6 @@ def user(make_cluster, base_image, tmp_path, release, starter):
     for tag in user.tags:
         if docker("images", "-q", tag).strip():
             docker("rmi", "--force", "--no-prune", tag)  # other tests may be using the same layers
-
-
-def test_each_kind_is_started_for_every_change():
-    assert [kind for kind, _, _ in FOR_EVERY_CHANGE] == list(KINDS)
 
 
 @pytest.mark.parametrize(("kind", "release", "starter"), TABLE)

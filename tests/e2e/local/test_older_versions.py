@@ -86,8 +86,8 @@ def mixed(tmp_path):
 
 @pytest.mark.long
 @pytest.mark.parametrize("version", COMMITS.values())
-def test_invariant_89_nodes_are_updated_one_after_the_other_while_clients_write(version, mixed, tmp_path):
-    old = code_of(version, tmp_path / "old")
+def test_invariant_89_nodes_are_updated_one_after_the_other_while_clients_write(version, mixed):
+    old = code_of(version)
     for node in NODES:
         mixed.start(node, old)
     mixed.write()

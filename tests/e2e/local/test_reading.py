@@ -266,8 +266,8 @@ def test_invariant_113_reads_are_linearizable_while_nodes_fail(make_cluster, wor
 
 
 @pytest.mark.long
-def test_older_nodes_are_named_as_the_cause_and_one_new_node_is_enough(mixed, tmp_path):  # noqa: F811 - the fixture
-    old = code_of("229abfe", tmp_path / "old")
+def test_older_nodes_are_named_as_the_cause_and_one_new_node_is_enough(mixed):  # noqa: F811 - the fixture
+    old = code_of("229abfe")
     for node in NODES:
         mixed.start(node, old)
     mixed.write()
