@@ -7,6 +7,7 @@ systems that hide the environment of other processes (macOS), it is also on the 
 from __future__ import annotations
 
 import contextlib
+import io
 import signal
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
@@ -58,8 +59,30 @@ def inspect_process(pid: int) -> MarkedProcess | None:
 
 def find_marked_processes(pattern: str) -> list[MarkedProcess]:
     """Return the live processes with a marker of `make_marker`, however they spell its directory."""
-    processes = (inspect_process(pid) for pid in psutil.pids())
+    processes = (inspect_process(pid) for pid in psutil.pids() if not psutil.LINUX or _may_have_marker(pid))
     return [process for process in processes if process is not None and _matches_marker(process.marker, pattern)]
+
+
+def _may_have_marker(pid: int) -> bool:
+    """Return False if `_read_marker` would find nothing. For all processes of a Linux machine, psutil is too slow."""
+    text = _read_process_file(pid, "environ")
+    if not text:
+        state_and_parent = _read_process_file(pid, "stat").rpartition(b")")[2].split()[:2]
+        if not state_and_parent:
+            return False
+        text = _read_process_file(pid, "cmdline") + _read_process_file(int(state_and_parent[1]), "cmdline")
+    return MARKER_VARIABLE.encode() in text
+
+
+def _read_process_file(pid: int, name: str) -> bytes:
+    """Return a file of /proc, or nothing if the process has exited or this user may not read it."""
+    try:
+        with io.FileIO(f"/proc/{pid}/{name}") as file:
+            return file.readall()
+    except OSError as error:
+        if error.errno in RESOURCE_ERRORS:
+            raise
+        return b""
 
 
 def _matches_marker(marker: str, pattern: str) -> bool:
