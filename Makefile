@@ -32,7 +32,7 @@ QUICK_SUITES := unit scenarios
 SLOW_SUITES := released simulation component e2e
 SUITES := $(QUICK_SUITES) $(SLOW_SUITES)
 # What `make long` runs. Each is a target with its variables.
-LONG := long-tests docker-suite crashes sim verdicts 'mutants QUICK=1' 'fuzz SECONDS=10' 'soak SECONDS=600'
+LONG := long-tests 'tours WHOLE=1' docker-suite crashes sim verdicts 'mutants QUICK=1' 'fuzz SECONDS=10' 'soak SECONDS=600'
 PYTEST := $(BIN)/python -m pytest
 # Tests of real processes mostly wait: four of them keep two cores busy. Quick tests are handed out in piles.
 WORKERS = $(if $(filter released component e2e long-tests,$@),--numprocesses 4 --dist loadgroup,--numprocesses 2 --dist worksteal)
@@ -120,7 +120,7 @@ smoke: $(TESTS) ## Run the tests of the slow suites that are marked as smoke
 	$(PYTEST) $$(grep -rl --include 'test_*.py' mark.smoke tests) -m "smoke and not long" --numprocesses 2 --dist loadgroup
 
 tours: $(TESTS) ## Use votesync as an ordinary user on each current engine, or on one: make tours ON=docker|rootless|userns|podman
-	@$(BIN)/python -m tests.engines tour $(ON)
+	@$(BIN)/python -m tests.engines $(if $(WHOLE),whole-tour,tour) $(ON)
 
 ##@ Before a release
 

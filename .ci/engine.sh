@@ -201,3 +201,15 @@ make_base_image() {
   rootfs=
   say "made the base image $image"
 }
+
+# The same image with bytecode. Without it, each build of the node image and
+# each start of a hand-written node compiles the standard library again.
+compile_base_image() {
+  local source=$1 image=$2
+  if docker image inspect "$image" >/dev/null 2>&1; then return; fi
+  say "making the base image $image"
+  DOCKER_BUILDKIT=0 docker build --quiet --network none --tag "$image" - >/dev/null <<END
+FROM $source
+RUN python3 -m compileall -q -x '/tests?/' "\$(python3 -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')"
+END
+}

@@ -162,7 +162,11 @@ def test_every_command_is_tried():
     assert tried == COMMANDS.keys()
 
 
-@pytest.mark.parametrize(("engine_name", "seed"), [*(("local", seed) for seed in range(12)), ("docker", 6), ("docker", 7)])
+# Every change tries each of the mounts once, and `make long` a second time with other variables.
+PROJECTS = [pytest.param("local", seed, marks=() if seed < len(DATA_MOUNTS) else pytest.mark.long) for seed in range(12)]
+
+
+@pytest.mark.parametrize(("engine_name", "seed"), [*PROJECTS, ("docker", 6), ("docker", 7)])
 def test_the_files_and_the_nodes_of_the_user_are_left_alone(request, tmp_path, engine_name, seed):
     image = request.getfixturevalue("base_image") if engine_name == "docker" else "python:3.12-slim"
     project = Project(tmp_path / "home", seed, engine_name, image)

@@ -1,4 +1,4 @@
-"""`python -m tests.engines tour|suite [ENGINE…]`: runs the tour or all Docker tests on the engines of machine.sh."""
+"""`python -m tests.engines tour|whole-tour|suite [ENGINE…]`: runs the tour or all Docker tests on the engines of machine.sh."""
 
 import argparse
 import os
@@ -16,7 +16,11 @@ PACKAGES = {"docker": "docker", "rootless": "docker", "userns": "docker", "podma
 TOUR = ["tests/engines/tour.py", "tests/engines/hand_written.py"]
 SUITE = "tests/e2e/docker", "-m", "", "--numprocesses", "2", "--dist", "loadgroup", "-vv"  # a line for each test
 # The arguments of pytest, and the seconds after which the machine is switched off. test_podman.py starts its own engine.
-TESTS = {"tour": (TOUR, 1500), "suite": ([*SUITE, "--ignore", "tests/e2e/docker/test_podman.py"], 7200)}
+TESTS = {
+    "tour": (TOUR, 1500),
+    "whole-tour": ([*TOUR, "-m", ""], 3000),
+    "suite": ([*SUITE, "--ignore", "tests/e2e/docker/test_podman.py"], 7200),
+}
 FETCH_SECONDS = 400
 
 
@@ -53,6 +57,8 @@ def run_tests(kind, engine, *, is_alone):
     arguments, seconds = TESTS[kind]
     began = time.monotonic()
     pytest = "python", "-m", "pytest", "-p", "no:cacheprovider"  # the user cannot write to the checkout
+    if kind != "suite":  # a tour is one process, so the checkout's bytecode serves it better than an empty cache of its own
+        pytest = "env", "--unset", "PYTHONPYCACHEPREFIX", *pytest, "--durations", "5"
     has_passed, output = run_script(seconds, "tests/engines/machine.sh", engine, *pytest, *arguments, capture=not is_alone)
     print(f"-- {engine}, {time.monotonic() - began:.0f} seconds\n{output}", flush=True)
     if not has_passed:

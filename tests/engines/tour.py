@@ -21,6 +21,11 @@ UP = "up", "--engine", "docker", "--timeout", "180"
 NODES = {"cluster_sync_1", "cluster_sync_2", "cluster_sync_3"}
 
 
+def mark_long_unless(*engines):
+    """Return a decorator that leaves a test to `make long` on the other engines, where it takes the same path as on these."""
+    return (lambda test: test) if ENGINE in engines else pytest.mark.long
+
+
 class Project(Cluster):
     """A project that both votesync and the current Compose work on."""
 
@@ -95,6 +100,7 @@ def test_a_pull_shows_bytes_before_its_only_layer_is_complete():
         assert release.is_set()
 
 
+@mark_long_unless("docker", "podman")  # one for each builder
 @pytest.mark.parametrize(
     ("instruction", "cause"),
     [
@@ -175,6 +181,7 @@ def test_compose_and_votesync_take_turns_on_a_standalone_project(project):
     assert [path for path in project.directory.rglob("*") if path.is_dir() and path.stat().st_mode & stat.S_IWOTH] == []
 
 
+@mark_long_unless("docker", "userns", "podman")  # one for each image store
 def test_the_cache_of_a_users_dockerfile_survives_the_removal_of_a_replaced_image(project):
     project.cli("generate", "--standalone", "--nodes", "1", "--clients", "0")
     project.edit("Dockerfile", "COPY Dockerfile .\n", "RUN date +%s%N > /built\nCOPY . /project\n")
