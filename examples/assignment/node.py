@@ -51,14 +51,14 @@ async def run_round(number: int) -> None:
     await wait_until(lambda: waiting, WINDOW)
     message = waiting.pop(0) if waiting else None
 
-    say(number, f"my message has the timestamp {message.time}" if message else "I have no message")
+    say(number, f"my timestamp is {message.time}" if message else "I have no message")
     for node in PEERS:
         send(number, "timestamp", node, message.time if message else None)
     timestamps = {node: await receive(number, "timestamp", node) for node in PEERS}
 
     votes = [(time, node) for node, time in timestamps.items() if time is not None]
     order = [node for time, node in sorted(votes)]
-    say(number, f"the nodes write in the order {order}")
+    say(number, f"we write in the order {order}")
     if message:
         await take_turn(number, message, order)
 
@@ -133,7 +133,7 @@ async def receive(number: int, kind: str, node: int) -> int | None:
     key = (number, kind, node)
     await wait_until(lambda: key in inbox, PATIENCE)
     if key not in inbox:
-        say(number, f"I am still waiting for the {kind} from node {node}")
+        say(number, f"still no {kind} from node {node}")
         await wait_until(lambda: key in inbox)
     return inbox.pop(key)
 

@@ -69,7 +69,7 @@ def test_a_round_is_written_in_the_order_of_its_timestamps(times, order, late, s
     run(cluster.play_round(times, late))
     assert (tmp_path / "output.txt").read_text("utf-8") == blocks(*((node, times[node]) for node in order)) + SEPARATOR
     printed = capsys.readouterr().out
-    assert printed.count(f"the nodes write in the order {order}.") == 5
+    assert printed.count(f"we write in the order {order}.") == 5
     assert re.findall("^ENTER|^LEAVE", printed, re.MULTILINE) == ["ENTER", "LEAVE"] * len(order)
     assert 5 <= cluster.messages / len(order) <= 5 * 5
 
@@ -79,4 +79,15 @@ def test_a_node_says_whom_it_is_waiting_for(monkeypatch, tmp_path, capsys):
     cluster = Cluster(2, 0, monkeypatch)
     cluster.nodes[0].PATIENCE = 0
     run(cluster.play_round({0: 1}, late=1))
-    assert "round 1, node 0: I am still waiting for the timestamp from node 1.\n" in capsys.readouterr().out
+    assert "round 1, node 0: still no timestamp from node 1.\n" in capsys.readouterr().out
+
+
+def test_the_lines_of_round_999_fit_into_80_columns_after_the_name_of_their_service(monkeypatch, tmp_path, capsys):
+    monkeypatch.chdir(tmp_path)
+    cluster = Cluster(5, 0, monkeypatch)
+    for node in cluster.nodes:
+        node.PATIENCE = 0
+    run(cluster.play_round(dict.fromkeys(range(5), 1798570229003738)))
+    lines = capsys.readouterr().out.replace("round 1,", "round 999,").splitlines()
+    assert any("end of the round" in line for line in lines)
+    assert [line for line in lines if len(f"cluster_sync_1 | {line}") > 80] == []
