@@ -32,7 +32,8 @@ def separate_hard_links(engine: Engine, project: ComposeProject, observed: Seque
     running = {service.service for service in observed if service.state in ACTIVE_STATES}
     stopped = [service for service in project.services if service.name not in running]
     paths = [path for service in stopped if service.data_dir for path in _find_linked_files(service.data_dir)]
-    paths += [path for service in stopped for path in _find_linked_files(_local_log(project, service.name))]
+    logs = [_local_log(project, service.name).with_suffix(suffix) for service in stopped for suffix in (".log", ".times")]
+    paths += [path for log in logs for path in _find_linked_files(log)]
     if not any(service.role == "node" and service.service in running for service in observed):
         paths += _find_linked_shared_files(project, is_copy=bool(paths))
     if paths:

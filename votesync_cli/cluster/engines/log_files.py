@@ -1,6 +1,7 @@
 """Reads logs that are files on this machine: the existing lines in order of time, then new lines, across restarts.
 
-A vote event or a record of the links contains its time. Any other line has none, and is sorted after the one before it.
+A vote event or a record of the links contains its time. Any other line has that of `line_times`, or else none, and is then
+sorted after the one before it.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from node_runtime import platform
 from node_runtime.protocol import votelog
 from node_runtime.protocol.link_records import RECORD_START
 from votesync_cli.cluster.engines.base import LineFilter, LogLine
+from votesync_cli.cluster.engines.line_times import LineTimes
 from votesync_cli.cluster.engines.polling import poll_for
 
 _POLL = 0.1  # seconds between two checks for new lines
@@ -44,6 +46,8 @@ class LogTail:
         self._path = path
         self._file: BinaryIO | None = None
         self._partial_line = b""
+        self._times = LineTimes(path)
+        self._printed_at = 0.0  # of the last chunk that was read
         self._last_time = 0.0
         self._since = since
         self._line_filter = line_filter
@@ -78,6 +82,7 @@ class LogTail:
             self._file = self._path.open("rb")
         except FileNotFoundError:
             return False
+        self._times = LineTimes(self._path)
         if self._since:
             _seek_to_time(self._file, self._since)
             self._since = 0.0
@@ -85,7 +90,9 @@ class LogTail:
 
     def _read_to_end(self) -> Iterator[_TimedLine]:
         assert self._file is not None
-        for chunk in read_chunks(self._file, _CHUNK_BYTES):
+        without_times = ((chunk, 0.0) for chunk in read_chunks(self._file, _CHUNK_BYTES))
+        for chunk, printed_at in self._times.read_chunks(self._file, _CHUNK_BYTES) or without_times:
+            self._printed_at = printed_at
             complete, newline, self._partial_line = (self._partial_line + chunk).rpartition(b"\n")
             text = complete + newline
             if text and self._line_filter is not None:
@@ -104,7 +111,7 @@ class LogTail:
         return not os.path.samestat(opened, on_disk) or on_disk.st_size < self._file.tell()
 
     def _parse_line(self, raw: bytes) -> _TimedLine:
-        ts = _time_of(raw)
+        ts = _time_of(raw) or self._printed_at
         self._last_time = ts or self._last_time
         return _TimedLine(self._last_time, LogLine(self._service, raw.decode(errors="replace").rstrip("\r\n"), ts))
 

@@ -1,4 +1,4 @@
-"""Keeps the times of the lines that custom nodes printed in containers. The copies of their logs have no times."""
+"""Keeps the times of the lines that custom nodes printed. The copies of their logs have no times."""
 
 from __future__ import annotations
 

@@ -51,6 +51,7 @@ from votesync_cli.cluster.engines.local.state import (
     load_state,
     save_state,
 )
+from votesync_cli.cluster.engines.local.time_recording import restart_time_recorder, stop_time_recorder
 from votesync_cli.cluster.project.node_kinds import names_runtime
 from votesync_cli.cluster.project.project_files import hold_lock, make_directory, service_user
 from votesync_cli.cluster.project.services import ComposeProject, Service
@@ -127,6 +128,7 @@ class LocalEngine(Engine):
                 for fault_file in service.data_dir.glob(f"{FAULTS_FILE}*"):  # left by a service that was removed
                     fault_file.unlink(missing_ok=True)
             lifecycle.start(record, self._reserve_ports(project, lifecycle.state, service.name))
+            _record_line_times(project, lifecycle.state, record)
 
     def start(self, project: ComposeProject, name: str) -> None:
         """Start a service again with the environment and ports it had; nothing happens if it is running.
@@ -140,6 +142,7 @@ class LocalEngine(Engine):
             else:
                 record = dataclasses.replace(services.replace_missing_votesync(record), user=_user_for(project, record))
                 lifecycle.restart(record, self._reserve_ports(project, lifecycle.state, name))
+                _record_line_times(project, lifecycle.state, record)
 
     def stop(self, project: ComposeProject, name: str, timeout: float = 10.0) -> None:
         """Send SIGTERM, then SIGKILL after `timeout` seconds. A paused service is resumed for that."""
@@ -170,7 +173,7 @@ class LocalEngine(Engine):
                 save_state(directory, lifecycle.state)
                 if data_dir := record.environment.get("DATA_DIR"):  # a node that was killed has left its socket
                     shutil.rmtree(admin_client.socket_directory(data_dir), ignore_errors=True)
-            for path in (directory / f"{name}.log", *directory.glob(f"{name}.*.exit")):
+            for path in (directory / f"{name}.log", directory / f"{name}.times", *directory.glob(f"{name}.*.exit")):
                 path.unlink(missing_ok=True)
 
     def teardown(self, project: ComposeProject) -> Sequence[str]:
@@ -181,6 +184,8 @@ class LocalEngine(Engine):
             with self._hold_state_lock(project):
                 for name in removed:
                     self._load_lifecycle(project).stop(name)
+                for role in "node", "client":
+                    stop_time_recorder(directory, role)
                 remove_tree(directory)
             removed.append(str(directory))
             # On NFS, the open lock file has kept the directory until now. Its parent may still contain other projects.
@@ -339,6 +344,12 @@ class LocalEngine(Engine):
         # Supervisors write there, so it belongs to the services' user. With a broken compose file, there are no services.
         make_directory(directory, service_user(project.services[0]) if project.services else None)
         return hold_lock(directory / "state.lock", _LOCK_WAIT, f"Another votesync is changing project {project.name}")
+
+
+def _record_line_times(project: ComposeProject, state: LocalState, started: ServiceRecord) -> None:
+    """Have it recorded when a program of the user's prints, unless the links do that."""
+    if not (project.node_kind.logs_votes or project.node_kind.has_links or names_runtime(started.command)):
+        restart_time_recorder(_engine_dir(project), state, started.role, started.user)
 
 
 def _user_for(project: ComposeProject, record: ServiceRecord) -> tuple[int, int] | None:
