@@ -38,6 +38,7 @@ from votesync_cli.errors import CommandFailed, UsageError
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.evidence.runs.checking import check_file, read_for_checker
 from votesync_cli.evidence.runs.evidence import RunEvidence
+from votesync_cli.evidence.runs.voting import logs_votes
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.start import start_cluster
 from votesync_cli.progress import print_progress
@@ -194,7 +195,6 @@ def _run_chaos(
     stuck = [f"{name} could not be restarted: {reason}" for name, reason in run.start_errors.items()]
     unchecked = evaluation.rules_without_evidence(report) if project.node_kind.logs_votes else []
     doubts = (*stuck, *find_inconclusive_reasons(outcomes, counts, len(project.clients), unchecked))
-    has_vote_logs = project.node_kind.logs_votes or counts.leader_changes + counts.turns_taken_over + counts.restarts > 0
     result = ChaosResult(
         seed,
         seconds,
@@ -206,7 +206,7 @@ def _run_chaos(
         timeline,
         record,
         report.summary.text,
-        has_vote_logs,
+        logs_votes(run_evidence.node_kind, run_evidence.logs.lines_by_node()),
     )
     _save_verdict(run_evidence, result)
     return result

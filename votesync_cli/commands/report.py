@@ -20,6 +20,7 @@ from votesync_cli.evidence.runs.checking import add_earlier_failures, check_file
 from votesync_cli.evidence.runs.evidence import ROUND_END_WAIT_SECONDS, EvidenceOverrides, RunEvidence, open_run_evidence
 from votesync_cli.evidence.runs.locate import find_evidence_source
 from votesync_cli.evidence.runs.stall import describe_stall
+from votesync_cli.evidence.runs.voting import logs_votes
 from votesync_cli.evidence.votelog.recording import Recording
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.result import CommandResult
@@ -103,8 +104,8 @@ def compute_report(run_evidence: RunEvidence) -> RunReport:
     violations = locate_violations(scan.round_spans, scan.rounds_by_offset, verdict_rows, run_evidence.file_lines())
     fairness = order.result() if run_evidence.size else None
     actions = run_evidence.manual_actions(recording.clocks, recording.base)
-    logs_votes = run_evidence.node_kind.logs_votes
-    material = ReportEvidence(index, scan, actions, client_stats, verdict, violations, fairness, logs_votes)
+    has_votes = logs_votes(run_evidence.node_kind, index.list_outline_lines())
+    material = ReportEvidence(index, scan, actions, client_stats, verdict, violations, fairness, has_votes)
     model = build_report(run_evidence.title, material, tuple(_report_notes(run_evidence, recording, client_stats)))
     stall = verdict.stall if verdict else describe_stall(run_evidence, find_unanswered(histories, run_evidence.observed_at))
     return replace(model, story=(*model.story, *stall))

@@ -11,7 +11,6 @@ import typer
 
 from votesync_cli.advice import format_command_line
 from votesync_cli.cluster.engines.context import open_engine
-from votesync_cli.cluster.project.node_kinds import LINKS_LOG
 from votesync_cli.cluster.project.services import ComposeProject, parse_container_name
 from votesync_cli.cluster.project.spec import parse_node_id, parse_node_service_name
 from votesync_cli.commands import completions
@@ -20,11 +19,13 @@ from votesync_cli.errors import Inconclusive, UsageError
 from votesync_cli.evidence.runs.evidence import RunEvidence
 from votesync_cli.evidence.runs.locate import find_evidence_source
 from votesync_cli.evidence.runs.logs import LogFiles
+from votesync_cli.evidence.runs.voting import logs_votes
 from votesync_cli.evidence.votelog.events import CLUSTER_EVENT_KINDS
 from votesync_cli.evidence.votelog.rounds import ROUND
 from votesync_cli.evidence.votelog.stream import Selection
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.views.tail.show import DisplayOptions, find_kept_logs, show_cluster, show_recorded_lines, show_recorded_run
+from votesync_cli.views.tail.options import DisplayOptions
+from votesync_cli.views.tail.show import find_kept_logs, show_cluster, show_recorded_lines, show_recorded_run
 
 DEFAULT_LAST_ROUNDS = 20  # earlier rounds that are shown before following
 
@@ -88,7 +89,7 @@ def tail(
         node_ids = run_evidence.logs.node_ids()
         # The faults of custom nodes are events, which --json and --event select.
         wants_faults = node_ids and events != {ROUND} and (events or global_options.json)
-        shows_events = run_evidence.node_kind.logs_votes or wants_faults
+        shows_events = wants_faults or logs_votes(run_evidence.node_kind, run_evidence.logs.lines_by_node())
         printing = {} if shows_events else _find_printing_nodes(run_evidence.logs)
         selection = _select_in_run(run_evidence, sorted(printing.values()) or node_ids, node or (), events, since)
         display = DisplayOptions(global_options, selection, keep=given, follow=False, dense=dense, last_lines=given)
@@ -108,9 +109,7 @@ def tail(
 
 
 def _find_printing_nodes(logs: LogFiles) -> dict[str, int]:
-    """Return the ids of a run's nodes by service, unless they have logged votes. Then return none."""
-    if LogFiles([path for path in logs.paths if path.name != LINKS_LOG]).node_ids():
-        return {}
+    """Return the ids of a run's nodes by service."""
     return {path.stem: node for path in logs.paths if (node := parse_node_service_name(path.stem)) is not None}
 
 

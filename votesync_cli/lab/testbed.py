@@ -25,7 +25,7 @@ from votesync_cli.evidence.runs.printed import read_printed_records
 from votesync_cli.evidence.votelog.activity import ActivityReader, PrintedLine
 from votesync_cli.lab.cluster import Cluster, Node
 from votesync_cli.lab.work_dirs import copy_folder, link_surroundings
-from votesync_cli.verify.sections import pair_markers, read_markers
+from votesync_cli.sections.reader import read_sections
 
 _MAX_LINE = 1 << 20  # bytes
 _TAIL_BYTES = 4096
@@ -70,7 +70,7 @@ class NodeControl:
     def is_in_section(self, node: int) -> bool:
         """Return whether a node has printed ENTER, and no LEAVE since."""
         output = b"".join(self._engine.raw_log(self._project, node_service_name(node)))
-        sections = pair_markers(read_markers([(node, [output[-_TAIL_BYTES:].decode(errors="replace")])]))
+        sections = read_sections([(node, [output[-_TAIL_BYTES:].decode(errors="replace")])]).sections
         return bool(sections) and not sections[-1].has_left
 
 

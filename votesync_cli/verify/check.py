@@ -13,6 +13,7 @@ from typing import Any, BinaryIO
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.same_entry import is_same_entry
 from votesync_cli.cluster.project.services import BUILT_IN, NodeKind
+from votesync_cli.sections.reader import PrintedSections
 from votesync_cli.verify.findings import EarlierBlockQuery, RuleResult, Violations, locate_block
 from votesync_cli.verify.history import Histories
 from votesync_cli.verify.promises import RULES
@@ -21,7 +22,7 @@ from votesync_cli.verify.rules_copies import check_copies
 from votesync_cli.verify.rules_file import FramingChecker, RoundOrderChecker, SessionOrderChecker
 from votesync_cli.verify.rules_history import HistoryChecker
 from votesync_cli.verify.rules_journal import FileFacts, JournalChecker
-from votesync_cli.verify.rules_sections import PrintedSections, check_sections, choose_result
+from votesync_cli.verify.rules_sections import check_sections, choose_result
 from votesync_cli.verify.rules_votes import VotesChecker
 from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, Verdict
 from votesync_cli.verify.vote_evidence import VoteIndex

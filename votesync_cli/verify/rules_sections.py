@@ -5,27 +5,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import datetime
 from math import inf
-from typing import NamedTuple
 
 from votesync_cli.result import plural
+from votesync_cli.sections.markers import Marker, parse_unix_time
+from votesync_cli.sections.reader import CriticalSection, Overlap, PrintedSections, describe_ambiguous_marker, find_overlaps
 from votesync_cli.verify.findings import RuleResult, Violations, parse_number, printable_text
 from votesync_cli.verify.history import Histories
 from votesync_cli.verify.rules_file import FramingChecker
-from votesync_cli.verify.sections import CriticalSection, Marker, Overlap, find_overlaps, parse_unix_time
 from votesync_cli.verify.verdict import Coverage, Place
 
 _OVERLAP_HINT = "A node may print ENTER only after it has got the permission, and has to print LEAVE before it passes that on."
-
-
-class PrintedSections(NamedTuple):
-    """The critical sections that the nodes printed, and their markers, both in the order of time.
-
-    `obstacle` says why the sections cannot show that there was no overlap. It is empty if they can.
-    """
-
-    sections: Sequence[CriticalSection] = ()
-    markers: Sequence[Marker] = ()
-    obstacle: str = ""
 
 
 def check_sections(printed: PrintedSections, file: FramingChecker, histories: Histories | None) -> tuple[RuleResult, str]:
@@ -52,6 +41,8 @@ def check_sections(printed: PrintedSections, file: FramingChecker, histories: Hi
     result = RuleResult("one-writer", detail, findings, coverage, "an ENTER and a LEAVE line for each message")
     if findings.count:
         return result, ""
+    if not obstacle and printed.ignored and total < file.blocks:  # the missing sections may be among them
+        obstacle = describe_ambiguous_marker(printed.ignored[0])
     if obstacle:
         return result, f"Mutual exclusion was not checked: {obstacle}."
     return result, f"No two nodes were in the critical section at once ({plural(total, 'section')})."
@@ -90,7 +81,7 @@ def _quote_markers(overlap: Overlap, markers: Sequence[Marker]) -> list[Place]:
     """Return the ENTER and LEAVE lines of both sections as they were printed, in the order of time."""
     wanted = {(section.start, "ENTER", section.node) for section in overlap}
     wanted |= {(section.end, "LEAVE", section.node) for section in overlap if section.has_left}
-    lines = {marker[:3]: marker.line.strip().encode(errors="replace") for marker in markers if marker[:3] in wanted}
+    lines = {marker[:3]: marker.line.encode(errors="replace") for marker in markers if marker[:3] in wanted}
     return [Place(0, printable_text(line), f"node {node}") for (_, _, node), line in lines.items()]
 
 

@@ -19,16 +19,16 @@ from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.evidence import RunEvidence
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.runs.logs import read_file_lines
+from votesync_cli.evidence.runs.voting import logs_votes
 from votesync_cli.evidence.votelog.activity import ActivityReader, PeerMessage, PrintedLine
 from votesync_cli.evidence.votelog.blocks import parse_file_rounds
 from votesync_cli.evidence.votelog.custom_run import CustomRun
-from votesync_cli.evidence.votelog.events import Fault, Heal
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
 from votesync_cli.evidence.votelog.node_output import NodeOutput
 from votesync_cli.evidence.votelog.recording import Recording, add_histories, find_downtimes, find_stops
-from votesync_cli.evidence.votelog.sections import CriticalSection, is_section_marker
 from votesync_cli.jsonlines import parse_json_lines
-from votesync_cli.verify.sections import pair_markers, read_markers
+from votesync_cli.sections.markers import is_section_marker
+from votesync_cli.sections.reader import read_sections
 
 MAX_MESSAGES = 50_000
 MAX_PRINTED = 20_000
@@ -39,20 +39,16 @@ def read_custom_run(evidence: RunEvidence, index: VoteLogIndex) -> Recording | N
 
     Raises: OSError, VotesyncError.
     """
-    if evidence.node_kind.logs_votes or index.rounds:
+    if logs_votes(evidence.node_kind, index.list_outline_lines()):
         return None
     recording = index.read_outline()
-    # The relay logs only faults. Any other event comes from a node, which therefore does write a vote log.
-    if not all(isinstance(event, Fault | Heal) for event in recording.events):
-        return None
     add_histories(recording, evidence.history_lines())
     logs = _Logs(evidence)
     outputs = {node: NodeOutput(tuple(lines)) for node, lines in logs.lines.items()}
     clock_origin_us = recording.base or _find_client_clock_base(evidence)
     messages = sorted((message.shifted(-clock_origin_us) for message in logs.messages), key=attrgetter("t"))
     printed = sorted((line._replace(t=line.t - clock_origin_us) for line in logs.printed), key=attrgetter("t"))
-    # The sections are those of the checker, so that the diagram shows the overlaps of the verdict.
-    sections = [CriticalSection(*section) for section in pair_markers(read_markers(logs.lines.items()), -clock_origin_us)]
+    sections = read_sections(logs.lines.items(), -clock_origin_us).sections
     actions = evidence.manual_actions(recording.clocks, clock_origin_us)
     times = [event.t for event in recording.events]
     times += [action.time_on_axis(clock_origin_us) for action in actions]
@@ -100,7 +96,7 @@ class _Logs:
                 self._add(self._reader.read(line.line))
                 continue
             self.lines[node].append(line.line)
-            if line.ts:  # from Docker
+            if line.ts:  # from the engine
                 self._add(PrintedLine(round(line.ts * 1e6), node, line.line[:MAX_CONTENT]))
         if evidence.directory is not None:
             for record in read_file_lines(*files_in(evidence.directory / store.CLIENTS / PRINTED_FILE)):

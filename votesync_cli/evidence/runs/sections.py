@@ -10,8 +10,8 @@ from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.runs.earlier_runs import has_written, list_own_logs
 from votesync_cli.evidence.runs.evidence import RunEvidence
 from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles, group_by_node
-from votesync_cli.verify.rules_sections import PrintedSections
-from votesync_cli.verify.sections import explain_unusable_sections, is_marker_without_time, pair_markers, read_markers
+from votesync_cli.sections.markers import has_marker_word, is_marker_without_time
+from votesync_cli.sections.reader import PrintedSections, explain_unusable_sections, read_sections
 
 
 def read_printed_sections(run_evidence: RunEvidence) -> PrintedSections:
@@ -25,16 +25,19 @@ def read_printed_sections(run_evidence: RunEvidence) -> PrintedSections:
         outputs = [_select_marker_lines(logs) for logs in (*earlier_logs, run_evidence.logs)]
     except VotesyncError as error:
         return PrintedSections(obstacle=error.message.removesuffix("."))
-    markers = [read_markers(by_node.items()) for by_node in outputs]
+    readings = [read_sections(by_node.items()) for by_node in outputs]
     # A node that kept running is in the logs of several runs. The latest of them may have the LEAVE that the others lack.
-    by_entry = {(section.node, section.start): section for section in chain.from_iterable(map(pair_markers, markers))}
+    by_entry = {(section.node, section.start): section for reading in readings for section in reading.sections}
     sections = sorted(by_entry.values())
     if not sections and isinstance(run_evidence.logs, ClusterLogs) and not (run_evidence.logs.nodes or earlier_logs):
         remedy = f"Check before they are removed, or remove them with {format_command('down')}, which records what they printed"
         return PrintedSections(obstacle=f"the nodes are gone, and no recorded run has this file. {remedy}")
     lines = (line for by_node in outputs for line in chain.from_iterable(by_node.values()))
-    obstacle = explain_unusable_sections(sections, any(map(is_marker_without_time, lines)))
-    return PrintedSections(sections, sorted(chain.from_iterable(markers)), obstacle)
+    ambiguity = next((reading.obstacle for reading in readings if reading.obstacle), "")
+    obstacle = ambiguity or explain_unusable_sections(sections, any(map(is_marker_without_time, lines)))
+    markers = sorted(marker for reading in readings for marker in reading.markers)
+    ignored = sorted(marker for reading in readings for marker in reading.ignored)
+    return PrintedSections(sections, markers, ignored, obstacle)
 
 
 def _has_one_clock(run_evidence: RunEvidence) -> bool:
@@ -48,4 +51,4 @@ def _has_one_clock(run_evidence: RunEvidence) -> bool:
 
 def _select_marker_lines(logs: LogFiles | ClusterLogs) -> dict[int, list[str]]:
     """Return each node's lines that have the word ENTER or LEAVE."""
-    return group_by_node(each for each in logs.lines_by_time() if "ENTER" in each.line or "LEAVE" in each.line)
+    return group_by_node(each for each in logs.lines_by_time() if has_marker_word(each.line))

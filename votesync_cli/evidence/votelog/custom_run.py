@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from votesync_cli.evidence.votelog.activity import PeerMessage, PrintedLine
 from votesync_cli.evidence.votelog.blocks import FileRound
 from votesync_cli.evidence.votelog.node_output import NodeOutput
-from votesync_cli.evidence.votelog.sections import CriticalSection
+from votesync_cli.sections.reader import CriticalSection
 
 
 @dataclass(frozen=True, slots=True)

@@ -63,12 +63,16 @@ class VoteLogIndex:
         if matches:
             self._entries.append(_build_chunk(matches))
         self._chunks = [entry for entry in self._entries if isinstance(entry, _Chunk)]
-        events = read_events(self._select_lines(range(0)))
+        events = read_events(self.list_outline_lines())
         self._base = find_clock_base(events) if events else None
         self._outline = build_recording(events, self._base)
         numbers = [event.round for event in self._outline.events if isinstance(event, RoundEvent)]
         numbers += [chunk.rounds[-1] for chunk in self._chunks]
         self.rounds = range(min(numbers), max(numbers) + 1) if numbers else range(0)
+
+    def list_outline_lines(self) -> Iterable[bytes]:
+        """Return the lines between the rounds, and a few of those about rounds."""
+        return self._select_lines(range(0))
 
     def read_outline(self) -> Recording:
         """Return everything that happened between the rounds, without any round."""

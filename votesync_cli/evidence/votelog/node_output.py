@@ -7,8 +7,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from node_runtime.protocol import votelog
-from votesync_cli.evidence.votelog.sections import is_section_marker
 from votesync_cli.printed_errors import LAST_LINES, LINE_LENGTH, TRACEBACK, PrintedError, find_error
+from votesync_cli.sections.markers import is_section_marker
 
 # Empty lines, and what Python's servers print for each request and around a traceback.
 _ROUTINE_LINE = re.compile(r'^(?:\s*|-{40})$|^Exception (?:in thread|occurred during)|^During handling| HTTP/1\.[01]" \d{3}')

@@ -138,7 +138,7 @@ def read_events(lines: Iterable[str | bytes]) -> list[Event]:
 def add_histories(recording: Recording, histories: Iterable[Iterable[bytes]]) -> None:
     """Add the messages of client histories to a recording."""
     for history in histories:
-        _read_history(history, recording)
+        read_history(history, recording)
 
 
 def build_recording(events: Sequence[Event], base: int | None = None, members: Sequence[int] = ()) -> Recording:
@@ -188,9 +188,11 @@ def _align_events(events: Sequence[Event], base: int, recording: Recording) -> l
     return [event.copy_with(is_duplicate=True) if fault_news.is_repeated(event) else event for event in ordered]
 
 
-def _read_history(lines: Iterable[bytes], recording: Recording) -> None:
-    """Read the history of a client. A batch that was sent on another clock is shifted according to the wall clocks."""
-    shift = 0
+def read_history(lines: Iterable[bytes], recording: Recording, shift: int = 0) -> int:
+    """Read the history of a client. A batch that was sent on another clock is shifted according to the wall clocks.
+
+    Return the `shift` with which to read the lines that the client adds later.
+    """
     for event in parse_json_lines(lines):
         if event.get("event") == "begin":
             check_format(f"The history of session {event.get('session')}", event.get("version"), HISTORY_VERSION)
@@ -206,6 +208,7 @@ def _read_history(lines: Iterable[bytes], recording: Recording) -> None:
         is_message_event = _add_history_event(event, mono + shift, recording.sent)
         if is_message_event and shift:
             recording.wall_clock_events += 1
+    return shift
 
 
 def _add_history_event(event: dict[str, Any], t: int, sent: dict[tuple[str, int], SentMessage]) -> bool:

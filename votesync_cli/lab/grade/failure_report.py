@@ -21,7 +21,7 @@ from votesync_cli.evidence.votelog.node_output import (
 from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.lab.grade.stall import Stall, Step, list_last_messages
 from votesync_cli.lab.grade.trial import SeenWrite, Trial, TrialMessage
-from votesync_cli.verify.sections import CriticalSection, Overlap
+from votesync_cli.sections.reader import CriticalSection, Overlap
 from votesync_cli.verify.verdict import Place
 
 TEXT_LENGTH = 40  # characters of a message that are shown

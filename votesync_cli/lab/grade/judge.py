@@ -25,7 +25,7 @@ from votesync_cli.lab.grade.failure_report import (
 )
 from votesync_cli.lab.grade.stall import EARLY_ANSWER_HINT, MORE_TIME_HINT, Stall
 from votesync_cli.lab.grade.trial import PhaseOutcome, Trial, TrialMessage, WrongLastSeq
-from votesync_cli.verify.sections import find_overlaps
+from votesync_cli.sections.reader import find_overlaps
 from votesync_cli.verify.verdict import Status, Verdict
 
 TEXT_PROTOCOL_REASON = "the text protocol cannot show it"

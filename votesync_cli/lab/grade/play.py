@@ -27,7 +27,7 @@ from votesync_cli.lab.grade.steering import NoLeader, Steering
 from votesync_cli.lab.grade.trial import PhaseOutcome, SplitWriting, Trial, TrialMessage, read_all_blocks
 from votesync_cli.lab.grade.trial_cluster import REUSE_ADVICE, TrialCluster
 from votesync_cli.lab.grade.waiting import Waiter, await_clients, create_stalling_waiter
-from votesync_cli.verify.sections import is_marker_without_time
+from votesync_cli.sections.markers import is_marker_without_time
 
 NO_ANSWER_WAIT = 1.0  # seconds that clients keep trying in a phase that requires no answers
 HEAD_START = 3  # answers that the first client gets alone under an uneven load, so that its node's logical clock is ahead
@@ -99,7 +99,7 @@ class TrialPlayer:
         phases = self._scenario.phases_for(self._seed, self._setup)
         until = time.monotonic() + COARSE_SECONDS
         yield from phases
-        if self._scenario.is_contest and has_coarse_times(self._trial_cluster.read_sections()):
+        if self._scenario.is_contest and has_coarse_times(self._trial_cluster.read_sections().sections):
             while time.monotonic() < until:
                 yield phases[-1]
 
@@ -108,6 +108,9 @@ class TrialPlayer:
         self._trial_cluster.output.touch()  # if nothing was written, every acknowledged message counts as lost
         traffic = self._trial_cluster.read_traffic()
         messages = [message for client in self._clients.values() for message in client.messages]
+        report = self._trial_cluster.cluster.verify()
+        blocks = read_all_blocks(self._trial_cluster.output)
+        printed = self._trial_cluster.read_sections()
         return Trial(
             messages=tuple(message for message in messages if message.attempts),
             faults=tuple(self._log.faults),
@@ -116,9 +119,10 @@ class TrialPlayer:
             phase_outcomes=tuple(self._awaited),
             reader_violations=tuple(self._reader.violations),
             changes_seen=self._reader.changes_seen,
-            report=self._trial_cluster.cluster.verify(),
-            blocks=read_all_blocks(self._trial_cluster.output),
-            sections=self._trial_cluster.read_sections(),
+            report=report,
+            blocks=blocks,
+            sections=tuple(printed.sections),
+            section_ambiguity=printed.obstacle,
             enter_words=self._trial_cluster.count_enter_words(),
             writes=tuple(self._trial_cluster.writes),
             splits=tuple(self._splits),

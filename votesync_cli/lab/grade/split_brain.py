@@ -19,7 +19,7 @@ from votesync_cli.lab.grade.reader import FileWatcher
 from votesync_cli.lab.grade.trial import SplitWriting
 from votesync_cli.lab.grade.trial_cluster import TrialCluster
 from votesync_cli.lab.grade.waiting import FAST_POLL, Waiter, create_stalling_waiter
-from votesync_cli.verify.sections import find_overlaps
+from votesync_cli.sections.reader import find_overlaps
 
 
 class SplitSearch:
@@ -106,7 +106,7 @@ class SplitSearch:
         would take a longer pause for a failure, and enter although they never would in a real partition.
         """
         group = self._group
-        if not group.are_on_both_sides(section.node for section in self._trial_cluster.read_sections()):
+        if not group.are_on_both_sides(section.node for section in self._trial_cluster.read_sections().sections):
             return
         group.sends_to_both_sides = False  # or else the other clients would wait for the paused node
         held = 0.0
@@ -137,4 +137,4 @@ class SplitSearch:
         return quickest, max(SPLIT_DELAY, 1.5 * other_wait)
 
     def _has_overlap(self) -> bool:
-        return bool(find_overlaps(self._trial_cluster.read_sections()))
+        return bool(find_overlaps(self._trial_cluster.read_sections().sections))

@@ -12,9 +12,9 @@ from votesync_cli.evidence.votelog.activity import PrintedLine
 from votesync_cli.evidence.votelog.node_output import NodeOutput
 from votesync_cli.lab.grade.setup import DEFAULT_NODES, Protocol
 from votesync_cli.lab.grade.stall import PeerLog
+from votesync_cli.sections.reader import CriticalSection
 from votesync_cli.verify.findings import locate_block
 from votesync_cli.verify.reader import BlockBatch, read_blocks
-from votesync_cli.verify.sections import CriticalSection
 from votesync_cli.verify.verdict import Place, Report
 
 
@@ -164,6 +164,7 @@ class Trial:
     printed: tuple[PrintedLine, ...] = ()  # the output with its times, as far as they were recorded
     peer_log: PeerLog | None = None  # None if it was not read, or the nodes have no links
     sections: tuple[CriticalSection, ...] = ()
+    section_ambiguity: str = ""  # quotes a line on whose meaning it depends whether two sections overlap
     enter_words: int = 0  # how often the nodes printed ENTER; more than there are sections if some lines were garbled
     writes: tuple[SeenWrite, ...] = ()  # some of those while the file was slow
     splits: tuple[SplitWriting, ...] = ()

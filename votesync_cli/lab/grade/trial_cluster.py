@@ -31,7 +31,7 @@ from votesync_cli.lab.grade.trial import SeenWrite
 from votesync_cli.lab.testbed import TemporaryCluster
 from votesync_cli.printed_errors import excerpt_output
 from votesync_cli.progress import print_progress
-from votesync_cli.verify.sections import CriticalSection, pair_markers, read_markers
+from votesync_cli.sections.reader import PrintedSections, read_sections
 
 LINKS_LIMIT = 60.0  # seconds for the service that holds the links to start
 TIME_WAIT_LIMIT = 75.0  # seconds; Linux keeps a closed connection for 60
@@ -123,9 +123,9 @@ class TrialCluster:
             self._is_network_cut = False
             self.cluster.partition_network([list(self.addresses)])
 
-    def read_sections(self) -> tuple[CriticalSection, ...]:
+    def read_sections(self) -> PrintedSections:
         """Return the critical sections that the nodes have printed so far, on the clock of the clients."""
-        return tuple(pair_markers(read_markers(self.cluster.read_output()), self._clock_offset))
+        return read_sections(self.cluster.read_output(), self._clock_offset)
 
     def count_enter_words(self) -> int:
         """Return how often the nodes have printed ENTER so far, with or without a time after it."""

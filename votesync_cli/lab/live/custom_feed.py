@@ -15,7 +15,8 @@ from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.cluster.project.spec import parse_node_service_name
 from votesync_cli.evidence.votelog.activity import ActivityReader, PeerMessage, PrintedLine
 from votesync_cli.evidence.votelog.blocks import FileRound
-from votesync_cli.evidence.votelog.sections import CriticalSection, is_section_marker, read_sections
+from votesync_cli.sections.markers import find_markers, is_section_marker
+from votesync_cli.sections.reader import CriticalSection, SectionFollower
 from votesync_cli.views.timeline.diagram import Bar
 from votesync_cli.views.timeline.exchanges import (
     QUIET_US,
@@ -38,7 +39,7 @@ class ExchangeFeed:
         self.origin = origin
         self._reader = ActivityReader()
         self._steps = deque[Step](maxlen=MAX_STEPS)
-        self._entered: dict[int, str] = {}  # the line with the ENTER of a node that has not left
+        self._follower = SectionFollower(-origin)
         self._sections = defaultdict[int, deque[CriticalSection]](lambda: deque(maxlen=MAX_STEPS))  # without a round so far
         self._file_reads: deque[tuple[int, Sequence[FileRound]]] = deque()
         self._written_at = 0
@@ -48,7 +49,7 @@ class ExchangeFeed:
         self._newest_read = -math.inf  # the time of the newest record since the last rows were taken
 
     def add_line(self, line: LogLine) -> None:
-        """Add a line of the log of the links, or of a node. Only those from Docker have a time; the links record the others."""
+        """Add a line of the log of the links, or of a node. If that of a node has no time, the links record it."""
         item = self._reader.read(line.line)
         if (node := parse_node_service_name(line.service)) is not None:
             item = PrintedLine(round(line.ts * 1e6), node, line.line[:MAX_CONTENT]) if line.ts else None
@@ -63,12 +64,9 @@ class ExchangeFeed:
             self._steps.append(item._replace(t=item.t - self.origin))
 
     def _add_marker(self, line: PrintedLine) -> None:
-        for section in read_sections(line.node, [self._entered.pop(line.node, ""), line.text], -self.origin):
-            if section.has_left:
-                self._steps.append(Bar(line.node, section.start, section.end, 0, 0, 0, 0, sure=True))
-                self._sections[line.node].append(section)
-            else:
-                self._entered[line.node] = line.text
+        for section in self._follower.add_markers(find_markers(line.node, line.text)):
+            self._steps.append(Bar(line.node, section.start, section.end, 0, 0, 0, 0, sure=True))
+            self._sections[line.node].append(section)
 
     def add_file_rounds(self, rounds: Sequence[FileRound], now: int) -> None:
         """Add the rounds that have appeared in the file by `now`. Call it regularly: it also tells the time."""

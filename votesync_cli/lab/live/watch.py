@@ -16,10 +16,8 @@ from typing import Any
 from node_runtime import platform
 from node_runtime.client.history import now_mono
 from node_runtime.protocol.faults import FaultRule
-from node_runtime.protocol.votelog import decode
 from votesync_cli.chaos.inject import read_stored_faults
 from votesync_cli.cluster.engines.base import Engine
-from votesync_cli.cluster.engines.context import last_lines
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.runs import store
@@ -31,8 +29,9 @@ from votesync_cli.evidence.runs.following import (
     read_file_stamp,
     start_of_last_rounds,
 )
+from votesync_cli.evidence.runs.voting import cluster_logs_votes, logs_votes
 from votesync_cli.evidence.votelog.clocks import measure_zero
-from votesync_cli.evidence.votelog.events import Fault, Heal, LogReader, PeerDown, RoundEvent, Start
+from votesync_cli.evidence.votelog.events import LogReader, PeerDown, RoundEvent, Start
 from votesync_cli.evidence.votelog.recording import parse_manual_actions
 from votesync_cli.evidence.votelog.sampling import mentions_round
 from votesync_cli.global_options import GlobalOptions
@@ -59,9 +58,7 @@ class ClusterWatcher(threading.Thread):
         self._hub = hub
         self._observe_at = 0.0
         self._problem = ""
-        self._logs_votes = project.node_kind.logs_votes or any(
-            decode(line) for node in project.nodes for line in last_lines(engine, project, node.name)
-        )
+        self._logs_votes = cluster_logs_votes(engine, project)
         self._start_over()
 
     def _start_over(self) -> None:
@@ -138,7 +135,7 @@ class ClusterWatcher(threading.Thread):
         event = self._reader.read(line, now)
         if event is None:
             return
-        is_first_vote = not self._logs_votes and not isinstance(event, Fault | Heal)
+        is_first_vote = not self._logs_votes and logs_votes(self.project.node_kind, [line])
         if event.position_before.cluster or is_first_vote:  # the former: `up --fresh` has begun another cluster
             self._logs_votes = True
             self._start_over()

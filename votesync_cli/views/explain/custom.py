@@ -10,7 +10,7 @@ from votesync_cli.errors import Inconclusive
 from votesync_cli.evidence.votelog.blocks import FileRound, RoundQuery, find_round
 from votesync_cli.evidence.votelog.custom_run import CustomRun
 from votesync_cli.evidence.votelog.recording import Recording, SentMessage
-from votesync_cli.verify.sections import find_overlaps
+from votesync_cli.sections.reader import find_overlaps
 from votesync_cli.views.explain.explanation import ExplainedStep, Explanation, build_explanation
 from votesync_cli.views.timeline.custom import NO_SECTIONS_NOTE, block_content, messages_by_content
 

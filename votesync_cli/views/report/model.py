@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, fields, is_dataclass, replace
 from typing import Any, NamedTuple
 
 from votesync_cli.evidence.votelog.downtimes import Addition, find_additions, find_node_downtimes, list_members
-from votesync_cli.evidence.votelog.events import Fault, Heal, Leader, Start
+from votesync_cli.evidence.votelog.events import Leader, Start
 from votesync_cli.evidence.votelog.fault_intervals import find_fault_periods
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
 from votesync_cli.evidence.votelog.recording import ManualAction, Recording, find_downtimes, find_stops
@@ -59,7 +59,7 @@ class ReportEvidence(NamedTuple):
     verdict: Report | None
     violations: Sequence[Violation]
     order: Overtaking | None
-    logs_votes: bool = True  # False if the nodes are not known to
+    logs_votes: bool = True
 
 
 @dataclass(slots=True)
@@ -196,8 +196,7 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
     rows = sorted([*event_rows(recording.events), *manual_action_rows(actions, base)], key=lambda row: row.t)
     fault_spans = [incident.span for incident in incidents]
     waits = sorted(client_stats.waits)
-    has_votes = _has_votes(evidence, recording)
-    sources = {"file": verdict, "histories": evidence.clients, "votes": recording.events or not has_votes}
+    sources = {"file": verdict, "histories": evidence.clients, "votes": recording.events or not evidence.logs_votes}
     return RunReport(
         title=title,
         source=verdict.file if verdict else title,
@@ -223,15 +222,9 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
         highlights=[highlight.shift(-origin) for highlight in highlights],
         missing={name: note for name, note in MISSING_NOTES.items() if not sources[name]},
         notes=notes,
-        has_votes=has_votes,
+        has_votes=evidence.logs_votes,
         votes=_shift_to_origin(stats, origin),
     )
-
-
-def _has_votes(evidence: ReportEvidence, recording: Recording) -> bool:
-    """Return whether the nodes log votes. The links log the faults of custom nodes; any other event comes from a node."""
-    node_events = [event for event in recording.events if not isinstance(event, Fault | Heal)]
-    return evidence.logs_votes or bool(evidence.scan.stats.rounds) or bool(node_events)
 
 
 def _name_order_source(evidence: ReportEvidence) -> str:

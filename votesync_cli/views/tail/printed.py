@@ -7,13 +7,13 @@ import json
 import math
 import sys
 import time
+from bisect import bisect
 from collections import deque
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from itertools import chain
 from operator import attrgetter
 from pathlib import Path, PurePath
-from typing import TYPE_CHECKING
 
 from node_runtime.protocol.fault_tracker import FaultNews
 from votesync_cli.cluster.engines.base import Engine, LogLine
@@ -34,12 +34,11 @@ from votesync_cli.streams import stop_if_output_is_closed
 from votesync_cli.views import terminal
 from votesync_cli.views.tail.file_rounds import LATE_SECONDS, RoundReader, WrittenRound
 from votesync_cli.views.tail.follow import take_batches
+from votesync_cli.views.tail.options import DisplayOptions
 from votesync_cli.views.tail.round_table import MIN_WIDTH, MessageTable, describe_in_words
 
-if TYPE_CHECKING:
-    from votesync_cli.views.tail.show import DisplayOptions
-
 START_SECONDS = 5.0  # after which nodes whose first line has not arrived are taken to print nothing
+MERGE_SECONDS = 0.3  # for which a new line waits for earlier ones from logs that are read a moment later
 
 Batches = Iterable[list[LogLine]]
 Item = LogLine | WrittenRound
@@ -52,20 +51,48 @@ def read_cluster_lines(global_options: GlobalOptions, engine: Engine, project: C
         batches = take_batches(ClusterFollower(global_options, engine, project))
     else:
         batches = [engine.logs(project, project.vote_loggers, follow=False, since=None)]
+    if project.links is None:
+        yield from merge_batches(_note_missing_times(batches), time.time)
+        return
     order = LineOrder([node.name for node in project.nodes])
-    has_said_so = project.links is not None
+    for batch in map(list, batches):
+        yield order.add(batch, time.time())
+    yield order.close()
+
+
+def merge_batches(batches: Batches, read_clock: Callable[[], float]) -> Batches:
+    """Yield the batches, but hold back each new line for a moment, and sort it among those that have come by then."""
+    started = read_clock()
+    held: list[LogLine] = []
+    for batch in batches:
+        now = read_clock()
+        ready = []
+        for line in batch:
+            if started < line.ts <= now:
+                held.append(line)
+            else:  # an earlier line, or one whose time cannot be compared with ours: it still follows its node's lines
+                ready += [*(each for each in held if each.service == line.service), line]
+                held = [each for each in held if each.service != line.service]
+        held.sort(key=attrgetter("ts"))
+        count = bisect(held, now - MERGE_SECONDS, key=attrgetter("ts"))
+        yield ready + held[:count]
+        del held[:count]
+    yield held
+
+
+def _note_missing_times(batches: Iterable[Iterable[LogLine]]) -> Batches:
+    has_said_so = False
     for batch in map(list, batches):
         if not has_said_so and not all(line.ts for line in batch):
             has_said_so = True
-            print_progress("note: Without the service `links`, this engine records no times. Lines are in order for each node.")
-        yield order.add(batch, time.time())
-    yield order.close()
+            print_progress("note: No times were recorded for these lines, so they are in order only for each node.")
+        yield batch
 
 
 def read_recorded_lines(evidence: RunEvidence, services: Mapping[str, str]) -> Batches:
     """Return the lines of a recorded run. `services` has the name of each node's service, by the name of its log."""
     lines = [replace(line, service=PurePath(line.service).stem) for line in evidence.logs.lines_by_time()]
-    if evidence.directory is not None:  # the times that Docker had for the lines
+    if evidence.directory is not None:  # the times that the engine had for the lines
         lines += read_logs({PRINTED_FILE: evidence.directory / store.CLIENTS / PRINTED_FILE}, None, None)
     end = max((line.ts for line in lines), default=0.0)
     order = LineOrder(services)
@@ -147,7 +174,7 @@ def _skip_to_last(batches: Iterable[list[Item]], last: int | None, *, follow: bo
         for batch in remaining:
             earlier += batch
             has_read = has_read or bool(batch)
-            is_up_to_date = batch[-1].ts > started if batch else has_read or time.time() > started + RECORD_DELAY_S
+            is_up_to_date = not 0 < batch[-1].ts <= started if batch else has_read or time.time() > started + RECORD_DELAY_S
             if follow and is_up_to_date:
                 break
         yield from earlier

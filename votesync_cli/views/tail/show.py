@@ -5,16 +5,14 @@ from __future__ import annotations
 import contextlib
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from node_runtime import platform
-from node_runtime.protocol.votelog import decode
 from votesync_cli.advice import format_command_line
 from votesync_cli.cluster.engines.base import Engine, NodeStatus
-from votesync_cli.cluster.engines.context import last_lines, open_engine
+from votesync_cli.cluster.engines.context import open_engine
 from votesync_cli.cluster.engines.idle_clients import idle_clients_hint, idle_clients_reason
 from votesync_cli.cluster.engines.kept_logs import list_kept_logs
 from votesync_cli.cluster.engines.node_status import ask_node, observe_nodes, query_node_statuses
@@ -27,6 +25,7 @@ from votesync_cli.evidence.runs.following import ClusterFollower, start_of_last_
 from votesync_cli.evidence.runs.locate import find_evidence_source
 from votesync_cli.evidence.runs.logs import LogFiles
 from votesync_cli.evidence.runs.round_messages import ByteReader, read_from_files, read_from_project, read_messages
+from votesync_cli.evidence.runs.voting import cluster_logs_votes
 from votesync_cli.evidence.votelog.events import ClusterEvent
 from votesync_cli.evidence.votelog.rounds import ROUND, RoundView
 from votesync_cli.evidence.votelog.sampling import Sampler
@@ -42,27 +41,12 @@ from votesync_cli.views.tail.follow import (
     follow_logs,
     print_logs_to_end,
 )
+from votesync_cli.views.tail.options import DisplayOptions
 
 if TYPE_CHECKING:
     from votesync_cli.views.tail.status_line import StatusLine
 
 WRITE_TIMEOUT = 1.0  # seconds; a healthy cluster writes a round within this time
-
-
-@dataclass(frozen=True, slots=True)
-class DisplayOptions:
-    """Which votes to print, and how.
-
-    `keep` is the number of earlier rounds to show (None: all). If `dense` is None, the layout is chosen
-    automatically. Of nodes that log no votes, the `last_lines` earlier lines are shown (None: all).
-    """
-
-    global_options: GlobalOptions
-    selection: Selection
-    keep: int | None
-    follow: bool
-    dense: bool | None
-    last_lines: int | None = None
 
 
 def show_last_rounds(global_options: GlobalOptions, count: int | None) -> int:
@@ -96,7 +80,7 @@ def show_cluster(engine: Engine, project: ComposeProject, display: DisplayOption
     """Print the last rounds of a cluster and, with --follow, new ones as they come. Return the exit code."""
     nodes = _look_at_nodes(engine, project)
     global_options = display.global_options
-    if not project.node_kind.logs_votes and not _have_vote_logs(engine, project, nodes):
+    if not cluster_logs_votes(engine, project):
         return _show_printed_lines(engine, project, display)
     _warn_of_edited_line_form(project)
     start = _find_start(engine, project, display)
@@ -173,11 +157,6 @@ def _open_display(
 
 def _explain_end() -> None:
     print_progress(f"All nodes have stopped, so this view ends. To start them: {format_command_line('up')}")
-
-
-def _have_vote_logs(engine: Engine, project: ComposeProject, nodes: Sequence[NodeStatus]) -> bool:
-    """Return whether any node has printed a vote-log event. Custom nodes are not required to."""
-    return any(decode(line) for node in nodes for line in last_lines(engine, project, node.service))
 
 
 def _find_start(engine: Engine, project: ComposeProject, display: DisplayOptions) -> float | None:

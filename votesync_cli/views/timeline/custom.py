@@ -15,9 +15,8 @@ from votesync_cli.evidence.votelog.activity import PrintedLine
 from votesync_cli.evidence.votelog.blocks import Block
 from votesync_cli.evidence.votelog.custom_run import CustomRun
 from votesync_cli.evidence.votelog.recording import Recording, SentMessage
-from votesync_cli.evidence.votelog.sections import CriticalSection
 from votesync_cli.evidence.votelog.timing import RoundSpan
-from votesync_cli.verify.sections import find_overlaps
+from votesync_cli.sections.reader import CriticalSection, find_overlaps
 from votesync_cli.views.timeline.diagram import WHOLE_RUN, Bar, DiagramScope, Timeline, Violation, draw_without_votes
 
 OVERLAP_RULE = "one-writer"

@@ -8,7 +8,7 @@ from votesync_cli.cluster.engines.base import ACTIVE_STATES, NodeStatus
 from votesync_cli.evidence.lag import find_leader
 from votesync_cli.evidence.votelog.text import format_duration
 from votesync_cli.result import CommandResult
-from votesync_cli.verify.sections import CriticalSection, pair_markers, read_markers
+from votesync_cli.sections.reader import CriticalSection, read_sections
 
 _NOT_TOLD = (
     "These nodes do not tell which of them may write. To see that, print ENTER and LEAVE around the critical section"
@@ -23,7 +23,7 @@ def build_custom_who_result(
 
     The exit code is 1 if no node runs, or if the nodes report roles and none of them leads.
     """
-    latest = sorted({section.node: section for section in pair_markers(read_markers(outputs.items()))}.values())
+    latest = sorted({section.node: section for section in read_sections(outputs.items()).sections}.values())
     alive = {node.node for node in nodes if node.state in ACTIVE_STATES}
     leader, status = find_leader(nodes)
     lacks_leader = leader is None and any(node.get("role") in {"leader", "candidate", "follower"} for node in nodes)

@@ -10,9 +10,10 @@ from hypothesis import strategies as st
 from tests.support.cli import votesync
 from tests.support.verify_builders import file_of, good_rounds, write_output
 from votesync_cli.evidence.runs import store
+from votesync_cli.sections.markers import find_markers, is_marker_without_time
+from votesync_cli.sections.reader import CriticalSection, SectionFollower, find_overlaps, read_sections
 from votesync_cli.verify.findings import RuleResult, Violations
 from votesync_cli.verify.rules_sections import choose_result
-from votesync_cli.verify.sections import CriticalSection, find_overlaps, is_marker_without_time, pair_markers, read_markers
 from votesync_cli.verify.verdict import Coverage
 
 NOW = 1_800_000_000
@@ -167,11 +168,47 @@ def test_two_streams_and_another_word_do_not_fail_a_correct_lock(tmp_path):
     assert (row["status"], row["detail"]) == ("PASS", "4 critical sections")
 
 
+def print_named(name, sections):
+    return print_sections(sections).replace("ENTER", f"{name}ENTER").replace("LEAVE", f"{name}LEAVE")
+
+
+@pytest.mark.parametrize(
+    ("outputs", "quoted"),
+    [
+        pytest.param(
+            [print_named("ASK_", [(-2, -1)]) + print_named("CS_", sections) for sections in IN_TURN],
+            "node 0 printed `ASK_ENTER 1799999998.000`",
+            id="two pairs",
+        ),
+        pytest.param(
+            [print_sections(IN_TURN[0]), f"sent REPLYENTER {NOW}.500\n" + print_sections(IN_TURN[1])],
+            "node 1 printed `sent REPLYENTER 1800000000.500`",
+            id="another word, or a crash",
+        ),
+        pytest.param(
+            [print_sections(IN_TURN[0]), print_sections([(2, 3)]) + print_named("FAST_", [(4.5, 7)])],
+            "node 1 printed `FAST_ENTER 1800000004.500`",
+            id="a message without a plain section",
+        ),
+        pytest.param(
+            [print_sections([(0, 2.5), (4, 5)]), print_sections([(2, 3), (6, 7)]).replace(".000\nI", "\nI")],
+            "node 1 printed `ENTER 1800000002`",
+            id="too few digits",
+        ),
+    ],
+)
+def test_an_ambiguous_line_is_quoted_and_nothing_is_claimed(tmp_path, outputs, quoted):
+    row, text = verify(tmp_path, outputs)
+    assert row["status"] == "NOT CHECKED"
+    assert f"Mutual exclusion was not checked: {quoted}" in text
+    assert "No two nodes" not in text
+
+
 # --- the reader ---
 
 
 def read(*outputs):
-    return pair_markers(read_markers(enumerate(outputs)), -NOW * 10**6)
+    return read_sections(enumerate(outputs), -NOW * 10**6).sections
 
 
 OTHER_LINES = st.one_of(
@@ -236,13 +273,27 @@ def test_times_may_be_in_seconds_or_smaller_units(time):
 
 def test_longer_words_are_markers_only_if_they_are_the_only_pair():
     asking = [f"REQUEST_ENTER {NOW + 2}"]
-    assert read(asking) == read([*asking, f"LEAVE {NOW + 3}"]) == []
+    assert read(asking) == []
     assert read([f"CS_ENTER {NOW + 1}", f"CS_LEAVE {NOW + 3}"], asking) == [CriticalSection(10**6, 3 * 10**6, 0)]
 
 
-@pytest.mark.parametrize(("enter", "leave"), [("->ENTER", "<-LEAVE"), ("GRANTED-ENTER", "RELEASE-LEAVE")])
+@pytest.mark.parametrize(
+    ("enter", "leave"), [("->ENTER", "<-LEAVE"), ("GRANTED-ENTER", "RELEASE-LEAVE"), ("CS_ENTER", "LEAVE")]
+)
 def test_the_two_words_may_begin_differently(enter, leave):
     assert read([f"{enter} {NOW}", f"{leave} {NOW + 1}"]) == [CriticalSection(0, 10**6, 0)]
+
+
+@pytest.mark.parametrize("batch", [1, 2, 7, 200])
+@pytest.mark.parametrize("name", ["", "CS_"])
+def test_a_display_that_follows_the_lines_gets_the_sections_of_the_checker(name, batch):
+    lines = []
+    for second in range(NOW, NOW + 30):
+        lines += [f"REQUEST_ENTER {second}.1", f"{name}ENTER {second}.200400", f"{name}LEAVE {second}20{second % 2}"]
+    follower = SectionFollower(-NOW * 10**6)
+    batches = ["\n".join(lines[start : start + batch]) for start in range(0, len(lines), batch)]
+    followed = [section for text in batches for section in follower.add_markers(find_markers(0, text))]
+    assert (len(followed), followed) == (30, read(lines))
 
 
 def test_an_arrow_is_no_part_of_a_word():

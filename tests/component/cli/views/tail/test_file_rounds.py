@@ -5,6 +5,7 @@ import math
 import re
 import sys
 
+import psutil
 import pytest
 
 from node_runtime.protocol.link_records import describe_printed_line
@@ -16,6 +17,7 @@ from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.votelog.stream import Selection
 from votesync_cli.views.tail.file_rounds import RoundReader
+from votesync_cli.views.tail.printed import merge_batches
 
 START = 1_700_000_000  # all other times are seconds after it
 CODES = "\x1b]0;title\x07\x1b[2J\x9b2J"
@@ -123,7 +125,7 @@ def test_event_round_shows_one_table_and_no_line(two_rounds):
 @pytest.mark.parametrize("has_times", [True, False])
 def test_on_a_terminal_each_round_follows_its_lines(two_rounds, has_times):
     two_rounds.print(1, 20, "waiting")
-    if not has_times:  # as on the local engine without links
+    if not has_times:  # as 0.10.0 recorded a local run without links
         (two_rounds.directory / store.CLIENTS / "printed.jsonl").unlink()
     shown = re.findall("ENTER|LEAVE|next|waiting|first|second|third|└", two_rounds.tail_on_terminal())
     assert " ".join(shown) == "ENTER LEAVE ENTER LEAVE first second └ next ENTER LEAVE third └ waiting"
@@ -241,3 +243,45 @@ def test_a_followed_file_that_is_deleted_begins_with_round_1(two_rounds):
     two_rounds.end_round()
     two_rounds.print_section(1, 22, 9)
     assert two_rounds.take(reader, 23) == [(1, [9])]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="counts the bytes that this process reads")
+def test_a_new_round_is_read_without_the_earlier_rounds_and_histories(run):
+    for at in range(300):
+        run.write(0, at, at + 1)
+        run.end_round()
+    reader = RoundReader(run.file, Selection(), 0, follow=True)
+    run.write(0, 400, 402)
+    run.end_round()
+    run.print_section(0, 401, 5)
+    before = psutil.Process().io_counters().read_chars
+    assert run.take(reader, 403) == [(301, [5])]
+    assert psutil.Process().io_counters().read_chars - before < run.file.stat().st_size / 4
+
+
+def test_a_file_and_a_history_may_be_read_in_the_middle_of_any_line(two_rounds):
+    contents = {path: path.read_bytes() for path in (two_rounds.directory / "history/ana.jsonl", two_rounds.file)}
+    lines = two_rounds.lines
+    for length in range(two_rounds.file.stat().st_size):
+        for path, content in contents.items():
+            path.write_bytes(content[:length])
+        reader = RoundReader(two_rounds.file, Selection(), None, follow=True)
+        for path, content in contents.items():
+            path.write_bytes(content)
+        two_rounds.lines = lines
+        assert two_rounds.take(reader, 20) == [(1, [310, 1250]), (2, [7])]
+
+
+def test_a_line_after_a_section_keeps_its_recorded_time(run):
+    run.print_section(0, 1, 5)
+    run.print(0, 1.6, "I pass the permission")
+    run.print(1, 1.7, f"ENTER {START + 1}.1")
+    run.print(1, 1.8, f"LEAVE {START + 1}.2")
+    reader = RoundReader(run.file, Selection(), None, follow=True)
+    assert reader.add_lines(run.lines, {"cluster_sync_1": 0, "cluster_sync_2": 1}) == run.lines
+
+
+def test_a_new_line_waits_for_its_cause_in_a_log_that_is_read_later():
+    old, cause, effect = LogLine("a", "old", 5.0), LogLine("a", "cause", 10.01), LogLine("b", "effect", 10.02)
+    clock = iter([10.0, 10.1, 10.2, 10.5])
+    assert list(merge_batches([[old, effect], [cause], []], clock.__next__)) == [[old], [], [cause, effect], []]

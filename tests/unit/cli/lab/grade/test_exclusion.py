@@ -10,7 +10,7 @@ from tests.support.grade_builders import SECOND, make_trial, round_bytes, sent_m
 from votesync_cli.lab.grade.exclusion import explain_doubt, explain_weak_contest, find_outside_writes, measure_tick
 from votesync_cli.lab.grade.judge import judge_trial
 from votesync_cli.lab.grade.trial import SeenWrite, Trial
-from votesync_cli.verify.sections import CriticalSection, pair_markers, read_markers
+from votesync_cli.sections.reader import CriticalSection, read_sections
 
 MS = 1000
 SECTIONS = tuple(CriticalSection(100 * MS * turn, 100 * MS * turn + 77, turn % 3) for turn in range(6))
@@ -76,7 +76,7 @@ def test_a_correct_lock_is_never_accused_however_coarse_or_buffered_its_output_i
         now = written + after_write
         writes.append(SeenWrite(written - 1, written + 1, turn))
         lines[turn % 3].append(f"ENTER {format_time(entered)} LEAVE {format_time(now)}")
-    sections = tuple(pair_markers(read_markers((node, lines[node][: printed_turns[node]]) for node in lines)))
+    sections = tuple(read_sections((node, lines[node][: printed_turns[node]]) for node in lines).sections)
     trial = replace(TRIAL, sections=sections, enter_words=len(sections), writes=tuple(writes), link_delay=link_delay / SECOND)
     assert (find_outside_writes(trial), explain_doubt(trial)) == ([], "")
 

@@ -18,7 +18,7 @@ from votesync_cli.lab.grade.trial import (
     TrialMessage,
     WrongLastSeq,
 )
-from votesync_cli.verify.sections import CriticalSection
+from votesync_cli.sections.reader import CriticalSection
 
 FIRST, SECOND_ONE = sent_message("c0", 1, 0.0, 0.1), sent_message("c1", 1, 0.2, 0.3, node=1)
 GOOD = round_bytes(FIRST) + round_bytes(SECOND_ONE, node=1)

@@ -17,7 +17,7 @@ from votesync_cli.lab.grade.promises import PROMISES
 from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.lab.grade.stall import MAX_MESSAGES, PeerLog, Stall
 from votesync_cli.lab.grade.trial import PhaseOutcome, TrialFault
-from votesync_cli.verify.sections import CriticalSection
+from votesync_cli.sections.reader import CriticalSection
 
 
 def peer_message(seconds, source, target, kind, fate=""):

@@ -8,18 +8,10 @@ from node_runtime.protocol.blocks import SEPARATOR, native_block
 from node_runtime.protocol.votelog import encode
 from tests.support.cli import votesync
 from votesync_cli.evidence.votelog.activity import label_message
-from votesync_cli.evidence.votelog.sections import CriticalSection, read_sections
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.lab.live.command import render_recorded_page
 
 NOW = 1_800_000_000
-
-
-@pytest.mark.parametrize("time", ["1800000000.25", "1800000000250", "1800000000250000", "1800000000250000000"])
-def test_times_may_be_in_seconds_or_smaller_units(time):
-    assert read_sections(1, [f"ENTER {time}", f"[node 1] LEAVE: {time}\r"], -NOW * 10**6) == [
-        CriticalSection(250_000, 250_000, 1)
-    ]
 
 
 @pytest.fixture

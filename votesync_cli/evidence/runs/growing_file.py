@@ -1,0 +1,116 @@
+"""Follows the file of nodes that log no votes, and the histories that date its messages. Each byte is read only once."""
+
+from __future__ import annotations
+
+import time
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass
+from itertools import islice, takewhile
+from pathlib import Path
+
+from node_runtime.protocol.blocks import SEPARATOR
+from votesync_cli.cluster.project.project_files import HISTORY_DIR
+from votesync_cli.evidence.runs.extent import file_size, files_in
+from votesync_cli.evidence.votelog.blocks import Block, parse_file_rounds
+from votesync_cli.evidence.votelog.recording import Recording, SentMessage, read_history
+from votesync_cli.sections.markers import parse_unix_time
+
+
+@dataclass(slots=True)
+class WrittenMessage:
+    """A block that was written between `sent_at` and `latest`. Times are Unix microseconds, or 0 if they are unknown."""
+
+    block: Block
+    sent_at: int = 0
+    answered_at: int = 0
+    latest: int = 0
+    section_us: int | None = None
+
+
+class FileFollower:
+    """Reads the rounds that are added to a file. If the file is deleted, the next round is round 1."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._start_over()
+
+    def _start_over(self) -> None:
+        self._offset = 0
+        self._count = 0  # of the rounds that were returned
+        self._open_round: list[bytes] = []
+        self._histories = _Histories(self._path.with_name(HISTORY_DIR))
+
+    def read_rounds(self, *, is_complete: bool) -> list[tuple[int, list[WrittenMessage]]]:
+        """Return the number and the messages of each new round. It needs its separator, unless the file `is_complete`.
+
+        Raises: OSError.
+        """
+        if file_size(self._path) < self._offset:
+            self._start_over()
+        ended = []
+        for line in _read_lines_from(self._path, self._offset, is_complete=is_complete):
+            self._offset += len(line)
+            self._open_round.append(line)
+            if is_complete or line == SEPARATOR:
+                ended += self._open_round
+                self._open_round = []
+        rounds = [[WrittenMessage(block) for block in each.blocks] for each in parse_file_rounds(ended)]
+        first_number = self._count + 1
+        self._count += len(rounds)
+        if any(rounds):
+            self._histories.read_new_lines(is_complete=is_complete)
+            self._histories.date_messages([message for messages in rounds for message in messages])
+        return list(enumerate(rounds, first_number))
+
+
+class _Histories:
+    """The messages in the clients' histories, as far as they were read."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        self._start_over()
+
+    def _start_over(self) -> None:
+        self._recording = Recording(base=0)
+        self._offsets = defaultdict[Path, int](int)
+        self._clock_shifts = defaultdict[Path, int](int)
+        self._by_content: dict[tuple[str, str, str], SentMessage] = {}
+
+    def read_new_lines(self, *, is_complete: bool) -> None:
+        """Read what the clients have added. Raises: OSError."""
+        if any(file_size(path) < offset for path, offset in self._offsets.items()):
+            self._start_over()
+        sent = self._recording.sent
+        for path in files_in(self._directory, "*.jsonl"):
+            known_count = len(sent)
+            lines = _read_lines_from(path, self._offsets[path], is_complete=is_complete)
+            self._offsets[path] += sum(map(len, lines))
+            self._clock_shifts[path] = read_history(lines, self._recording, self._clock_shifts[path])
+            newest_first = list(islice(reversed(sent.values()), len(sent) - known_count))
+            self._by_content |= {(each.session, str(each.time), each.text): each for each in reversed(newest_first)}
+
+    def date_messages(self, messages: Sequence[WrittenMessage]) -> None:
+        """Set when messages were written. Without a history, that was between a Unix timestamp and its client's next one."""
+        next_sent_at = defaultdict[str, int](lambda: time.time_ns() // 1000)
+        for message in reversed(messages):
+            block = message.block
+            if sent := self._by_content.get((block.session, block.time, block.text)):
+                message.sent_at = sent.first_sent_at
+                message.answered_at = sent.answered_at or 0
+            elif unix_time := parse_unix_time(block.time):
+                message.sent_at = unix_time[0]
+            if message.sent_at:
+                message.latest = message.answered_at or next_sent_at[block.session]
+                next_sent_at[block.session] = message.sent_at
+
+
+def _read_lines_from(path: Path, offset: int, *, is_complete: bool) -> list[bytes]:
+    """Return the lines after an offset. One that has not ended is left for later, unless the file `is_complete`."""
+    try:
+        with path.open("rb") as file:
+            file.seek(offset)
+            lines = file.readlines()
+    except FileNotFoundError:
+        return []
+    return lines if is_complete else list(takewhile(lambda line: line.endswith(b"\n"), lines))
