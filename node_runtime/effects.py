@@ -13,7 +13,7 @@ from node_runtime.checkpoints.scheduler import TaskScheduler
 from node_runtime.checkpoints.task import TaskContext
 from node_runtime.core.answers import Accepted, Answer, Refused
 from node_runtime.core.consensus import Core
-from node_runtime.core.file_repair import may_cut_file
+from node_runtime.core.file_repair import find_known_size, may_cut_file
 from node_runtime.core.health import NO_QUORUM, explain_timeout
 from node_runtime.core.reads import LOG_END
 from node_runtime.core.state import Leader
@@ -149,6 +149,15 @@ class Executor:
         except FileDiskError as error:
             return FileFailed(error.reason)
         return FileSynced(index)
+
+    def finish_file(self, marker_dir: str) -> Input:
+        """Fsync the file after the last step of the core. If it is shared, record how far it is written."""
+        state = self._core.state
+        outcome = self.sync_file(0)
+        known_size = find_known_size(state)
+        if isinstance(outcome, FileSynced) and known_size is not None:
+            self._file.mark_stop(marker_dir, state.log.last.term, known_size)
+        return outcome
 
     def _write_turn(self, write: WriteTurn) -> TurnDone:
         try:

@@ -139,7 +139,7 @@ class Node:
         self._closed = True
         if self._timer is not None:
             self._timer.cancel()
-        outcome = await self._loop.run_in_executor(None, self.executor.sync_file, 0)
+        outcome = await self._loop.run_in_executor(None, self.executor.finish_file, self._config.marker_dir)
         if isinstance(outcome, FileFailed):
             self.events.add("file_error", error=outcome.error, retry_us=0)
         self.events.add("stop", reason=reason)

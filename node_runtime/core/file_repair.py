@@ -116,15 +116,32 @@ def _on_scrubbed(core: CoreState, compared: Compared) -> None:
 
 def _log_repair(core: CoreState, compared: Compared) -> None:
     """Log and count a comparison that has changed the file. It was damaged, unless only new rounds had to be added."""
-    known_round = max(core.file.known_round, core.last_in_file)
-    if not core.has_copy and not core.seen_written:
-        known_round = core.log.decided  # all nodes were stopped, and their journals do not tell how far they had written
     end = core.log.round(compared.index).end
-    if core.log.find_offset(compared.first_changed) < known_round:
+    if _was_written(core, compared.first_changed):
         damage.record_repair(core, Damage(FILE, compared.first_changed, end))
     else:
         core.counters["repairs"] += 1
     core.trace("repair", start=core.log.round(compared.after).end, end=end, changed=compared.changed)
+
+
+def _was_written(core: CoreState, offset: int) -> bool:
+    """Return whether the file has had the decided byte at `offset` before."""
+    known_round = max(core.file.known_round, core.last_in_file)
+    if core.log.find_offset(offset) < known_round:
+        return True
+    if core.has_copy or core.seen_written:
+        return False
+    # All nodes were down, and their journals do not tell how far they had written. If they left no mark, assume the worst.
+    return core.size_at_stop is None or offset < core.size_at_stop
+
+
+def find_known_size(core: CoreState) -> int | None:
+    """Return a size that the shared file is known to have reached. None for a copy, or if a cut may not have been found yet."""
+    is_checked = core.seen_written or core.file.state is FileState.GOOD or core.size_at_stop is not None
+    if core.has_copy or not is_checked:
+        return None
+    written = min(core.last_in_file, core.log.decided)
+    return core.log.round(written).end if core.log.is_in_memory(written) else 0  # the journal may have failed
 
 
 def on_file_error(core: CoreState, error: str) -> None:

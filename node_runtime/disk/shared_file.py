@@ -12,10 +12,11 @@ import hashlib
 import re
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from typing import NamedTuple
 
 from node_runtime.disk.kept import is_lost_by_writing, keep_bytes
+from node_runtime.disk.stop_mark import StopMark, write_stop_mark
 from node_runtime.disk.storage import Storage, create_durably, disk_error, disk_errors, make_dir, open_file, write_all
 from node_runtime.errors import LOST_JOURNAL_HINT, DiskError, FileDiskError, NewerFormatError, SharedFileError
 from node_runtime.protocol.block_parser import BLOCK_START, BODY_START, ROUND_END
@@ -273,6 +274,13 @@ class SharedFile:
                 replaced = handle != self._handle
             if replaced:
                 self._storage.close(handle)
+
+    def mark_stop(self, marker_dir: str, term: int, known_size: int) -> None:
+        """Record the size of the file, or `known_size` if it has just been cut. `term` is that of the last round."""
+        with suppress(OSError):  # the node has to stop anyway, and without a mark its next start reports more, never less
+            info = self._storage.stat(self.path)
+            if info is not None:
+                write_stop_mark(self._storage, marker_dir, StopMark(term, max(info.size, known_size)))
 
     def close(self) -> None:
         """Close the file."""

@@ -188,6 +188,11 @@ class SimNode:
             self.world.network.link_down(self.id)
             self.world.trace(self.id, {"event": "killed"})
 
+    def stop(self) -> None:
+        """End the process as SIGTERM does."""
+        self.executor.finish_file(self.config().marker_dir)
+        self.kill()
+
     def crash(self) -> None:
         """Simulate a power loss on this machine."""
         self.kill()
