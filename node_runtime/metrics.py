@@ -42,6 +42,7 @@ def render_metrics(core: CoreState, stats: NodeStats) -> str:
     peer_lag = {}
     if isinstance(role, Leader):
         peer_lag = {peer: core.log.last.index - progress.match_index for peer, progress in role.peers.items()}
+    connected = {peer: stats.connected.get(peer, False) for peer in core.peers}  # a removed node keeps its link
     free = {disk: platform.free_space(path) for disk, path in stats.disks.items()}
     refused_clients = {reason: count for (port, reason), count in stats.refused.items() if port == "client"}
     refused_peers = sum([count for (port, _), count in stats.refused.items() if port != "client"])
@@ -65,7 +66,7 @@ def render_metrics(core: CoreState, stats: NodeStats) -> str:
             "refused_clients", "Connections and requests refused on the client port.", "reason", refused_clients, "counter"
         ),
         _scalar("refused_peers", "Connections and frames refused on the peer port.", refused_peers, "counter"),
-        _labeled("peer_connected", "Whether the node is connected to another one.", "peer", stats.connected),
+        _labeled("peer_connected", "Whether the node is connected to another one.", "peer", connected),
         _labeled("peer_lag_rounds", "Rounds that a peer is missing. Only the leader reports this.", "peer", peer_lag),
         _scalar("uptime_seconds", "Time since the start of the node.", stats.uptime / _SECOND),
     )

@@ -133,3 +133,10 @@ def test_in_the_older_format_each_family_is_named_like_its_samples():
 def test_promtool_accepts_the_metrics_and_the_alerts():
     subprocess.run(["promtool", "check", "metrics"], input=plain_metrics(), text=True, check=True)
     subprocess.run(["promtool", "check", "rules", ROOT / "examples/monitoring/alerts.yml"], check=True)
+
+
+def test_only_members_are_listed_as_peers_although_a_removed_node_keeps_its_link():
+    facts = NodeStats("c", True, 1, 1, 0, {}, {1: True, 2: False, 3: False}, {})
+    lines = render_metrics(Group(3).elect(0).state, facts).splitlines()
+    samples = [line for line in lines if line.startswith("votesync_peer_connected")]
+    assert samples == ['votesync_peer_connected{peer="1"} 1', 'votesync_peer_connected{peer="2"} 0']
