@@ -179,15 +179,22 @@ class Client(AsyncDriver):
 
     async def close(self) -> int:
         """Close the client, and return how many messages have an unknown outcome. Their waiters get OutcomeUnknownError."""
-        reason = "the client was closed before the acknowledgement; the message may still be written"
         try:
-            self._give_up(OutcomeUnknownError(reason))
-            unknown = self._session.record_unknown(monotonic())
-            if self._history is not None:
-                self._history.flush()
-            return unknown
+            return self._end_session()
         finally:
             await self._stop_and_wait()
+
+    def stop(self) -> int:
+        """Close the client without waiting until its tasks have ended. Return how many messages have an unknown outcome."""
+        self._stop()
+        return self._end_session()
+
+    def _end_session(self) -> int:
+        self._give_up(OutcomeUnknownError("the client was closed before the acknowledgement; the message may still be written"))
+        unknown = self._session.record_unknown(monotonic())
+        if self._history is not None:
+            self._history.flush()
+        return unknown
 
     async def append(self, text: str, stamp: int | None = None, timeout: float | None = None) -> Ack:
         """Send one message, and wait until it is in the file.
@@ -246,6 +253,22 @@ class Client(AsyncDriver):
             self._futures[message] = future
         self._pump_soon()
         return self.last_seq
+
+    def withdraw(self, future: asyncio.Future[Ack]) -> bool:
+        """Withdraw the message that was posted with `future`, and renumber later ones. Return False if a node may have it."""
+        messages = [message for message, known in self._futures.items() if known is future]
+        if not self._session.withdraw(messages):
+            return False
+        del self._futures[messages[0]]
+        self._wake_waiters()
+        return True
+
+    def seq_of(self, future: asyncio.Future[Ack]) -> int | None:
+        """Return the number of the message that was posted with `future`; None once it is answered or withdrawn."""
+        for seq, message in enumerate(self._session.pending, self._session.acked_seq + 1):
+            if self._futures.get(message) is future and not message.is_refused:
+                return seq
+        return None
 
     async def drain(self) -> None:
         """Wait until every message is acknowledged.

@@ -44,19 +44,23 @@ CLIENT = (
     "ReadDenied",
 )
 # Members that the library's own parts call on each other. They have no underscore, but no page has ever named them.
-UNDOCUMENTED = {"AsyncLog": {"writer", "locator"}, "Client": {"is_connected", "seq_of", "stop", "withdraw"}}
+UNDOCUMENTED = {"AsyncLog": {"writer", "locator"}, "Client": {"is_connected"}}
 OURS = ("votesync.", "votesync_cli.", "node_runtime.")
 
 
 @functools.cache  # `getsource` parses the whole module
-def members(owner):
-    """The public names of a class: its own and inherited ones, fields, and what its `__init__` sets."""
+def list_attributes(owner):
+    """The names of a class without an underscore: its own and inherited ones, fields, and what its `__init__` sets."""
     names = set()
     for base in (base for base in owner.__mro__ if base.__module__.startswith(OURS)):
         names |= {*vars(base), *vars(base).get("__annotations__", ())}
         names |= {*re.findall(r"self\.(\w+)(?::[^=\n]+)? = ", inspect.getsource(base))}
-    names -= UNDOCUMENTED.get(owner.__name__, set())
     return sorted(name for name in names if not name.startswith("_") or re.fullmatch(r"__a?(enter|exit|iter)__", name))
+
+
+def members(owner):
+    """The attributes of a class that the manual lists."""
+    return [name for name in list_attributes(owner) if name not in UNDOCUMENTED.get(owner.__name__, ())]
 
 
 def parameters(value):
