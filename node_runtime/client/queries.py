@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import json
 from typing import Any
 
 from node_runtime.client.failover import CONNECT_TIMEOUT_S, HelloReply, Link
 from node_runtime.client.session import Message, Session
+from node_runtime.protocol.client_lines import status_request
 
 
 class Query(Session):
@@ -27,7 +27,7 @@ class IdentityQuery(Query):
         super().__init__("")
 
     def connected(self, link: Link, now: float) -> bytes:
-        return json.dumps({"op": "status", "token": self._token}).encode() + b"\n"
+        return status_request(self._token)
 
     def receive(self, link: Link, reply: dict[str, Any], now: float) -> list[Message]:
         self.answer = self.cluster_id is not None and reply.get("cluster_id") == self.cluster_id

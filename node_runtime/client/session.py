@@ -24,7 +24,7 @@ from typing import Any, NamedTuple, Protocol
 
 from node_runtime.client.failover import Failover, HelloReply, Link
 from node_runtime.errors import ClientProtocolError, NodeError
-from node_runtime.protocol.client_lines import append_requests, hello_request
+from node_runtime.protocol.client_lines import append_requests, hello_request, status_request
 from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import MAX_SESSION, NodeId
 
@@ -33,9 +33,9 @@ UNIDENTIFIED_NODE = "the node there does not tell the cluster's identity, so it 
 _MAX_BATCH = 200  # messages per call of `outgoing`: the node works on these while the client encodes the next ones
 
 
-def names_cluster(hello_reply: dict[str, Any], cluster: str | None) -> bool:
+def names_cluster(reply: dict[str, Any], cluster: str | None) -> bool:
     """Return whether a node says that it is of the cluster with this name. One that Compose has created has no identity."""
-    return cluster is not None and hello_reply.get("cluster") == cluster
+    return cluster is not None and reply.get("cluster") == cluster
 
 
 class Message:
@@ -147,6 +147,7 @@ class Session:
         self._is_name_shared = False  # the session is renamed as soon as the outcome of all sent messages is known
         self._displaced: list[Message] = []  # another writer got their numbers; they are sent again after the renaming
         self._token: str | None = None
+        self._unidentified: set[Address] = set()  # their `hello` named no cluster; up to 0.9.0, only `status` does
 
     @property
     def is_ready(self) -> bool:
@@ -254,7 +255,9 @@ class Session:
         claims_name = self._writer is not None and not self._is_name_shared
         writer = str(self._writer) if claims_name else None
         options = {"match_time": self._match_time or None, "offsets": self._needs_offsets or None}
-        return hello_request(self.name, self.cluster, self._token, cluster_id=self.cluster_id, writer=writer, **options)
+        hello = hello_request(self.name, self.cluster, self._token, cluster_id=self.cluster_id, writer=writer, **options)
+        link.awaits_status = self.nodes_tell_id and link.address in self._unidentified
+        return status_request(self._token) + hello if link.awaits_status else hello
 
     def drop(self, link: Link, now: float) -> None:
         """Drop a link because its connection has failed or its node cannot serve the session."""
@@ -291,7 +294,10 @@ class Session:
         seq = reply.get("seq")
         if is_ok is True and link.is_ready and type(seq) is int and reply.get("session") == self.name:
             return self._acknowledge(link, seq, reply, now)
-        if is_ok is True and link.hello_reply is None and type(reply.get("last_seq")) is int:
+        if link.awaits_status:
+            link.awaits_status = False
+            link.has_named_cluster = names_cluster(reply, self.cluster)
+        elif is_ok is True and link.hello_reply is None and type(reply.get("last_seq")) is int:
             self._receive_hello(link, reply, now)
         elif is_ok is True and link.is_ready and "leader" in reply:
             self.failover.note_leader(self._read_leader(reply), now)
@@ -318,7 +324,8 @@ class Session:
             self.nodes_tell_id = True
             if type(reply.get("cluster")) is str:
                 self.cluster = self.cluster or reply["cluster"]
-        elif self.nodes_tell_id and not self.has_tls and not names_cluster(reply, self.cluster):
+        elif self.nodes_tell_id and not self.has_tls and not (link.has_named_cluster or names_cluster(reply, self.cluster)):
+            self._unidentified.add(link.address)
             self.last_rejection = ("wrong_cluster", f"{link.address}: {UNIDENTIFIED_NODE}")
             self.drop(link, now)
             return

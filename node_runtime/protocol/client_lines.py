@@ -255,6 +255,11 @@ def _encode_line(fields: dict[str, object]) -> str:
 # --- requests, as the client writes them ---
 
 
+def status_request(token: str | None) -> bytes:
+    """Return the line that asks a node for its status."""
+    return json.dumps({"op": "status", "token": token}).encode() + b"\n"
+
+
 def hello_request(session: str, cluster: str | None = None, token: str | None = None, **options: object) -> bytes:
     """Return the request for the highest decided sequence number of a session.
 
