@@ -42,6 +42,8 @@ class SendJob:
     Without `first`, the writer chooses the numbers, and leaves a name that another writer uses. With it, that is the number of
     the first line, and a second run with the same lines writes none of them twice; with `match_time`, their times have to be
     the same too. `timeout` is how many seconds may pass without an acknowledgement.
+
+    A session that `is_recorded` has a history across its runs, like a named session of the library.
     """
 
     session: str
@@ -51,6 +53,7 @@ class SendJob:
     match_time: bool = False
     window: int = WINDOW
     timeout_hint: str = "is a majority of the nodes running? If it is gone for good, see `votesync recover`"
+    is_recorded: bool = False
 
 
 def new_session_name() -> str:
@@ -89,7 +92,7 @@ class _SendSettings(LogSettings):
 
     def __init__(self, job: SendJob, locator: Locator) -> None:
         is_own = job.session.startswith(SEND_SESSION_PREFIX) and (job.is_new or job.first is not None)
-        super().__init__(locator, None, keeps_history=is_own)
+        super().__init__(locator, job.session if job.is_recorded else None, keeps_history=is_own or job.is_recorded)
         self.history_limit = math.inf  # a long history drops its older half instead
         self._job = job
         self.earlier_run = self._read_earlier_run()
@@ -105,6 +108,9 @@ class _SendSettings(LogSettings):
         return 0
 
     def prune_histories(self, directory: Path) -> None:
+        if self._job.is_recorded:
+            super().prune_histories(directory)
+            return
         # Listing thousands of histories would slow down every call. Names are random, so one in 256 short ones does it.
         name = self._job.session
         if name.endswith("00") or (directory / f"{name}.jsonl").stat().st_size > _LONG_HISTORY:

@@ -96,7 +96,9 @@ class MessageSender:
         return rows
 
     def _send_to_project(self, message: PageMessage, session: str) -> Replies:
-        job = SendJob(session or SEND_SESSION_PREFIX + message.id, timeout=TIMEOUT, is_new=not session)
+        job = SendJob(
+            session or SEND_SESSION_PREFIX + message.id, timeout=TIMEOUT, is_new=not session, is_recorded=bool(session)
+        )
         node = None if message.node is None else str(message.node)
         with (
             open_project(self._global_options) as (engine, project),
