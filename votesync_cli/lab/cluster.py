@@ -41,6 +41,7 @@ from votesync_cli.evidence.runs.locate import find_evidence_source
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.lab.cluster_settings import ClusterSettings
 from votesync_cli.lab.load import Load
+from votesync_cli.lab.unused_source import warn_of_unused_source
 from votesync_cli.operations.faults import heal_faults, start_fault
 from votesync_cli.operations.inspection import list_services, query_cluster
 from votesync_cli.operations.remove import remove_project
@@ -134,6 +135,8 @@ class Cluster:
         TypeError: A keyword is unknown. The values of the settings are checked when the cluster starts.
     """
 
+    _warns_of_unused_source = True
+
     def __init__(
         self,
         nodes: int = 5,
@@ -188,12 +191,16 @@ class Cluster:
             self._prepare_directory()
             self._guard = self._guard or self._start_guard()
             with _OperationScope(self._global_options) as options:
-                return summarize_start(start_cluster(options, self._options, wait=wait))
+                started = start_cluster(options, self._options, wait=wait)
+                summary = summarize_start(started)
         except BaseException:
             if is_new:  # `start_cluster` has rolled its changes back
                 self._remove_temporary_directory()
                 self._release_guard()
             raise
+        if self._warns_of_unused_source:
+            warn_of_unused_source(started.project)
+        return summary
 
     def close(self, *, keep: bool | None = None) -> None:
         """Stop all loads, and remove the cluster. The end of the `with` block calls this method.

@@ -13,6 +13,7 @@ reason it uses nothing that old versions of pytest lack.
 
 from __future__ import annotations
 
+import sys
 import tempfile
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -31,6 +32,8 @@ LAST_ROUNDS = 10
 # Attributes of a test item. pytest has a stash for that, but only since version 7.
 _CLUSTER = "_votesync_cluster"
 _FAILED = "_votesync_failed"
+_VERIFIED = "_votesync_verified"
+_WARNINGS = "votesync_warnings"  # an attribute of a report, since those also arrive from the workers of xdist
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -72,11 +75,24 @@ def votesync(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Cluster
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Iterator[None]:
-    """After a test that passes: fail it if the shared file breaks a rule."""
-    outcome: Any = yield
-    cluster = getattr(pyfuncitem, _CLUSTER, None)
-    if cluster is None or outcome.excinfo is not None or not _marker_options(pyfuncitem).get("verify", True):
+    """After a test function that passes: fail it if the shared file breaks a rule."""
+    _verify_once(pyfuncitem, (yield))
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
+    """Do the same after any other kind of test, such as a method of a `unittest.TestCase` or a doctest."""
+    _verify_once(item, (yield))
+
+
+def _verify_once(item: pytest.Item, outcome: Any) -> None:
+    """Verify the cluster of a test that has passed, unless that was done already."""
+    cluster = getattr(item, _CLUSTER, None)
+    if cluster is None or hasattr(item, _VERIFIED) or not _marker_options(item).get("verify", True):
         return
+    if outcome.excinfo is not None or getattr(item, "_excinfo", None):  # a `TestCase` stores its failure instead of raising it
+        return
+    setattr(item, _VERIFIED, True)
     from votesync_cli.errors import Inconclusive, VotesyncError
 
     try:
@@ -89,7 +105,7 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Iterator[None]:
     if report.failed:
         _fail(outcome, pytest.fail.Exception(report.sentence, pytrace=False))
     else:
-        pyfuncitem.add_report_section("call", "votesync verify", report.sentence)
+        item.add_report_section("call", "votesync verify", report.sentence)
 
 
 def _fail(outcome: Any, error: BaseException) -> None:
@@ -108,6 +124,17 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
     if report.failed and report.when == "call" and cluster is not None:
         setattr(item, _FAILED, True)
         report.sections += _failure_sections(cluster)
+    unused_source = sys.modules.get("votesync_cli.lab.unused_source")
+    if unused_source is not None and unused_source.printed_warnings:
+        setattr(report, _WARNINGS, list(unused_source.printed_warnings))
+
+
+def pytest_terminal_summary(terminalreporter: Any) -> None:
+    """Repeat the warning that clusters ran the installed node instead of the project's edited one."""
+    reports = [report for group in terminalreporter.stats.values() for report in group]
+    warnings = {warning for report in reports for warning in getattr(report, _WARNINGS, ())}
+    for warning in sorted(warnings):
+        terminalreporter.write_line(warning, yellow=True)
 
 
 def _failure_sections(cluster: Cluster) -> Iterator[tuple[str, str]]:

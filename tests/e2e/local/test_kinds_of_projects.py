@@ -105,7 +105,9 @@ print(node_runtime.__version__, node_runtime.__file__)
 def test_a_script_in_a_standalone_project_gets_votesync_and_its_own_node_runtime(tmp_path, release, order):
     directory = unpack(f"{release}/standalone", tmp_path)
     (directory / "script.py").write_text(SCRIPT, "utf-8")
-    version, file = python("script.py", order, cwd=directory).stdout.split()
+    done = python("script.py", order, cwd=directory)
+    assert "Cluster runs the installed node" in done.stderr
+    version, file = done.stdout.split()
     assert version == {"5b816d0": "0.7.0", "adc70a9": "0.9.0"}[release]
     assert file == str(directory / "node_runtime" / "__init__.py")
 

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.local.cluster import processes_of
+from tests.support.cli import ROOT, votesync
 from tests.support.rules import PASSES_ALL
 
 EXAMPLE = Path(__file__).resolve().parents[3] / "examples" / "test_client.py"
@@ -86,3 +87,46 @@ def test_a_failure_tells_what_happened_to_the_cluster(tmp_path):
     assert "cluster.py" not in report, "the frames of votesync tell nobody anything"
     kept = {path.resolve() for path in tmp_path.glob("runs/*/votesync-*/.votesync/runs/latest/votes")}
     assert len(kept) == 2, "the evidence of the failures, and of nothing else"
+
+
+TEST_CASE = """
+import unittest
+import pytest
+
+@pytest.mark.votesync(nodes=1)
+class Payments(unittest.TestCase):
+    @pytest.fixture(autouse=True)
+    def use_cluster(self, votesync):
+        self.cluster = votesync
+
+    def test_intact(self):
+        self.cluster.send("hello")
+
+    def test_changed(self):
+        self.cluster.send("hello")
+        with self.cluster.output.open("r+b") as file:
+            file.seek(file.read().index(b"hello"))
+            file.write(b"hullo")
+"""
+
+
+def test_the_methods_of_a_test_case_are_verified(tmp_path):
+    file = tmp_path / "test_case.py"
+    file.write_text(TEST_CASE)
+    report = run(file, tmp_path, "-rfP").stdout
+    assert "1 failed, 1 passed" in report, report
+    assert "no-loss: message 1 of session send-" in report
+    assert report.count(PASSES_ALL) == 1
+
+
+def test_an_edited_node_is_tested_by_the_recipe_of_the_guide_and_otherwise_named_as_untested(tmp_path):
+    votesync(tmp_path, "generate", "--standalone")
+    blocks = tmp_path / "node_runtime/protocol/blocks.py"
+    blocks.write_bytes(blocks.read_bytes().replace(b"Container {node} ", b"Container 0 "))
+    recipe = (ROOT / "docs/guides/pytest.md").read_text("utf-8").rpartition("```python\n")[2].partition("```")[0]
+    file = tmp_path / "test_edit.py"
+    file.write_text(recipe + "def test_installed():\n    with Cluster(1): pass\n")
+    report = run(file, tmp_path).stdout
+    assert "1 failed, 1 passed" in report, report
+    assert "violates" in report
+    assert report.count(f"Cluster runs the installed node, not {tmp_path / 'node_runtime'}.") == 1
