@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from itertools import groupby
 
@@ -23,6 +23,9 @@ _UNCAUGHT = re.compile(
     "Exception (?:in thread|in callback|occurred during|happened during)"
     "|was never retrieved|Unhandled exception|panic(?::|ked at)"
 )
+# What Python prints before an error that does not end the program. While it exits, these may follow the error that did.
+_NOT_FATAL = re.compile("^Exception (?:ignored|in callback)|was never retrieved|^Unhandled exception in")
+_CHAINED = ("During handling of the above exception", "The above exception was the direct cause")
 _GROUP_MARGIN = re.compile(r"^ +\| ")  # in front of the errors in a Python exception group, as from `asyncio.TaskGroup`
 TRACEBACK = "Traceback (most recent call last):"
 _LIBRARY_FRAME = re.compile(r"/lib(?:64)?/python|\\Lib\\|-packages/|<frozen |node:|node_modules/|at (?:java|jdk|sun)\.")
@@ -56,7 +59,7 @@ class PrintedError:
 
 
 def find_error(lines: Sequence[str], *, has_exited: bool) -> PrintedError | None:
-    """Return the most relevant error: the last one of a node that exited, or else the first unusual uncaught one.
+    """Return the most relevant error: the one that has ended the program, or else the first unusual uncaught one.
 
     An error that a running node has handled is returned only if it is among its last lines.
     """
@@ -68,11 +71,28 @@ def find_error(lines: Sequence[str], *, has_exited: bool) -> PrintedError | None
             errors[index] = PrintedError(match["error"], _list_lines_around(lines, index), is_uncaught)
             is_uncaught = False
     if errors and has_exited:
-        return errors[max(errors)]
+        return errors[_find_fatal_error(lines, errors)]
     uncaught = [error for error in errors.values() if error.is_uncaught]
     unusual = [error for error in uncaught if error.is_unusual]
     recent = [error for index, error in errors.items() if index >= len(lines) - LAST_LINES]
     return next(iter(unusual or recent or uncaught), None)
+
+
+def _find_fatal_error(lines: Sequence[str], errors: Collection[int]) -> int:
+    """Return the last of the line indices in `errors` whose error can have ended the program, or else the very last."""
+    fatal = max(errors)
+    can_be_fatal = True
+    could_be_fatal = True  # the previous error
+    for index, line in enumerate(lines):
+        if _NOT_FATAL.search(line):
+            can_be_fatal = could_be_fatal = False
+        elif line.startswith(_CHAINED):
+            can_be_fatal = could_be_fatal
+        elif index in errors:
+            fatal = index if can_be_fatal else fatal
+            could_be_fatal = can_be_fatal
+            can_be_fatal = True
+    return fatal
 
 
 def _list_lines_around(lines: Sequence[str], index: int) -> tuple[str, ...]:

@@ -91,5 +91,5 @@ def _add_stall(result: CommandResult, engine: Engine, project: ComposeProject) -
     """Add the messages that have no answer, and the nodes that have ended, to the output of `who`."""
     run_evidence = RunEvidence.from_project(project, engine)
     histories = read_histories(files_in(run_evidence.history, "*.jsonl"))
-    notes = list(describe_stall(run_evidence, find_unanswered(histories, run_evidence.observed_at)))
+    notes = describe_stall(run_evidence, find_unanswered(histories, run_evidence.observed_at))
     return replace(result, page=[*result.page, *notes], rows=[{**row, "notes": notes} for row in result.rows])

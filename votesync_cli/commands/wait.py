@@ -21,12 +21,13 @@ from votesync_cli.cluster.engines.polling import POLL_INTERVAL, poll_for, query_
 from votesync_cli.cluster.project.services import DECLARE_CLIENT_HINT, ComposeProject, Service, describe_other_services
 from votesync_cli.commands.options import parse_timeout
 from votesync_cli.errors import Inconclusive, TimedOut
+from votesync_cli.evidence.runs.watching import RunWatch
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations.stopped_nodes import SIGNAL_EXIT_CODES, StoppedNodes
 from votesync_cli.progress import print_progress
 from votesync_cli.result import CommandResult, plural
 
 REQUEST_TIMEOUT = 30.0  # seconds for starting a Python process next to a client
+_SIGNAL_OUTCOMES = {137: "was killed", 143: "was stopped"}  # by exit code
 
 TimeoutOption = Annotated[
     float | None,
@@ -38,7 +39,7 @@ def wait(global_options: GlobalOptions, timeout: TimeoutOption = None) -> Comman
     """Wait until all clients have finished. The exit code is 1 if any of them failed.
 
     Clients send one message a second by default, so that you can watch them. `wait` lets them send the rest at full speed,
-    unless you chose a rate with `up --rate`. It names each node that has ended meanwhile.
+    unless you chose a rate with `up --rate`. It names the nodes and clients that fail, and messages without an answer.
 
     Examples:
       votesync wait --timeout 60 && votesync verify
@@ -89,18 +90,22 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> l
     waiting = -1  # the number of running clients that was last reported
     reported: set[str] = set()
     has_looked_again = False
-    stopped_nodes = StoppedNodes(engine, project)
+    watch = RunWatch(engine, project)
     slow = {client.name for client in project.own_clients if has_default_rate(client.environment)}
     # Each poll inspects every service. Longer pauses in a large cluster leave the processors to its nodes.
     interval = POLL_INTERVAL * max(1, len(project.services) / 10)
     for _ in poll_for(deadline - time.monotonic(), interval):
-        seen = {service.service: service for service in engine.observe(project)}
+        observed = engine.observe(project)
+        seen = {service.service: service for service in observed}
         missing = [client.name for client in project.clients if client.name not in seen]
         if missing:
             raise no_such_service_error(project, missing[0])
         clients = [seen[client.name] for client in project.clients]
         running = [client for client in clients if client.state not in EXITED_STATES]
-        if not running and (has_looked_again or all(client.exit_code is not None for client in clients)):
+        is_over = not running and (has_looked_again or all(client.exit_code is not None for client in clients))
+        for statement in watch.take_news(observed, time.time(), is_last=is_over):
+            print_progress(str(statement))
+        if is_over:
             return clients
         has_looked_again = not running  # the exit code of a process is known a moment after its end
         if len(running) != waiting:
@@ -110,11 +115,12 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> l
         slow.difference_update(ready)
         request_full_speed(engine, project, ready)
         idle_reasons = set(filter(None, map(not_working_reason, running)))
-        idle_reasons.update(stopped_nodes.describe(list(seen.values())) if running else ())
         for reason in sorted(idle_reasons - reported):
             print_progress(reason)
         reported = idle_reasons
-    raise _timeout_error(project, running, sorted(idle_reasons))
+    for statement in watch.take_news(observed, time.time(), is_last=True):
+        print_progress(str(statement))
+    raise _timeout_error(project, running, [*sorted(idle_reasons), *watch.summarize(observed, time.time())])
 
 
 def _is_reachable(client: ServiceState) -> bool:
@@ -126,7 +132,7 @@ def _timeout_error(project: ComposeProject, running: Sequence[ServiceState], rea
     if len(running) > 4:
         names += " …"
     command = format_command("status" if project.node_kind.answers_status else "tail --no-follow")
-    return TimedOut(" ".join([f"Timed out waiting for {names}.", *reasons]), f"See {command}, or wait longer with --timeout.")
+    return TimedOut("\n".join([f"Timed out waiting for {names}.", *reasons]), f"See {command}, or wait longer with --timeout.")
 
 
 def request_full_speed(engine: Engine, project: ComposeProject, names: Sequence[str]) -> None:
@@ -161,7 +167,7 @@ def client_summary(clients: Sequence[ServiceState], last_output: Mapping[str, st
 
 def _describe_failure(client: ServiceState, last_line: str) -> str:
     """Describe how a client failed and how far it got. Its last line is an event, or the error that stopped it."""
-    outcome = SIGNAL_EXIT_CODES.get(client.exit_code or 0, f"failed with exit code {client.exit_code}")
+    outcome = _SIGNAL_OUTCOMES.get(client.exit_code or 0, f"failed with exit code {client.exit_code}")
     try:
         progress = json.loads(last_line)
         counts = f"{progress['acked']} of {progress['of']} messages acknowledged, {progress['unknown']} unknown"

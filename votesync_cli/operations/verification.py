@@ -13,6 +13,7 @@ from votesync_cli.cluster.project.compose.sources import OVERRIDES
 from votesync_cli.cluster.project.node_source import find_source_edits
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.evidence.runs.checking import add_earlier_failures, check_with_own_votes, read_for_checker
+from votesync_cli.evidence.runs.earlier_starts import describe_earlier_violations
 from votesync_cli.evidence.runs.evidence import (
     ROUND_END_WAIT_SECONDS,
     EvidenceOverrides,
@@ -100,6 +101,7 @@ def _check_run(
     if report.failed:
         source_dir = subject.source_dir if isinstance(subject, ComposeProject) else None
         report = explain_failure(report, run_evidence.file, evidence, find_source_edits(source_dir), can_restore=can_restore)
+        report = replace(report, notes=(*describe_earlier_violations(report, run_evidence, evidence), *report.notes))
     if report.failed and not can_advise:
         report = replace(report, notes=(*report.notes, "For advice on a repair, repeat this in the project's directory."))
     return run_evidence, report

@@ -19,7 +19,7 @@ from votesync_cli.verify.history import Histories
 from votesync_cli.verify.promises import RULES
 from votesync_cli.verify.reader import BlockBatch, FileEnd, Malformed, read_blocks
 from votesync_cli.verify.rules_copies import check_copies
-from votesync_cli.verify.rules_file import FramingChecker, RoundOrderChecker, SessionOrderChecker
+from votesync_cli.verify.rules_file import RESTART_HINT, STOP_HINT, FramingChecker, RoundOrderChecker, SessionOrderChecker
 from votesync_cli.verify.rules_history import HistoryChecker
 from votesync_cli.verify.rules_journal import FileFacts, JournalChecker
 from votesync_cli.verify.rules_sections import check_sections, choose_result
@@ -45,6 +45,7 @@ class Evidence:
     # Other nodes than votesync's repair nothing, and their blocks may name the writer instead of the node that was asked.
     node_kind: NodeKind = BUILT_IN
     sections: PrintedSections | None = None  # what custom nodes have printed about their critical sections
+    unfinished_hint: str = ""  # why they would have left the last round unfinished, if that is known
 
 
 def check(
@@ -151,8 +152,8 @@ class _Checker:
         evidence = self._evidence
         results = [self._framing.finish(), self._order.finish()]
         recorded_size = evidence.recorded_size or 0
-        can_repair = evidence.node_kind.keeps_journals
-        results.append(self._framing.check_end(end, is_growing=is_growing, recorded_size=recorded_size, can_repair=can_repair))
+        hint = RESTART_HINT if evidence.node_kind.keeps_journals else evidence.unfinished_hint or STOP_HINT
+        results.append(self._framing.check_end(end, is_growing=is_growing, recorded_size=recorded_size, hint=hint))
         if histories := self._histories:
             results += histories.finish()
             if histories.reworded:

@@ -28,8 +28,8 @@ EXPECTED_FORM = """Each message is two lines, the first with a space at its end,
   Mensagem: client <session> time: <microseconds> - message: <text>
   ########################################################"""
 FREE_FORM = "line {line} lacks `client <session> time: <microseconds> - message: <text>`"
-_RESTART_HINT = "If the nodes were stopped while they wrote it, starting them completes the file."
-_STOP_HINT = "The nodes may have been stopped while they wrote it."
+RESTART_HINT = "If the nodes were stopped while they wrote it, starting them completes the file."
+STOP_HINT = "The nodes may have been stopped while they wrote it."
 
 
 class FramingChecker:
@@ -76,11 +76,11 @@ class FramingChecker:
             detail += f"; {plural(self.free_form_blocks, 'free-form message')}"
         return RuleResult("framing", detail, self.findings, Coverage(self.blocks, self.blocks, "block"), "at least one block")
 
-    def check_end(self, end: FileEnd, *, is_growing: bool, recorded_size: int = 0, can_repair: bool = True) -> RuleResult:
+    def check_end(self, end: FileEnd, *, is_growing: bool, recorded_size: int, hint: str) -> RuleResult:
         """Return the result of `complete`.
 
         An unfinished last round or line is a violation, unless the file is growing. So is a file that is shorter than recorded.
-        `can_repair` says that the nodes are known to complete the file when they start.
+        `hint` says why a round may be unfinished.
         """
         findings = Violations()
         if is_growing and (end.torn is not None or end.open_round_line):
@@ -88,7 +88,6 @@ class FramingChecker:
             needs = "a file that is no longer being written"
             return RuleResult("complete", "the last round is still being written", findings, coverage, needs)
         detail = "restarting the cluster may complete the file"
-        hint = _RESTART_HINT if can_repair else _STOP_HINT
         if end.size < recorded_size:
             findings.add(f"the file has {plural(end.size, 'byte')}, but had {recorded_size:,} when the run was recorded")
             detail = ""

@@ -214,7 +214,9 @@ class Report:
         advice: How to get the decided file back after a failure.
         last_round: The number that the nodes gave the last of the `rounds`; 0 if it is not known.
         unanswered: How many messages have no answer. They break no rule, but the run has not finished.
-        stall: Sentences about those messages, and about the nodes that have ended.
+        stall: Sentences about those messages, and about the nodes and clients that have failed.
+        last_lines: The printed lines that show why, each after the name of its service.
+        failed_clients: How many clients have exited with an error. That breaks no rule either.
     """
 
     file: str
@@ -233,6 +235,8 @@ class Report:
     last_round: int = 0
     unanswered: int = 0
     stall: tuple[str, ...] = ()
+    last_lines: tuple[tuple[str, str], ...] = ()
+    failed_clients: int = 0
 
     @property
     def failed(self) -> tuple[Verdict, ...]:
@@ -278,8 +282,9 @@ class Report:
     @property
     def page(self) -> tuple[PagePart, ...]:
         """The text output: the rules, what they mean or why they fail, the repairs, and the closing sentence."""
+        stall: tuple[PagePart, ...] = (*self.stall, Quote(self.last_lines)) if self.last_lines else self.stall
         if self.is_empty:
-            return (*self.stall, self.sentence)
+            return (*stall, self.sentence)
         rows = [_make_row(verdict) for verdict in self.verdicts]
         parts = (
             [*describe_failure(rows), *_describe_causes(self)] if self.failed else [*describe_success(rows, self.unanswered)]
@@ -287,7 +292,7 @@ class Report:
         parts.extend(_describe_repairs(self))
         if self.last_round > self.rounds and not self.failed:
             parts.append(f"The last round is number {self.last_round:,}: rounds without messages are not in the file.")
-        parts.extend((*self.notes, *self.stall))
+        parts.extend((*self.notes, *stall))
         if self.exit_code == 3:
             parts.append(STRICT_HINT)
         parts.append(self.sentence)
@@ -320,6 +325,7 @@ class Report:
         yield {
             "verdict": {0: "PASS", 1: "FAIL", 3: "INCONCLUSIVE"}[self.exit_code],
             **pick_attributes(self, "file", "size", "blocks", "rounds", "sessions", "unchecked_bytes", "unanswered"),
+            **({"failed_clients": self.failed_clients} if self.failed_clients else {}),
             "seconds": round(self.seconds, 3),
             "failed": [verdict.rule for verdict in self.failed],
             "not_checked": [verdict.rule for verdict in self.unchecked],

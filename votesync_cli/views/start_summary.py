@@ -53,11 +53,10 @@ def summarize_start(started: StartResult) -> Said:
     headline = (
         f"{project.name}: {project.describe_services()} on the {started.engine} engine, {_describe_readiness(started.nodes)}"
     )
+    edit_advice = _advise_on_edits(started)
     if not started.changes:
-        headline += " Everything is up to date."
-    lines = [headline]
-    if project.settings.get("node") and not started.changes:
-        lines.append(f"That does not cover the nodes' program. After an edit of it, run {format_command('restart all')}.")
+        headline += " Nothing was restarted." if edit_advice and started.engine == "local" else " Everything is up to date."
+    lines = [headline, *edit_advice]
     if project.insecure_warning:
         lines.append(project.insecure_warning)
     if started.changes and project.leaves_clients_to_compose:
@@ -68,6 +67,21 @@ def summarize_start(started: StartResult) -> Said:
     if started.is_new:
         lines += ["Next:", *_format_next_steps(project)]
     return Said("up", "\n".join(lines), facts)
+
+
+def _advise_on_edits(started: StartResult) -> list[str]:
+    """Return how to run an edit of the user's programs, if `up` has left one alone whose files it does not compare."""
+    project = started.project
+    restarted = {step.service for step in started.changes if step.kind != "unpause"}
+    if all(service.runs_votesync or service.name in restarted for service in project.services):
+        return []
+    if project.settings.get("node"):
+        return [f"Nodes that were running keep their old program. To run an edit of it: {format_command('restart all')}."]
+    if started.engine != "local":
+        return []
+    # The user's clients need not survive a restart of their nodes. `down` forgets the engine.
+    commands = f"{format_command('down')}, then {format_command('up --engine local')}"
+    return [f"Processes that were running keep their old code. To run an edit: {commands}."]
 
 
 def _format_next_steps(project: ComposeProject) -> list[str]:

@@ -115,8 +115,10 @@ def test_wait_names_a_node_that_has_crashed(student):
     student.write_node('print("KeyError: 7", flush=True); os._exit(3)')
     student.up("--clients", "1", "--no-wait")
     until(lambda: any(row["state"] == "exited" for row in student.rows("ps")), "a node has crashed")
-    sentence = r"Node \d \(cluster_sync_\d\) exited with code 3 after KeyError: 7\."
-    assert re.search(f"Timed out.*{sentence}", student.cli("wait", "--timeout", "0.1", code=None).stderr)
+    sentence = r"Nodes? \d.* printed KeyError: 7"
+    assert re.search(
+        f"(?s)Timed out.*ended with exit code 3.*{sentence}", student.cli("wait", "--timeout", "0.1", code=None).stderr
+    )
     with student.begin("wait") as waiting:
         try:
             assert any(re.search(sentence, line) for line in waiting.stderr)

@@ -13,6 +13,7 @@ from votesync_cli.advice import add_project_flags, format_command
 from votesync_cli.cluster.deploy.failures import (
     QUOTED_LINES,
     Failure,
+    excerpt_last_start,
     find_failures,
     format_quote,
     group_failures,
@@ -30,7 +31,6 @@ from votesync_cli.cluster.engines.polling import poll_for, query_in_parallel
 from votesync_cli.cluster.project.project_files import relative_to_cwd, write_chunks
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut, VotesyncError
-from votesync_cli.printed_errors import excerpt_output
 from votesync_cli.progress import print_progress
 
 _ENVIRONMENT_EXIT_CODE = EnvironmentFault.exit_code  # a node exits with this code too: a full disk, a port in use
@@ -83,7 +83,7 @@ def read_output(engine: Engine, project: ComposeProject, service: ServiceState) 
     else:
         try:
             logged = engine.logs(project, [name], follow=False, since=None)
-            lines = excerpt_output(each.line for each in logged if not 0 < each.ts < (service.started_at or 0))
+            lines = excerpt_last_start(logged, service)
         except VotesyncError:
             return ()
     return [line for line in lines if votelog.decode(line) is None] or lines  # events would bury the reason

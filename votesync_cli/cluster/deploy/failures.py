@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from itertools import groupby
 from math import inf
 from typing import NamedTuple
 
-from votesync_cli.cluster.engines.base import EXITED_STATES, ServiceState
-from votesync_cli.printed_errors import PrintedError, find_error
+from votesync_cli.cluster.engines.base import EXITED_STATES, LogLine, ServiceState
+from votesync_cli.printed_errors import PrintedError, excerpt_output, find_error
 
 SIGNAL_EXIT_CODES = {130: "interrupted", 137: "killed", 143: "stopped"}  # these say nothing about the program itself
 # A node closes its connections first, then prints its error, and then exits. So its clients may end that much before it does.
 EXIT_SECONDS = 3.0
 QUOTED_LINES = 10  # of a service that printed no error
-_CLOSING_LINES = 3  # quoted after an error that was not the end of the output
+_LATER_LINES = 3  # the same, if another service has failed before it
 
 
 class Failure(NamedTuple):
@@ -28,15 +29,13 @@ class Failure(NamedTuple):
         """The lines that show why it failed."""
         if self.error is None:
             return self.last_lines
-        if not has_crashed(self.service):
+        # The program may have handled its error, and ended for a reason that only its last words give.
+        last = self.last_lines[-1]
+        is_explained = last in self.error.lines or not any(map(str.isalnum, last))
+        has_later_error = (find_error(self.last_lines, has_exited=True) or self.error).message != self.error.message
+        if is_explained or has_later_error or not has_crashed(self.service):
             return self.error.lines
-        closing: list[str] = []
-        for line in self.last_lines[-_CLOSING_LINES:]:
-            if line in self.error.lines:
-                closing.clear()
-            elif any(map(str.isalnum, line)):
-                closing.append(line)
-        return (*self.error.lines, *closing)
+        return (*self.error.lines, "…", last)
 
 
 def has_ended(service: ServiceState) -> bool:
@@ -54,6 +53,14 @@ def has_crashed(service: ServiceState) -> bool:
     if service.state == "restarting":
         return has_ended(service)
     return service.oom_killed or service.exit_code not in (None, 0, *SIGNAL_EXIT_CODES)
+
+
+def excerpt_last_start(logged: Iterable[LogLine], service: ServiceState) -> Sequence[str]:
+    """Return an excerpt of what follows the last line that is known to be from an earlier start of the service."""
+    excerpt: Sequence[str] = ()
+    for is_earlier, lines in groupby(logged, lambda line: 0 < line.ts < (service.started_at or 0)):
+        excerpt = () if is_earlier else excerpt_output(line.line for line in lines)
+    return excerpt
 
 
 def find_failures(services: Iterable[ServiceState], read_output: Callable[[ServiceState], Sequence[str]]) -> list[Failure]:
@@ -105,7 +112,7 @@ def group_failures(failures: Iterable[Failure]) -> list[list[Failure]]:
 def quote_group(group: Sequence[Failure], *, is_first: bool) -> list[tuple[str, str]]:
     """Return the lines that show why a group has failed, each with its service. An error is quoted only once."""
     first, *others = group
-    lines = first.lines if is_first or first.error else first.lines[-_CLOSING_LINES:]
+    lines = first.lines if is_first or first.error else first.lines[-_LATER_LINES:]
     quoted = [(first.service.service, line) for line in lines]
     if first.error is None:
         quoted += [(other.service.service, line) for other in others for line in other.lines[-1:] if line not in lines]

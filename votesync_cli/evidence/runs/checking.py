@@ -12,6 +12,7 @@ from pathlib import Path
 
 import msgspec
 
+from votesync_cli.cluster.deploy.failures import has_crashed, has_ended
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL
 from votesync_cli.cluster.project.node_source import SourceEdits
 from votesync_cli.cluster.project.recovery import recovery_notes
@@ -21,7 +22,7 @@ from votesync_cli.evidence.runs.evidence import ROUND_END_WAIT_SECONDS, RunEvide
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.runs.logs import ClusterLogs
 from votesync_cli.evidence.runs.sections import read_printed_sections
-from votesync_cli.evidence.runs.stall import describe_stall
+from votesync_cli.evidence.runs.stall import describe_run
 from votesync_cli.evidence.runs.verdicts import Row, RunVerdict
 from votesync_cli.result import plural
 from votesync_cli.verify.check import Evidence, check, check_missing
@@ -62,7 +63,7 @@ def check_with_own_votes(
     try:
         report = _check_once(run_evidence, evidence, progress, [*observers, partial(drop_written, absent)])
     except Inconclusive as error:  # the nodes may hang before they have written anything
-        raise Inconclusive(" ".join((error.message, *describe_stall(run_evidence, unanswered))), error.hint) from error
+        raise Inconclusive("\n".join((error.message, *map(str, describe_run(run_evidence, unanswered)))), error.hint) from error
     if own_evidence := _drop_other_histories(run_evidence, evidence, report):
         own_report = _check_once(run_evidence, own_evidence, None, ())
         if _count_vote_violations(own_report) != _count_vote_violations(report):
@@ -70,7 +71,15 @@ def check_with_own_votes(
             evidence = own_evidence
     # A message that was written after its client had given up keeps nobody waiting.
     unanswered = [message for message in unanswered if not message.is_given_up or message.block in absent]
-    return replace(report, unanswered=len(unanswered), stall=tuple(describe_stall(run_evidence, unanswered))), evidence
+    statements = list(describe_run(run_evidence, unanswered))
+    report = replace(
+        report,
+        unanswered=len(unanswered),
+        stall=tuple(statement.sentence for statement in statements),
+        last_lines=tuple(line for statement in statements for line in statement.quote),
+        failed_clients=sum(each.role == "client" and has_crashed(each) for each in run_evidence.services),
+    )
+    return report, evidence
 
 
 def _check_once(
@@ -166,11 +175,22 @@ def read_for_checker(run_evidence: RunEvidence, *, keep_logs: bool = False) -> E
         run_evidence.copy_sizes,
         recorded_size=recorded.size if recorded and recorded.messages is not None else None,
         is_running=recorded is not None or (isinstance(run_evidence.logs, ClusterLogs) and run_evidence.logs.is_growing),
+        unfinished_hint=_explain_unfinished_round(run_evidence),
         is_original=run_evidence.is_original,
         is_project=run_evidence.is_live and not run_evidence.overrides.journals,
         node_kind=run_evidence.node_kind,
         sections=None if run_evidence.node_kind.logs_votes else read_printed_sections(run_evidence),
     )
+
+
+def _explain_unfinished_round(run_evidence: RunEvidence) -> str:
+    """Return why the user's nodes would leave the last round unfinished, if their states show that."""
+    nodes = [each for each in run_evidence.services if each.role == "node"]
+    if any(map(has_ended, nodes)):
+        return "A node has ended, perhaps within that round."
+    if isinstance(run_evidence.logs, ClusterLogs) and run_evidence.logs.is_growing:
+        return "The nodes are still running, and have not finished that round."
+    return ""
 
 
 def _read_votes(run_evidence: RunEvidence, notes: list[str], keep_logs: bool) -> VoteIndex:

@@ -9,15 +9,17 @@ from __future__ import annotations
 import contextlib
 import os
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import chain, takewhile
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli.advice import format_command_line, quote_word
-from votesync_cli.cluster.engines.base import Engine
+from votesync_cli.cluster.deploy.exits import read_output
+from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.engines.context import is_remote, open_engine
 from votesync_cli.cluster.engines.kept_logs import list_kept_logs
 from votesync_cli.cluster.project.node_kinds import LINKS_LOG, read_recorded_kind
@@ -33,8 +35,9 @@ from votesync_cli.evidence.runs.earlier_runs import (
     read_vote_logs,
 )
 from votesync_cli.evidence.runs.extent import file_size, files_in, measure_extent
-from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles, list_exit_codes, read_file_lines
+from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles, read_file_lines
 from votesync_cli.evidence.runs.lost_votes import explain_lost_votes
+from votesync_cli.evidence.runs.recorded_services import list_recorded_services, read_recorded_output
 from votesync_cli.evidence.runs.sharing import unshare_files
 from votesync_cli.evidence.runs.verdicts import RunVerdict, hash_checked_bytes, read_verdict, write_verdict
 from votesync_cli.evidence.votelog.clocks import Clocks
@@ -139,7 +142,8 @@ class RunEvidence:
     directory: Path | None = None  # of a recorded run
     is_live: bool = False
     observed_at: float | None = None  # when the evidence was found or recorded, in Unix seconds
-    exit_codes: Mapping[int, int | None] = field(default_factory=dict)  # of the nodes that had ended by then
+    services: Sequence[ServiceState] = ()  # as they were then
+    read_output: Callable[[ServiceState], Sequence[str]] = lambda _: ()  # the lines that may show why one of them failed
     is_original: bool = False  # the file is the one that all nodes write, and not a copy of it
     notes: list[str] = field(default_factory=list)  # where evidence comes from, and what was not recorded
     problems: list[str] = field(default_factory=list)  # what the engine could not deliver
@@ -191,8 +195,7 @@ class RunEvidence:
             copy_paths = {node: store.node_copy_path(directory, node) for node in run.copies}
             found.copies = {node: path if path.exists() else file for node, path in copy_paths.items()}
             found.copy_sizes = run.copies
-            found.observed_at = run.kept.timestamp() if run.kept else None
-            found.exit_codes = run.exit_codes
+            found._read_end_of_run(run)
             found.notes = [f"Not recorded: {what}." for what in run.missing]
         return found
 
@@ -233,7 +236,9 @@ class RunEvidence:
         except VotesyncError as error:
             self.problems.append(f"No vote logs: {error.message}")
         cluster_exists = cluster is not None and bool(cluster.nodes)
-        self.exit_codes = list_exit_codes(cluster.nodes if cluster else ())
+        if engine is not None and cluster is not None:
+            self.services = cluster.services
+            self.read_output = partial(read_output, engine, project)
         kept_logs = [] if cluster_exists else list_kept_logs(project)
         self.logs = LogFiles(kept_logs) if kept_logs or cluster is None else cluster
         self.earlier_runs = find_project_history(project, self.file, cluster_exists=cluster_exists)
@@ -246,10 +251,14 @@ class RunEvidence:
             self.lost_vote_notes = list(explain_lost_votes(project, cluster, self.earlier_runs))
 
     def _adopt_end_of_run(self, run: store.Run) -> None:
-        """Take the time and the exit codes from the run of a removed cluster, if no client has done anything since."""
+        """Take the time and the services from the run of a removed cluster, if no client has done anything since."""
         if run.kept and run.histories == {path.name: size for path, size in (self.history_sizes or {}).items()}:
-            self.observed_at = run.kept.timestamp()
-            self.exit_codes = run.exit_codes
+            self._read_end_of_run(run)
+
+    def _read_end_of_run(self, run: store.Run) -> None:
+        self.observed_at = run.kept.timestamp() if run.kept else None
+        self.services = list_recorded_services(run)
+        self.read_output = partial(read_recorded_output, run, self.node_kind)
 
     def name_earlier_runs(self, skipped: int = 0) -> str:
         """Return the names of the earlier runs but the `skipped` newest, for a sentence; of many, the first and the last."""

@@ -22,12 +22,11 @@ from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.project import project_files, recovery
 from votesync_cli.cluster.project.node_kinds import PRINTED_FILE
 from votesync_cli.cluster.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject
-from votesync_cli.cluster.project.spec import node_service_name
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.extent import measure_extent
-from votesync_cli.evidence.runs.logs import list_exit_codes
 from votesync_cli.evidence.runs.printed import read_printed_records
+from votesync_cli.evidence.runs.recorded_services import add_services, recorded_log_path
 from votesync_cli.evidence.runs.store import Run
 from votesync_cli.evidence.votelog.blocks import LineCounter
 
@@ -120,11 +119,10 @@ def gather_evidence(engine: Engine, project: ComposeProject, run: Run, stage: Pa
     if is_copied and project.has_copies:
         copies = _record_copies(project, stage, budget)
     return replace(
-        run,
+        add_services(run, services),
         nodes=max(run.nodes, node_count),  # the cluster may have grown since it was opened
         node_names=project.name_recorded_nodes() or run.node_names,
         node_kind=project.node_kind.name if project.nodes else run.node_kind,
-        exit_codes=list_exit_codes(services),
         histories={path.name: length for path, length in histories.items()},
         size=size,
         messages=count.counts[BLOCK_START] if is_copied else None,
@@ -253,13 +251,6 @@ def copy_logs(
             if reader.problem:
                 budget.truncated_logs.append(reader.service)
                 budget.missing.append(f"the log of {reader.service} after byte {reader.written:,}: {reader.problem}")
-
-
-def recorded_log_path(run: Path, service: ServiceState) -> Path:
-    """Return the path of a service's log in a run. That of a node is named after its id, whatever its service is called."""
-    if service.role == "node":
-        return run / store.VOTES / f"{node_service_name(service.id)}.log"
-    return run / store.CLIENTS / f"{service.service}.log"
 
 
 class _LogCopier(threading.Thread):

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path, PurePath
 
-from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, LogLine, ServiceState
+from votesync_cli.cluster.engines.base import Engine, LogLine
 from votesync_cli.cluster.engines.context import read_log_lines
 from votesync_cli.cluster.engines.kept_logs import read_log_file
 from votesync_cli.cluster.engines.log_files import lines_from_chunks, read_logs
@@ -37,11 +37,6 @@ def group_by_node(log_lines: Iterable[LogLine]) -> dict[int, list[str]]:
         if node is not None:
             by_node.setdefault(node, []).append(log_line.line)
     return by_node
-
-
-def list_exit_codes(services: Iterable[ServiceState]) -> dict[int, int | None]:
-    """Return the nodes that have ended, each with its exit code if that is known."""
-    return {each.id: each.exit_code for each in services if each.role == "node" and each.state in EXITED_STATES}
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +82,8 @@ class ClusterLogs:
     def __init__(self, engine: Engine, project: ComposeProject) -> None:
         self._engine = engine
         self._project = project
-        self.nodes = [service for service in engine.observe(project) if service.role == "node"]
+        self.services = engine.observe(project)
+        self.nodes = [service for service in self.services if service.role == "node"]
         self.is_growing = any(node.state == "running" for node in self.nodes)
         self._snapshot: list[bytes] | None = None
 

@@ -29,8 +29,8 @@ from votesync_cli.cluster.project.recovery import current_generation
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import CommandFailed
 from votesync_cli.evidence.runs import store
-from votesync_cli.evidence.runs.gather import CopyBudget, copy_logs, gather_evidence, recorded_log_path
-from votesync_cli.evidence.runs.logs import list_exit_codes
+from votesync_cli.evidence.runs.gather import CopyBudget, copy_logs, gather_evidence
+from votesync_cli.evidence.runs.recorded_services import add_services, recorded_log_path
 from votesync_cli.evidence.runs.results import size_notice
 from votesync_cli.evidence.runs.sharing import share_files
 from votesync_cli.progress import print_progress
@@ -222,7 +222,7 @@ def finish_run(engine: Engine, project: ComposeProject, observed: Sequence[Servi
         observed = observed or engine.observe(project)
         unrelated = [service.service for service in observed if service.has_other_files]
         run = record_run(engine, project, end=True)
-        return store.write_run(replace(run, cut_logs=(*run.cut_logs, *unrelated), exit_codes=list_exit_codes(observed)))
+        return store.write_run(replace(add_services(run, observed), cut_logs=(*run.cut_logs, *unrelated)))
     return None
 
 

@@ -1,42 +1,101 @@
-"""Says what keeps a run from being finished: the messages that have no answer, and the nodes that have ended."""
+"""Says how a run stands: whether its clients run or have finished, which messages have no answer, and what has failed.
+
+`verify`, `report` and `who` ask once, with `describe_run`. `tail` and `wait` get the same sentences from `watching`.
+"""
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cache
 from itertools import groupby
 from operator import attrgetter
+from pathlib import Path
+from typing import NamedTuple
 
-from votesync_cli.errors import VotesyncError
+from votesync_cli.cluster.deploy.failures import (
+    SIGNAL_EXIT_CODES,
+    Failure,
+    find_failures,
+    format_quote,
+    group_failures,
+    has_crashed,
+    has_ended,
+    has_finished,
+    name_services,
+    quote_group,
+)
+from votesync_cli.cluster.engines.base import ServiceState
+from votesync_cli.cluster.engines.node_status import not_working_reason
 from votesync_cli.evidence.runs.evidence import RunEvidence
-from votesync_cli.evidence.runs.logs import group_by_node
-from votesync_cli.evidence.votelog.node_output import NodeOutput
+from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.evidence.votelog.text import format_duration, format_nodes
-from votesync_cli.printed_errors import excerpt_output
 from votesync_cli.result import plural
 from votesync_cli.verify.findings import printable_text
 from votesync_cli.verify.unanswered import UnansweredMessage
 from votesync_cli.verify.wording import capitalize
 
 MAX_SESSIONS = 5  # further ones are only counted
-_FIRST_SIGNAL_CODE = 128  # a node with such an exit code was killed, so its errors are not the reason
+STALL_SECONDS = 5.0  # for which the file has to be unchanged before a run counts as stalled
+
+OutputReader = Callable[[ServiceState], Sequence[str]]
 
 
-def describe_stall(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessage]) -> Iterator[str]:
-    """Yield sentences on the `unanswered` messages, and on the nodes that have ended or printed an error. Raises: OSError."""
+class Statement(NamedTuple):
+    """A sentence about a run, and the printed lines that show it, each with its service."""
+
+    sentence: str
+    quote: Sequence[tuple[str, str]] = ()
+
+    def __str__(self) -> str:
+        return self.sentence + format_quote(self.quote)
+
+
+def describe_run(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessage]) -> Iterator[Statement]:
+    """Yield what keeps a run from being finished; nothing if it has finished without a failure. Raises: OSError."""
+    services = run_evidence.services
+    are_ours = run_evidence.node_kind.keeps_journals
+    read_output = cache(run_evidence.read_output)
+    yield from describe_unanswered(unanswered)
+    failures = []
+    if unanswered or any(has_ended(each) and not has_finished(each) for each in services):
+        failures = find_failures(services, read_output)
+    # To stop the clients is the usual way to end a load on votesync's nodes.
+    failures = [each for each in failures if not are_ours or each.service.role != "client" or has_crashed(each.service)]
+    yield from describe_failures(failures)
+    if are_ours or failures:
+        return
+    is_quiet = measure_quiet_seconds(run_evidence.file, services, run_evidence.observed_at or 0.0) >= STALL_SECONDS
+    if is_quiet and list_stalled(unanswered):
+        yield from describe_waiting_nodes(services, read_output)
+    elif running := sum(each.role == "client" and not has_ended(each) for each in services):
+        yield Statement(f"The run is not over: {plural(running, 'client')} {'is' if running == 1 else 'are'} still running.")
+
+
+def describe_stall(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessage]) -> list[str]:
+    """Return only the sentences of `describe_run`. Raises: OSError."""
+    return [statement.sentence for statement in describe_run(run_evidence, unanswered)]
+
+
+def measure_quiet_seconds(file: Path, services: Iterable[ServiceState], now: float) -> float:
+    """Return for how long the file has not been written, and no service has been started."""
+    changes = [each.started_at for each in services if each.started_at]
+    with contextlib.suppress(FileNotFoundError):  # it appears with the first message
+        changes.append(file.stat().st_mtime)
+    return now - max(changes, default=now)
+
+
+def list_stalled(unanswered: Iterable[UnansweredMessage]) -> list[UnansweredMessage]:
+    """Return the messages for which a client still waits, and has waited long."""
+    return [each for each in unanswered if not each.is_given_up and (each.seconds or 0) >= STALL_SECONDS]
+
+
+def describe_unanswered(unanswered: Sequence[UnansweredMessage]) -> Iterator[Statement]:
+    """Yield a sentence for each session that has any of these messages."""
     by_session = [list(messages) for _, messages in groupby(unanswered, attrgetter("session"))]
-    yield from map(_describe_messages, by_session[:MAX_SESSIONS])
+    yield from (Statement(_describe_messages(messages)) for messages in by_session[:MAX_SESSIONS])
     if len(by_session) > MAX_SESSIONS:
-        yield f"Not shown: the messages of {plural(len(by_session) - MAX_SESSIONS, 'more session')}."
-    exit_codes = run_evidence.exit_codes
-    for code in dict.fromkeys(exit_codes.values()):
-        nodes = sorted(node for node in exit_codes if exit_codes[node] == code)
-        verb = "has" if len(nodes) == 1 else "have"
-        ending = "" if code is None else f" with exit code {code}"
-        yield f"{capitalize(format_nodes(nodes))} {verb} ended{ending}."
-    if (unanswered or exit_codes) and not run_evidence.node_kind.logs_votes:
-        with contextlib.suppress(VotesyncError):  # reported when the critical sections are read
-            yield from _describe_errors(run_evidence)
+        yield Statement(f"Not shown: the messages of {plural(len(by_session) - MAX_SESSIONS, 'more session')}.")
 
 
 def _describe_messages(messages: Sequence[UnansweredMessage]) -> str:
@@ -51,14 +110,31 @@ def _describe_messages(messages: Sequence[UnansweredMessage]) -> str:
     return f"{text}."
 
 
-def _describe_errors(run_evidence: RunEvidence) -> Iterator[str]:
-    """Yield each error that has ended a node of the user's, or one of its threads or tasks."""
-    nodes_by_error: dict[str, list[int]] = {}
-    for node, lines in sorted(group_by_node(run_evidence.logs.lines_by_time()).items()):
-        code = run_evidence.exit_codes.get(node) or 0
-        output = NodeOutput(excerpt_output(lines), code if 0 < code < _FIRST_SIGNAL_CODE else None)
-        error = output.find_error()
-        if error is not None and output.describe_failure(node):
-            nodes_by_error.setdefault(error.message, []).append(node)
-    for message, nodes in nodes_by_error.items():
-        yield f"{capitalize(format_nodes(nodes))} printed {message}"
+def describe_failures(failures: Sequence[Failure]) -> Iterator[Statement]:
+    """Yield how these services have ended and what they printed, in their order."""
+    for index, group in enumerate(group_failures(failures)):
+        service, error, _ = group[0]
+        subject = name_services(group)
+        if service.role == "node":
+            subject = capitalize(format_nodes(sorted(failure.service.id for failure in group)))
+        has, was = ("have", "were") if group[1:] else ("has", "was")
+        code = "" if service.exit_code is None else f" with exit code {service.exit_code}"
+        sentences = [f"{subject} {has} ended{code}."] if has_ended(service) else []
+        if cause := SIGNAL_EXIT_CODES.get(service.exit_code or 0):
+            reason = " for lack of memory" if service.oom_killed else ""
+            sentences.append(f"That means that {name_services(group)} {was} {cause}{reason}.")
+        if error is not None:
+            sentences.append(f"{subject} printed {escape_for_terminal(error.message)}")
+        quote = quote_group(group, is_first=index == 0) if error or has_crashed(service) else []
+        yield from map(Statement, sentences[:-1])
+        yield Statement(sentences[-1], [(name, escape_for_terminal(line)) for name, line in quote])
+
+
+def describe_waiting_nodes(services: Sequence[ServiceState], read_output: OutputReader) -> Iterator[Statement]:
+    """Yield why the user's nodes may not answer although none has failed, with the last line of each."""
+    nodes = sorted((each for each in services if each.role == "node"), key=attrgetter("id"))
+    if reasons := list(filter(None, map(not_working_reason, nodes))):
+        yield from map(Statement, reasons)
+    elif nodes:
+        quote = [(node.service, escape_for_terminal(line)) for node in nodes for line in read_output(node)[-1:]]
+        yield Statement("No node has exited, so they may be waiting for each other (a deadlock).", quote)

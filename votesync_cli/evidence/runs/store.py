@@ -51,6 +51,17 @@ KNOWN_ENTRIES = frozenset({RUN_FILE, COMPOSE, SETTINGS, VERDICT, MANUAL_ACTIONS,
 _FORMAT = 1
 _SHARING_FORMAT = 2  # for a run with `lengths`, in which older versions would read the bytes of later runs too
 _NAME = re.compile(r"\d{4}-\d\d-\d\dT\d\d-\d\d-\d\dZ(-\d{1,6})?\Z")
+# What a run stores of a `ServiceState`, with the types.
+SERVICE_FIELDS: dict[str, Callable[[Any], object]] = {
+    "service": str,
+    "role": str,
+    "id": int,
+    "state": str,
+    "exit_code": int,
+    "oom_killed": bool,
+    "started_at": float,
+    "ended_at": float,
+}
 _PARSERS: dict[str, Callable[[Any], object]] = {  # for `run.json`; importing msgspec would slow down `up` and `kill`
     **dict.fromkeys(("started", "kept", "ended"), lambda text: datetime.fromisoformat(text).astimezone(UTC)),
     **dict.fromkeys(("missing", "chaos", "cut_logs"), lambda names: tuple(map(str, names))),
@@ -58,6 +69,7 @@ _PARSERS: dict[str, Callable[[Any], object]] = {  # for `run.json`; importing ms
     "lengths": lambda sizes: {name: int(size) for name, size in sizes.items()},
     "node_names": lambda names: {int(node): str(name) for node, name in names.items()},
     "exit_codes": lambda codes: {int(node): None if code is None else int(code) for node, code in codes.items()},
+    "services": lambda rows: tuple(map(_parse_service, rows)),
     "copies": lambda sizes: {int(node): int(size) for node, size in sizes.items()},
 }
 
@@ -94,6 +106,7 @@ class Run:
     node_names: Mapping[int, str] = field(default_factory=dict)  # the services of a hand-written file, by node id
     node_kind: str = ""  # the name of a `NodeKind`; versions before 0.10.0 did not record it
     exit_codes: Mapping[int, int | None] = field(default_factory=dict)  # of the nodes that had ended before the run did
+    services: tuple[Mapping[str, Any], ...] = ()  # the nodes, and the others that had ended; not recorded before 0.11.0
 
     @property
     def name(self) -> str:
@@ -175,6 +188,12 @@ def read_run(path: Path) -> Run | None:
         return Run(path, **values | parsed)
     except (ValueError, TypeError, AttributeError):
         return None
+
+
+def _parse_service(row: Mapping[str, Any]) -> dict[str, object]:
+    """Return the fields of a service. Only an exit code and a time may be unknown. Raises: ValueError, TypeError."""
+    unknown = {name for name in ("exit_code", "started_at", "ended_at") if row.get(name) is None}
+    return {name: None if name in unknown else parse(row.get(name)) for name, parse in SERVICE_FIELDS.items()}
 
 
 def check_readable(path: Path) -> None:

@@ -61,7 +61,7 @@ def build_headline(model: RunReport) -> tuple[str, str]:
     if verdict is None:
         return "NOT CHECKED", model.missing.get("file", "Nothing was checked.")
     word = {0: "PASS", 1: "FAIL"}.get(verdict.exit_code, "NOT CHECKED")
-    if word == "PASS" and verdict.unanswered:
+    if word == "PASS" and (verdict.unanswered or verdict.failed_clients):
         word = "UNFINISHED"
     elif word == "PASS" and verdict.unchecked:
         word += f", {plural(len(verdict.unchecked), 'rule')} not checked"

@@ -154,6 +154,8 @@ def test_a_failed_service_is_reported_with_its_last_lines(engine, project, role,
     assert f"line 19 of {name}" in caught.value.message
     assert f"line 9 of {name}" not in caught.value.message
     assert engine.services == {}
+    saved = (project.state_dir / "rollback-demo.log").read_text("utf-8")
+    assert all(f"{each} | line 0 of {each}\n" in saved for each in (name, "cluster_sync_1"))
 
 
 def test_an_oom_kill_is_distinguished_from_a_manual_kill(engine, project):

@@ -1,0 +1,175 @@
+"""What `up`, `verify` and the watch of `tail` and `wait` say when the user's nodes or clients fail, in any order."""
+
+import json
+import os
+import time
+from dataclasses import replace
+
+import pytest
+
+from tests.component.cli.commands.test_unfinished_runs import COMPOSE, ROUNDS, TRACEBACK, open_nodes
+from votesync_cli.cluster.deploy.exits import check_services, explain_timeout
+from votesync_cli.cluster.engines.base import LogLine
+from votesync_cli.errors import CommandFailed, TimedOut
+from votesync_cli.evidence.runs import recorder, store
+from votesync_cli.evidence.runs.watching import RunWatch
+
+CLIENTS = "".join(f"  client{number}: {{image: a, x-votesync: {{role: client}}}}\n" for number in range(2))
+UNCAUGHT = ["Task exception was never retrieved", *TRACEBACK]
+
+
+@pytest.fixture
+def lab(tmp_path, monkeypatch):
+    (tmp_path / "compose.yml").write_text(COMPOSE + CLIENTS, "utf-8")
+    engine = open_nodes(tmp_path, monkeypatch)
+    for client in engine.project.clients:
+        engine.create(engine.project, client)
+    return engine
+
+
+def change(lab, name, **fields):
+    lab.services[name] = replace(lab.services[name], **fields)
+
+
+def end(lab, name, moment, lines=(), code=1):
+    lab.printed[name] = lines
+    change(lab, name, state="exited", exit_code=code, ended_at=moment)
+
+
+def fail_up(lab, observed=None):
+    with pytest.raises(CommandFailed) as caught:
+        check_services(lab, lab.project, with_clients=True, observed=observed)
+    return caught.value.message
+
+
+def start_watch(lab):
+    watch = RunWatch(lab, lab.project)
+    return lambda now: "\n".join(map(str, watch.take_news(lab.observe(lab.project), now)))
+
+
+@pytest.mark.parametrize(
+    ("ends", "order"),
+    [
+        ({"client0": 100, "node1": 100.5, "node0": 101}, ["node1", "node0", "client0"]),
+        ({"client1": 100, "node0": 110, "client0": 110}, ["client1", "node0", "client0"]),
+        ({"client0": None, "node1": None}, ["node1", "client0"]),
+    ],
+)
+def test_the_first_failure_comes_first_also_after_down(lab, ends, order):
+    lab.write(ROUNDS)
+    for name, moment in ends.items():
+        end(lab, name, moment, [f"KeyError: {name}"])
+    texts = [fail_up(lab), start_watch(lab)(200), lab.run("verify")]
+    recorder.finish_run(lab, lab.project)
+    lab.services.clear()
+    for said in (*texts, lab.run("verify"), lab.run("verify", "--run", "latest")):
+        places = {name: said.index(f"{name} | KeyError: {name}") for name in ends}
+        assert sorted(places, key=places.get) == order
+
+
+def test_a_node_that_is_still_exiting_is_awaited(lab):
+    now = time.time() + 2
+    end(lab, "client0", now, ["no connection"])
+    observed = lab.observe(lab.project)
+    take_news = start_watch(lab)
+    assert take_news(now) == ""
+    end(lab, "node0", now + 1, TRACEBACK)
+    assert fail_up(lab, observed).startswith("node0 exited with exit code 1. Its last lines:\n  node0 | Traceback")
+    assert take_news(now + 1).startswith("Node 0 has ended")
+    assert take_news(now + 2) == ""
+
+
+def test_an_error_of_running_nodes_comes_before_their_clients_and_is_quoted_once(lab):
+    lab.printed = dict.fromkeys(["node0", "node1"], UNCAUGHT)
+    assert "NameError" in explain_timeout(lab, lab.project, TimedOut("Late.", "")).message
+    end(lab, "client0", 100)
+    said = fail_up(lab)
+    assert said.startswith("node0 printed an error, and kept running")
+    assert "So did node1.\nclient0 exited" in said
+    assert said.count("NameError") == 1
+
+
+def test_an_error_from_before_a_restart_is_not_blamed(lab):
+    lab.logs = lambda _, names, **__: [LogLine("node0", line, 50) for line in UNCAUGHT if "node0" in names]
+    change(lab, "node0", started_at=60)
+    end(lab, "client0", 100)
+    assert "node0" not in fail_up(lab)
+
+
+def test_a_handled_error_does_not_hide_the_last_words(lab):
+    end(lab, "client0", 100, [*TRACEBACK, *["working"] * 20, "I give up"])
+    assert fail_up(lab).endswith("client0 | I give up")
+
+
+def test_up_only_warns_of_a_node_whose_clients_go_on(lab, capfd):
+    end(lab, "node0", 100, TRACEBACK)
+    check_services(lab, lab.project, with_clients=True)
+    assert "node0 | NameError" in capfd.readouterr().err
+
+
+def test_verify_says_whether_the_clients_run_or_have_failed(lab):
+    lab.write(ROUNDS)
+    end(lab, "client0", 100, code=0)
+    assert "The run is not over: 1 client is still running." in lab.run("verify")
+    end(lab, "client1", 100, TRACEBACK)
+    assert lab.run("verify").endswith("; 1 client has failed.")
+    assert "client0" not in lab.run("verify")
+
+
+def test_a_deadlock_is_named_once_and_again_after_progress(lab):
+    lab.write(ROUNDS[:2], answered=2)
+    lab.printed["node1"] = ["round 3", "I wait for node 0"]
+    now = lab.project.output.stat().st_mtime
+    take_news = start_watch(lab)
+    assert take_news(now + 1) == ""
+    assert take_news(now + 6).endswith("(a deadlock).\n  node1 | I wait for node 0")
+    assert take_news(now + 20) == ""
+    os.utime(lab.project.output, (now + 20, now + 20))
+    assert take_news(now + 21) == ""
+    change(lab, "node0", state="paused")
+    assert "node0 does not run: it is paused" in take_news(now + 26)
+
+
+def test_without_histories_a_file_that_does_not_grow_is_named(lab):
+    change(lab, "client0", started_at=100)
+    take_news = start_watch(lab)
+    assert take_news(106) == ""
+    assert "output.txt has not grown for 16" in take_news(116)
+
+
+def test_verify_does_not_call_running_nodes_stopped(lab):
+    lab.write(ROUNDS[:2], answered=2)
+    lab.project.output.write_bytes(lab.project.output.read_bytes().rstrip(b"#\n") + b"\n")
+    os.utime(lab.project.output, (100, 100))
+    said = lab.run("verify", code=1)
+    assert "The nodes are still running" in said
+    assert "deadlock" in said
+    assert "stopped" not in said
+
+
+def test_a_run_that_has_only_exit_codes_still_names_its_nodes(lab):
+    lab.write(ROUNDS)
+    end(lab, "node1", 100, TRACEBACK)
+    file = recorder.finish_run(lab, lab.project).path / store.RUN_FILE
+    file.write_text(json.dumps({key: value for key, value in store.read_json(file).items() if key != "services"}), "utf-8")
+    assert "Node 1 has ended with exit code 1. Node 1 printed NameError" in lab.run("verify", "--run", "latest")
+
+
+@pytest.mark.parametrize(("start", "since"), [(-1, None), (5, "1"), (15, "none")])
+def test_an_overlap_from_an_earlier_start_is_called_so(lab, start, since):
+    lab.write(ROUNDS)
+    base = time.time() - 60
+    for node in range(2):
+        entries = base + node, base + 10 + node
+        lab.printed[f"node{node}"] = [line for entry in entries for line in (f"ENTER {entry:.6f}", f"LEAVE {entry + 2:.6f}")]
+        change(lab, f"node{node}", started_at=base + start)
+    said = lab.run("verify", code=1)
+    assert ("earlier start" in said) == (f"they have had {since}." in said) == ("up --fresh" in said) == bool(since)
+
+
+@pytest.mark.parametrize("is_earlier", [True, False])
+def test_so_is_a_wrong_order(lab, is_earlier):
+    lab.write([ROUNDS[0][::-1]])
+    size = lab.project.output.stat().st_size if is_earlier else 0
+    recorder.open_run(lab.project, lab.name, {}, recorder.RunStart(store.now(), size))
+    assert ("violation of order is in lines from an earlier start" in lab.run("verify", code=1)) == is_earlier

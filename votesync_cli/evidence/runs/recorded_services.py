@@ -1,0 +1,55 @@
+"""The states in which the services of a recorded run were at its end, and what they had printed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from node_runtime.protocol import votelog
+from votesync_cli.cluster.deploy.failures import has_crashed
+from votesync_cli.cluster.engines.base import EXITED_STATES, ServiceState
+from votesync_cli.cluster.engines.log_files import read_last_lines, read_logs
+from votesync_cli.cluster.project.services import NodeKind
+from votesync_cli.cluster.project.spec import node_service_name, parse_node_service_name
+from votesync_cli.evidence.runs import store
+from votesync_cli.jsonlines import pick_attributes
+from votesync_cli.printed_errors import LAST_LINES, excerpt_output
+
+
+def add_services(run: store.Run, services: Iterable[ServiceState]) -> store.Run:
+    """Return the run with the states of its nodes, and of the other services that have ended."""
+    kept = [each for each in services if each.role == "node" or each.state in EXITED_STATES]
+    exit_codes = {each.id: each.exit_code for each in kept if each.role == "node" and each.state in EXITED_STATES}
+    return replace(run, exit_codes=exit_codes, services=tuple(pick_attributes(each, *store.SERVICE_FIELDS) for each in kept))
+
+
+def list_recorded_services(run: store.Run) -> list[ServiceState]:
+    """Return what `add_services` has stored. Up to 0.10.0, a run has only the logs and the exit codes of its nodes."""
+    if run.services:
+        return [ServiceState(**row) for row in run.services]
+    logged = (parse_node_service_name(log.stem) for log in (run.path / store.VOTES).glob("*.log"))
+    services = []
+    for node in sorted({*run.exit_codes, *(node for node in logged if node is not None)}):
+        name = run.node_names.get(node, node_service_name(node))
+        state = "exited" if node in run.exit_codes else "running"
+        services.append(ServiceState(name, "node", node, state, exit_code=run.exit_codes.get(node)))
+    return services
+
+
+def recorded_log_path(run: Path, service: ServiceState) -> Path:
+    """Return the path of a service's log in a run. That of a node is named after its id, whatever its service is called."""
+    if service.role == "node":
+        return run / store.VOTES / f"{node_service_name(service.id)}.log"
+    return run / store.CLIENTS / f"{Path(service.service).name}.log"  # the name may come from an archive
+
+
+def read_recorded_output(run: store.Run, node_kind: NodeKind, service: ServiceState) -> Sequence[str]:
+    """Return the lines that may show why a service has failed. Raises: OSError."""
+    path = recorded_log_path(run.path, service)
+    lines: Sequence[str]
+    if node_kind.keeps_journals:
+        lines = read_last_lines(path, LAST_LINES) if has_crashed(service) else ()
+    else:
+        lines = excerpt_output(each.line for each in read_logs({service.service: path}, None, None))
+    return [line for line in lines if votelog.decode(line) is None]

@@ -1,0 +1,104 @@
+"""Watches how a run stands while `tail` or `wait` follows it, and says each change once, in the sentences of `stall`."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from functools import partial
+
+from votesync_cli.cluster.deploy.exits import await_cause, read_failures, read_output
+from votesync_cli.cluster.deploy.failures import Failure, has_ended, has_finished, may_lack_cause
+from votesync_cli.cluster.engines.base import Engine, ServiceState
+from votesync_cli.cluster.project.project_files import HISTORY_DIR
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.evidence.runs.extent import files_in
+from votesync_cli.evidence.runs.stall import (
+    STALL_SECONDS,
+    Statement,
+    describe_failures,
+    describe_unanswered,
+    describe_waiting_nodes,
+    list_stalled,
+    measure_quiet_seconds,
+)
+from votesync_cli.evidence.votelog.text import format_duration
+from votesync_cli.verify.history import read_histories
+from votesync_cli.verify.unanswered import find_unanswered
+
+# Without a history that shows a waiting message, a client may only be making a pause. So that takes longer to be mentioned.
+IDLE_SECONDS = 3 * STALL_SECONDS
+
+
+class RunWatch:
+    """How the run of a project stands. Logs and histories are read only if a service ends, or while the file does not grow."""
+
+    def __init__(self, engine: Engine, project: ComposeProject) -> None:
+        self._engine = engine
+        self._project = project
+        self._failures: Sequence[Failure] = ()  # those that were reported
+        self._is_stalled = False
+        self._read_at = -math.inf
+
+    def take_news(self, observed: Sequence[ServiceState], now: float, *, is_last: bool = False) -> list[Statement]:
+        """Return what has changed since the last call. `now` is in Unix seconds. With `is_last`, nothing is put off."""
+        names = {service.name for service in self._project.services}
+        services = [each for each in observed if each.service in names]
+        is_quiet = self._measure_quiet_seconds(services, now) >= STALL_SECONDS
+        is_due = is_quiet and not self._is_stalled and now >= self._read_at + STALL_SECONDS and self._may_send(services)
+        self._is_stalled &= is_quiet
+        ended = {_identify(each) for each in services if has_ended(each) and not has_finished(each)}
+        known = {_identify(failure.service) for failure in self._failures}
+        if not is_due and ended == {_identify(each.service) for each in self._failures if has_ended(each.service)}:
+            return []
+        failures = (await_cause if is_last else read_failures)(self._engine, self._project, services)
+        if not is_last and may_lack_cause(failures, now):
+            return []
+        self._failures = failures
+        news = list(describe_failures([each for each in failures if _identify(each.service) not in known]))
+        if is_due:
+            self._read_at = now
+            stall = self._describe_stall(services, now)
+            self._is_stalled = bool(stall)
+            news += stall
+        return news
+
+    def summarize(self, services: Sequence[ServiceState], now: float) -> list[str]:
+        """Return the sentences about the failures that were reported, and the first one about a stall."""
+        stall = self._describe_stall(services, now)[:1] if self._is_stalled else []
+        return [statement.sentence for statement in (*describe_failures(self._failures), *stall)]
+
+    def _may_send(self, services: Sequence[ServiceState]) -> bool:
+        """Return whether a client runs, or the messages come from somebody who is not declared as a client."""
+        return not self._project.clients or any(map(_is_running_client, services))
+
+    def _measure_quiet_seconds(self, services: Sequence[ServiceState], now: float) -> float:
+        """Return for how long nothing has happened, or 0 if the file is not on this machine."""
+        if self._engine.capabilities.has_remote_files:
+            return 0.0
+        return measure_quiet_seconds(self._project.output, services, now)
+
+    def _describe_stall(self, services: Sequence[ServiceState], now: float) -> list[Statement]:
+        project = self._project
+        histories = read_histories(files_in(project.shared_dir / HISTORY_DIR, "*.jsonl"))
+        stalled = list_stalled(find_unanswered(histories, now))
+        statements = list(describe_unanswered(stalled))
+        if project.node_kind.keeps_journals:
+            return statements
+        read_lines = partial(read_output, self._engine, project)
+        seconds = self._measure_quiet_seconds(services, now)
+        if stalled and all(failure.service.role == "client" for failure in self._failures):
+            statements += describe_waiting_nodes(services, read_lines)
+        elif not stalled and seconds >= IDLE_SECONDS and any(map(_is_running_client, services)):
+            quote = [(each.service, line) for each in services if not has_ended(each) for line in read_lines(each)[-1:]]
+            duration = format_duration(round(seconds * 1e6))
+            statements.append(Statement(f"{project.output.name} has not grown for {duration}, although clients run.", quote))
+        return statements
+
+
+def _is_running_client(service: ServiceState) -> bool:
+    return service.role == "client" and not has_ended(service)
+
+
+def _identify(service: ServiceState) -> tuple[str, float | None, bool]:
+    """Return what tells one failure of a service from the next."""
+    return service.service, service.started_at, has_ended(service)
