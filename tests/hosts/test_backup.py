@@ -108,12 +108,25 @@ def test_a_cluster_whose_keys_are_lost_gets_new_ones(lab, version):
     lab.run_version(version, *START, "--nodes", "1")
     lab.run_version(version, "up", "--nodes", "2")
     lab.votesync("send", "before")
-    if version is not None:
+    if version is None:
+        lab.votesync("verify", code=None)  # it leaves copies of the file on this machine
+    else:
         lab.run_version(version, "down")
-    for lost in (".votesync", "shared_data"):
-        shutil.rmtree(lab.directory / lost)
+        shutil.rmtree(lab.directory / "shared_data")
+    shutil.rmtree(lab.directory / ".votesync")
     assert "add --engine swarm" in lab.fail("status")
     refusal = lab.fail("up", "--engine", "swarm")
     assert lab.paste(refusal) == ["votesync down --engine swarm", "votesync up --engine swarm"]
     until(lab.is_whole, "both nodes take part")
     assert "before" in lab.votesync("file")
+
+
+def test_the_file_on_this_machine_is_continued_after_the_hosts_were_erased(lab):
+    lab.votesync(*START, "--nodes", "1")
+    lab.votesync("send", "before")
+    lab.votesync("down", "-v")
+    assert "votesync recover" in lab.fail("up", "--engine", "swarm")
+    lab.votesync("recover", "--yes", "--engine", "swarm")
+    lab.votesync("up", "--engine", "swarm")
+    lab.votesync("send", "after")
+    assert lab.votesync("file", "--messages").split() == ["before", "after"]

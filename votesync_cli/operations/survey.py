@@ -213,7 +213,7 @@ def _survey_journals(
         return survey
     thorough = thorough or remains is not None
     refused = {service.id for service in observed if service.role == "node" and service.exit_code == _REFUSED_DATA}
-    if remains is None and observed and engine.capabilities.has_remote_files:
+    if remains is None and engine.capabilities.has_remote_files and (observed or engine.has_remote_journals(project)):
         return replace(survey, file_size=0, lost=(), has_majority=True)  # this machine has only copies, which may be partial
     if remains is None and not can_read_journals(engine, project):
         return survey

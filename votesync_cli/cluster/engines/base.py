@@ -224,6 +224,10 @@ class Engine(Protocol):
         """
         return False
 
+    def has_remote_journals(self, project: ComposeProject) -> bool:
+        """Return whether other hosts are recorded to have journals of the project, even if it has no services."""
+        return False
+
     def discard_remote_data(self, project: ComposeProject, names: Collection[str] | None = None) -> Sequence[str]:
         """Erase the data that these services (default: all) have on other hosts, so that `create` starts them empty.
 

@@ -12,6 +12,7 @@ from tests.support.memory_engine import MemoryEngine
 from tests.support.projects import generated
 from tests.support.stopped_cluster import OUTPUT, file_with, has_run
 from votesync_cli.chaos import inject
+from votesync_cli.cluster.engines import swarm
 from votesync_cli.cluster.engines.context import read_project
 from votesync_cli.cluster.project.recovery import RecoveryDir
 from votesync_cli.cluster.project.state import Intent, ProjectState
@@ -55,6 +56,15 @@ def change(engine, *names, **fields):
 
 
 # --- the survey ---
+
+
+@pytest.mark.parametrize("has_journals", [True, False])
+def test_a_copy_of_the_file_needs_a_recovery_only_if_no_host_has_a_journal(project, has_journals):
+    engine = MemoryEngine()
+    engine.capabilities = swarm.CAPABILITIES
+    engine.has_remote_journals = lambda _: has_journals
+    shutil.rmtree(project.state_dir)
+    assert diagnose_project(engine, project).prevents(Intent.WAIT) != has_journals
 
 
 def test_invariant_28_a_lost_journal_is_reported(project):

@@ -105,6 +105,9 @@ class SwarmEngine(Engine):
     def restore_records(self, project: ComposeProject, *, takes_over: bool = False) -> bool:
         return preflight.restore_records(self.manager, self.supervisors, project, takes_over=takes_over)
 
+    def has_remote_journals(self, project: ComposeProject) -> bool:
+        return bool(self.manager.list_markers(project))
+
     def describe_placement(self, project: ComposeProject) -> Mapping[str, str]:
         return placement.describe_placement(self.manager, self.supervisors, project)
 
