@@ -27,7 +27,15 @@ from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.operations.draft import draft_compose_file, read_or_draft_project, save_draft
-from votesync_cli.operations.recover import RecoveryPlan, install_recovery, old_generation_dir, prepare_recovery, read_plan
+from votesync_cli.operations.recover import (
+    RecoveryPlan,
+    install_recovery,
+    list_old_journal_dirs,
+    old_generation_dir,
+    prepare_recovery,
+    read_plan,
+    require_movable_journals,
+)
 from votesync_cli.operations.recover_histories import count_lost_acks, find_sent_lines
 from votesync_cli.operations.remains import Remains, convert_recovery_errors, read_remains
 from votesync_cli.operations.remove import stop_all
@@ -92,10 +100,11 @@ def _read_recoverable(engine: Engine, project: ComposeProject) -> Remains:
     if not observed and engine.capabilities.has_remote_files:
         if RecoveryDir(project).uploads.exists():
             raise CheckFailed("The cluster is already recovered.", f"Start it with {format_command('up')}.")
-        raise CheckFailed(
-            "The journals on other hosts can only be examined through their services, and there are none.",
-            f"Run {format_command('up --no-wait')}, then {format_command('recover')} again.",
-        )
+        if diagnosis.state not in RECOVERABLE_STATES:  # otherwise no host has a journal, and this machine has all that is left
+            raise CheckFailed(
+                "The journals on other hosts can only be examined through their services, and there are none.",
+                f"Run {format_command('up --no-wait')}, then {format_command('recover')} again.",
+            )
     remains = read_remains(engine, project, observed)
     diagnosis = diagnose_project(engine, project, observed=observed, remains=remains)
     if diagnosis.state not in RECOVERABLE_STATES or diagnosis.is_serving:
@@ -124,6 +133,7 @@ def _preview(project: ComposeProject, remains: Remains) -> CommandResult:
 
 
 def _recover(global_options: GlobalOptions, engine: Engine, project: ComposeProject) -> CommandResult:
+    require_movable_journals(project)
     stop_all(engine, project, engine.observe(project))
     remains = _read_recoverable(engine, project)  # again, now that nothing changes any more
     print_progress(f"Writing the journals of {plural(len(project.nodes), 'new node')}")
@@ -208,9 +218,10 @@ def _describe_disagreement(disagreement: Disagreement) -> str:
 
 def _describe_outcome(engine: Engine, project: ComposeProject, plan: RecoveryPlan) -> str:
     diagnosis = diagnose_project(engine, project)
+    places = ", ".join(str(relative_to_cwd(path)) for path in list_old_journal_dirs(project, plan))
     return (
         f"Prepared {plural(len(project.nodes), 'new node')} to continue the file at byte {plan.size:,}."
-        f" The old journals are in {relative_to_cwd(old_generation_dir(project, plan))}.\n"
+        f" The old journals are in {places}.\n"
         f"{diagnosis if diagnosis.prevents(Intent.WAIT) else diagnosis.next_step}"
     )
 

@@ -29,7 +29,7 @@ NodeArgument = Annotated[str, typer.Argument(metavar="NODE", help="An id or a se
 def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutOption = 60.0) -> Said:
     """Replace a node whose journal is lost: the cluster removes it, and a new one joins with an empty journal.
 
-    Clients keep writing meanwhile. What is left of the old journal is kept under .votesync; on a swarm, only the
+    Clients keep writing meanwhile. What is left of the old journal is moved aside on its disk; on a swarm, only the
     node's copy of the file is kept. A healthy node is replaced only while all others are healthy too.
 
     Examples:
@@ -46,6 +46,7 @@ def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutO
 
         engine.restore_records(project)
         diagnose_project(engine, project).require(Intent.START)
+        removal.plan_retirement(project, service.name)
         wait_until_replaceable(engine, project, service.id, min(timeout, SETTLE_SECONDS))
         observed = next((current for current in engine.observe(project) if current.service == service.name), None)
         if observed is not None and observed.host:

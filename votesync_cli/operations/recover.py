@@ -16,7 +16,7 @@ from functools import partial
 from pathlib import Path
 
 from node_runtime import platform
-from node_runtime.file_system import identify_path, is_inside, is_same_path, remove_tree
+from node_runtime.file_system import identify_path, is_same_path, remove_tree
 from node_runtime.protocol.codec import MAX_FRAME
 from node_runtime.recovery.old_file import parse_messages
 from node_runtime.recovery.rebuild import NewNode, rebuild
@@ -27,6 +27,7 @@ from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.project import journals, recovery, removal
 from votesync_cli.cluster.project.certificates import authority_of
+from votesync_cli.cluster.project.moves import RECOVERED_DIR, move_path
 from votesync_cli.cluster.project.project_files import (
     HISTORY_DIR,
     chown_to_invoking_user,
@@ -82,6 +83,17 @@ def read_plan(project: ComposeProject) -> RecoveryPlan | None:
 # --- the first phase ---
 
 
+def require_movable_journals(project: ComposeProject) -> None:
+    """Check that the old journals can be moved aside. Nothing is changed.
+
+    Raises: VotesyncError.
+    """
+    for name in journals.list_data_dirs(project):
+        removal.plan_retirement(project, name)
+    for node in project.nodes:
+        _staged_dir(project, node)
+
+
 def prepare_recovery(engine: Engine, project: ComposeProject, remains: Remains) -> tuple[RecoveryPlan, Salvage]:
     """Write the new cluster's files under temporary names. The old nodes have to be stopped.
 
@@ -129,9 +141,10 @@ def _clear_staging(project: ComposeProject) -> None:
     staging = RecoveryDir(project)
     removal.discard_recovery_plan(project)
     removal.delete_data(project, staging.path)
-    for staged in (_staged_dir(project, node) for node in project.nodes):
-        if staged.exists():  # beside a data directory on another disk
-            remove_tree(staged)
+    for node in project.nodes:
+        staged = _staged_dir(project, node)
+        for path in filter(os.path.exists, (staged, _ready_dir(staged), *_list_earlier_staged_dirs(project, node))):
+            remove_tree(path)
     make_directory(staging.histories)
 
 
@@ -148,22 +161,21 @@ def _stage_histories(project: ComposeProject, salvage: Salvage) -> int:
 
 
 def _staged_dir(project: ComposeProject, node: Service) -> Path:
-    return _path_on_same_disk(project, node, RecoveryDir(project).path, "recovered")
+    """Return where a node's new journal is prepared, which is on the disk of its data directory."""
+    return removal.choose_target(project, data_dir_of(node).resolve(), RecoveryDir(project).path / node.name, RECOVERED_DIR)
 
 
-def _path_on_same_disk(project: ComposeProject, node: Service, usual: Path, suffix: str) -> Path:
-    """Return a path on the same disk as a node's data directory, so that one can be renamed to the other.
+def _ready_dir(staged: Path) -> Path:
+    """Return the name that a prepared journal gets once the old one is out of its way."""
+    return staged.with_name(f"{staged.name}-ready")
 
-    That is `usual/<service>` if the data directory is inside `.votesync`. Otherwise, a link or a mount may have put it on
-    another disk, and the path is next to it, with `suffix` in its name.
-    """
+
+def _list_earlier_staged_dirs(project: ComposeProject, node: Service) -> list[Path]:
+    """Return the other places in which versions up to 0.10.0 have left a prepared journal, perhaps on the wrong disk."""
     data_dir = data_dir_of(node).resolve()
-    if is_inside(data_dir, project.state_dir):
-        return usual / node.name
-    if is_same_path(data_dir.parent, project.state_dir / "data"):
-        # A directory right inside `data` would be mistaken for the data directory of a node, so go one level deeper.
-        return data_dir.parent / suffix / node.name
-    return data_dir.with_name(f"{data_dir.name}-{suffix}")
+    paths = [RecoveryDir(project).path / node.name, project.state_dir / "data" / "recovered" / node.name]
+    paths.append(data_dir.with_name(f"{data_dir.name}-recovered"))
+    return [path for path in paths if os.path.isdir(path) and not is_same_path(path, _staged_dir(project, node))]
 
 
 def _chown_tree(directory: Path, owner: tuple[int, int] | None) -> None:
@@ -220,25 +232,52 @@ def old_generation_dir(project: ComposeProject, plan: RecoveryPlan) -> Path:
     return project.state_dir / f"old-{plan.stamp}-generation-{plan.generation - 1}"
 
 
+def list_old_journal_dirs(project: ComposeProject, plan: RecoveryPlan) -> list[Path]:
+    """Return the directories to which the old journals were moved, on whichever disks they are."""
+    old = old_generation_dir(project, plan)
+    elsewhere = removal.list_folders(project, old.name)
+    is_used = any(path.name != HISTORY_DIR for path in old.glob("*"))
+    return [old, *elsewhere] if is_used or not elsewhere else elsewhere
+
+
 def _install_journals(project: ComposeProject, plan: RecoveryPlan) -> None:
     old = old_generation_dir(project, plan)
     make_directory(old)
     wanted = {identify_path(data_dir_of(node)) for node in project.nodes}
     for former in (project.state_dir / "data").glob("cluster_sync_*"):
         if identify_path(former) not in wanted:
-            removal.move_data(project, former, old / former.name)
+            removal.move_data(project, former, removal.choose_target(project, former, old / former.name, old.name))
     for node in project.nodes:
-        staged = _staged_dir(project, node)
-        data_dir = data_dir_of(node).resolve()
-        if not staged.exists():
-            continue  # installed before an interruption
+        _install_journal(project, node, old)
+    for emptied in removal.list_folders(project, RECOVERED_DIR):
+        remove_tree(emptied)
+
+
+def _install_journal(project: ComposeProject, node: Service, old: Path) -> None:
+    """Put a node's new journal in the place of its old one, or do what an interruption has left of that.
+
+    In a mount point, the files move one by one. The name of the prepared directory then says whose files are in place.
+    """
+    data_dir = data_dir_of(node).resolve()
+    staged = _staged_dir(project, node)
+    ready = _ready_dir(staged)
+    for earlier in _list_earlier_staged_dirs(project, node):
+        _move_across_disks(earlier, staged)
+        _chown_tree(staged, service_user(node))
+    if staged.exists():
         if data_dir.exists():
-            kept = _path_on_same_disk(project, node, old, old.name)
-            removal.move_data(project, data_dir, kept)
-        make_directory(data_dir.parent)
-        staged.rename(data_dir)
-        platform.sync_path(data_dir.parent)
-        platform.sync_path(staged.parent)
+            removal.move_data(project, data_dir, removal.choose_target(project, data_dir, old / node.name, old.name))
+        move_path(staged, ready)
+    if ready.exists():
+        move_path(ready, data_dir)
+
+
+def _move_across_disks(source: Path, target: Path) -> None:
+    """Copy the files of a directory, and remove it. After an interruption, another call does the rest."""
+    for path in filter(Path.is_file, source.rglob("*")):
+        _copy_durably(path, target / path.relative_to(source))
+    platform.sync_path(target.parent)
+    remove_tree(source)
 
 
 def _continues(output: Path, recovered: Path) -> bool:

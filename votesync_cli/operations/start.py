@@ -357,6 +357,9 @@ def _check_data(engine: Engine, project: ComposeProject, before: Sequence[Servic
     if not before:
         require_needed_calls(project.state_dir)
     if intent is not Intent.DISCARD:
+        leaving = {each.service for each in before if each.role == "node"} - {node.name for node in project.nodes}
+        for name in sorted(leaving) if project.members_changed else ():
+            removal.plan_retirement(project, name)
         if diagnosis.state is ProjectState.FAULTS_STORED:
             print_progress(f"note: {diagnosis}")
         return []

@@ -8,13 +8,13 @@ import time
 from collections.abc import Collection, Mapping
 from pathlib import Path
 
-from node_runtime.file_system import identify_path, is_deleted_file
+from node_runtime.file_system import identify_path
 from node_runtime.output_lock import has_other_writer, is_locked
 from node_runtime.protocol.layout import LINKS_HOST_FILE, MARKER_DIR
+from votesync_cli.cluster.project.moves import list_entries
 from votesync_cli.cluster.project.own_records import has_own_journal
 from votesync_cli.cluster.project.project_files import (
     MEMBERS_FILE,
-    OWNER_FILE,
     file_size,
     write_file,
 )
@@ -209,11 +209,6 @@ def is_fresh(node: Service) -> bool:
         return True
     except OSError:
         return False
-
-
-def list_entries(directory: Path) -> list[str]:
-    """Return the names in a directory, without the record of its owner and without deleted files that are still open."""
-    return [name for name in os.listdir(directory) if name != OWNER_FILE and not is_deleted_file(name)]
 
 
 def _is_locked(directory: Path | None) -> bool:

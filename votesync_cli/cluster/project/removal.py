@@ -1,20 +1,23 @@
 """The one place that moves or deletes a project's data: for a fresh start, for `down -v`, and for a recovery.
 
 It accepts only what votesync has created in `.votesync`, and what the compose file declares as the cluster's: the shared file,
-the histories, the marker files, and each node's own data directory.
+the histories, the marker files, and the nodes' data directories. What is moved aside stays on its disk.
 """
 
 from __future__ import annotations
 
 import contextlib
 import os
+import stat
 from collections.abc import Iterator
 from pathlib import Path
 
 from node_runtime import platform
-from node_runtime.file_system import find_relative_path, is_inside, is_same_path, remove_tree
+from node_runtime.file_system import find_relative_path, ignore_refusal, is_inside, is_same_path, remove_tree
 from node_runtime.protocol.layout import ARRIVALS_FILE
 from votesync_cli.cluster.project import journals
+from votesync_cli.cluster.project.compose.hand_written import list_common_data_dirs
+from votesync_cli.cluster.project.moves import can_move, is_kept_name, is_on_same_mount, list_entries, move_path
 from votesync_cli.cluster.project.project_files import (
     HISTORY_DIR,
     MEMBERS_FILE,
@@ -31,33 +34,82 @@ from votesync_cli.progress import print_progress
 Move = tuple[Path, Path]  # a source and its target
 
 
+def choose_target(project: ComposeProject, source: Path, usual: Path, folder: str) -> Path:
+    """Return where a file or a directory of the cluster can be moved without leaving its disk. Nothing is changed.
+
+    That is `usual` if possible. Otherwise it is in a new `folder` of the cluster's directory above the source, or else of the
+    source itself. For example, `.votesync/old-1/n` becomes `.votesync/data/old-1/n` or `.votesync/data/n/old-1`.
+
+    Raises: CheckFailed if it is not the cluster's; EnvironmentFault if it cannot be moved.
+    """
+    _require_cluster_path(project, source)
+    targets = [usual, *(root / folder / usual.name for root in _list_roots(project) if is_inside(source.parent, root))]
+    if os.path.isdir(source) and not _has_other_data(project, source):
+        targets.append(source / folder)
+    with translate_os_errors(source):
+        # A link to another disk is moved only if that disk cannot be written, since the new data would not go there.
+        targets.sort(key=lambda target: not is_on_same_mount(source, target))
+        for target in targets:
+            if can_move(source, target):
+                return target
+    raise EnvironmentFault(
+        f"Cannot move {_display_path(source, project)} aside on its disk.",
+        "Make it writable (it may belong to root) and keep other data and mounts out of it, or move its content yourself.",
+    )
+
+
+def list_folders(project: ComposeProject, folder: str) -> list[Path]:
+    """Return the existing directories to which `choose_target` may have given the name `folder`."""
+    parents = [*_list_roots(project), *journals.list_data_dirs(project).values()]
+    return [parent / folder for parent in parents if os.path.isdir(parent / folder)]
+
+
+def _list_roots(project: ComposeProject) -> list[Path]:
+    return [project.state_dir / "data", project.shared_dir, project.shared_dir / HISTORY_DIR]
+
+
+def _has_other_data(project: ComposeProject, directory: Path) -> bool:
+    """Return whether the shared directory or another data directory is inside a directory."""
+    others = [path for path in journals.list_data_dirs(project).values() if not is_same_path(path, directory)]
+    return any(is_inside(path, directory) for path in (project.shared_dir, *others))
+
+
 def move_data(project: ComposeProject, source: Path, target: Path) -> None:
-    """Give a file or a directory of the cluster a new name, durably.
+    """Give a file or a directory of the cluster a new name, durably. If the target is inside it, move its content there.
 
     Raises: CheckFailed if it is not the cluster's; EnvironmentFault.
     """
     _require_cluster_path(project, source)
-    make_directory(target.parent)
     try:
-        source.rename(target)
-        with contextlib.suppress(PermissionError):  # a directory that may be written, but not read
-            platform.sync_path(target.parent)
-            platform.sync_path(source.parent)
+        move_path(source, target)
     except OSError as error:
         raise EnvironmentFault(f"Cannot move {source} to {target}: {error.strerror}.", "Move it yourself.") from None
 
 
+def _report_move(project: ComposeProject, source: Path, target: Path) -> None:
+    part = "the content of " if target.parent == source else ""
+    print_progress(f"Moved {part}{_display_path(source, project)} to {_display_path(target, project)}.")
+
+
 def delete_data(project: ComposeProject, path: Path) -> None:
-    """Delete a file or a directory of the cluster, if it exists.
+    """Delete a file or a directory of the cluster, if it exists. `lost+found` and what was moved aside in it stay.
 
     Raises: CheckFailed if it is not the cluster's; EnvironmentFault.
     """
     _require_cluster_path(project, path)
     with translate_os_errors(path):
-        if path.is_dir():
-            remove_tree(path)
-        elif os.path.lexists(path):
-            path.unlink()
+        if path.is_dir() and (path.is_symlink() or any(map(is_kept_name, os.listdir(path)))):
+            for name in list_entries(path):
+                _delete_path(path / name)
+        else:
+            _delete_path(path)
+
+
+def _delete_path(path: Path) -> None:
+    if path.is_dir() and not path.is_symlink():
+        remove_tree(path)
+    elif os.path.lexists(path):
+        path.unlink()
 
 
 def _require_cluster_path(project: ComposeProject, path: Path) -> None:
@@ -65,6 +117,7 @@ def _require_cluster_path(project: ComposeProject, path: Path) -> None:
     if project.nodes:
         roots += [*journals.find_outputs(project), project.shared_dir / HISTORY_DIR, journals.find_markers_dir(project)]
         roots += [service.data_dir for service in project.services if service.data_dir is not None]
+        roots += list_common_data_dirs(project).values()
     # A link counts by where it is and by where it leads, because only one of the two may be named in the file.
     is_declared = any(is_inside(path, root) or is_inside(path.parent, root) for root in roots)
     # Parts of `.votesync` may be links to another disk.
@@ -82,16 +135,20 @@ def _require_cluster_path(project: ComposeProject, path: Path) -> None:
 def plan_fresh_start(project: ComposeProject) -> list[Move]:
     """Return what a fresh start moves aside. Nothing is changed.
 
-    Raises: CheckFailed if any of it is not the cluster's; EnvironmentFault.
+    Raises: CheckFailed if any of it is not the cluster's; EnvironmentFault if any of it cannot be moved.
     """
+    stamp = journals.timestamp()
+    moves = _list_needed_moves(project, stamp)
+    return [(source, choose_target(project, source, usual, f"old-{stamp}")) for source, usual in moves]
+
+
+def _list_needed_moves(project: ComposeProject, stamp: str) -> list[Move]:
     with translate_os_errors(project.directory):
-        moves = [move for move in _list_moves(project, journals.timestamp()) if _has_content(move[0])]
-    for source, _ in moves:
-        _require_cluster_path(project, source)
-    return moves
+        return [move for move in _list_moves(project, stamp) if _has_content(move[0])]
 
 
 def _list_moves(project: ComposeProject, stamp: str) -> Iterator[Move]:
+    """Yield all that a cluster may have written, each with its target in a project that is on one disk."""
     old = project.state_dir / f"old-{stamp}"
     for output in journals.find_outputs(project):
         yield output, output.with_name(f"output-{stamp}.txt")
@@ -105,7 +162,7 @@ def _list_moves(project: ComposeProject, stamp: str) -> Iterator[Move]:
     yield journals.find_markers_dir(project), old / "marks"
     yield project.state_dir / "data" / MEMBERS_FILE, old / MEMBERS_FILE
     yield RecoveryDir(project).path, old / "recovery"
-    for name, directory in journals.list_data_dirs(project).items():
+    for name, directory in (journals.list_data_dirs(project) | list_common_data_dirs(project)).items():
         yield directory, old / name
 
 
@@ -116,7 +173,7 @@ def _is_history_file(path: Path) -> bool:
 def _has_content(path: Path) -> bool:
     """Return whether a path is a file, or a directory that is not known to be empty."""
     try:
-        return path.is_file() or (path.is_dir() and bool(journals.list_entries(path)))
+        return path.is_file() or (path.is_dir() and bool(list_entries(path)))
     except PermissionError:  # a container may run as another user
         return True
 
@@ -126,13 +183,19 @@ def start_fresh(project: ComposeProject, moves: list[Move]) -> None:
 
     Raises: EnvironmentFault if one of them fails. The earlier ones are undone then.
     """
+    common_dirs = list_common_data_dirs(project).values()
     with translate_os_errors(project.directory), contextlib.ExitStack() as undo:
         for source, target in moves:
+            status = source.stat()
             move_data(project, source, target)
-            undo.callback(target.rename, source)
+            undo.callback(_move_back, project, source, target)
+            if source in common_dirs and not source.exists():  # the nodes may run as a user that only their image names
+                make_directory(source, (status.st_uid, status.st_gid))
+                with ignore_refusal():
+                    source.chmod(stat.S_IMODE(status.st_mode))
         undo.pop_all()
     for source, target in moves:
-        print_progress(f"Moved {_display_path(source, project)} to {_display_path(target, project)}.")
+        _report_move(project, source, target)
     if kept := _list_kept_places(project):
         print_progress(
             f"note: Left as it is, since it is not declared as the cluster's data: {', '.join(kept)}."
@@ -148,18 +211,22 @@ def undo_fresh_start(project: ComposeProject, moves: list[Move]) -> bool:
     # `up` itself and the service `links` write these, whatever the nodes do.
     own_paths = [project.state_dir / "data" / MEMBERS_FILE]
     own_paths += [service.data_dir for service in project.services if service.role == "links" and service.data_dir]
-    if any(source not in own_paths for source, _ in plan_fresh_start(project)):
+    if any(source not in own_paths for source, _ in _list_needed_moves(project, journals.timestamp())):
         return False
     for path in own_paths:
         delete_data(project, path)
     for source, target in moves:
-        if source.exists():  # an empty directory
-            delete_data(project, source)
-        with translate_os_errors(source):
-            target.rename(source)
+        _move_back(project, source, target)
     if moves:
         print_progress("Moved the old data back, since the new nodes have written nothing. To try again, repeat --fresh.")
     return True
+
+
+def _move_back(project: ComposeProject, source: Path, target: Path) -> None:
+    if target.parent != source and source.exists():  # an empty directory
+        delete_data(project, source)
+    with translate_os_errors(source):
+        move_path(target, source)
 
 
 def _list_kept_places(project: ComposeProject) -> list[str]:
@@ -170,7 +237,7 @@ def _list_kept_places(project: ComposeProject) -> list[str]:
     if nodes:
         earlier = ("output-", f"{HISTORY_DIR}-", ".")
         paths += [path for path in sorted(project.shared_dir.glob("*")) if not path.name.startswith(earlier)]
-    names = [_display_path(path, project) for path in paths if _has_content(path)]
+    names = [_display_path(path, project) for path in paths if not is_kept_name(path.name) and _has_content(path)]
     return list(dict.fromkeys([*names, *(volume for node in nodes for volume in node.other_volumes)]))
 
 
@@ -218,16 +285,28 @@ def clear_member_count(project: ComposeProject) -> None:
         delete_data(project, project.state_dir / "data" / MEMBERS_FILE)
 
 
+def plan_retirement(project: ComposeProject, name: str) -> Move | None:
+    """Return how `retire_journal` moves the journal of a service, or None if there is none. Nothing is changed.
+
+    Call it before the member is removed, which cannot be undone.
+
+    Raises: CheckFailed if the directory is not the cluster's; EnvironmentFault if it cannot be moved.
+    """
+    journal = journals.list_data_dirs(project).get(name, project.state_dir / "data" / name)
+    if not os.path.exists(journal):
+        return None
+    folder = f"old-{journals.timestamp()}"
+    return journal, choose_target(project, journal, project.state_dir / folder / name, folder)
+
+
 def retire_journal(project: ComposeProject, name: str, node: int) -> None:
     """Move a former member's journal aside, so that the next node with its id starts with an empty one, and say where to.
 
     Raises: EnvironmentFault.
     """
-    journal = journals.list_data_dirs(project).get(name, project.state_dir / "data" / name)
-    old = project.state_dir / f"old-{journals.timestamp()}" / name
-    if journal.exists():
-        move_data(project, journal, old)
-        print_progress(f"Moved {_display_path(journal, project)} to {_display_path(old, project)}.")
+    if move := plan_retirement(project, name):
+        move_data(project, *move)
+        _report_move(project, *move)
     write_file(journals.find_markers_dir(project) / f"node_{node}", journals.REPLACED.decode())
 
 

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import os
+import posixpath
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from node_runtime.file_system import is_inside
+from node_runtime.file_system import find_relative_path, is_inside, is_same_path
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.parser import CLUSTER_SERVICE, collect_error
 from votesync_cli.cluster.project.compose.validation import find_hand_written_problems
 from votesync_cli.cluster.project.node_kinds import names_runtime
-from votesync_cli.cluster.project.services import NodeKind, Service
+from votesync_cli.cluster.project.services import ComposeProject, NodeKind, Service
 from votesync_cli.errors import ComposeFileError
 
 # Without these keys, a node would run another program, or have other names, neighbors or files.
@@ -38,6 +40,37 @@ def _owns_data_dir(node: Service, services: Sequence[Service], directory: Path) 
     other_paths = [directory, *(each.source for each in node.volumes if each is not mount)]
     other_paths += [path for service in services for path in _list_named_paths(service, is_node_itself=service is node)]
     return not any(is_inside(path, data_dir) for path in other_paths)
+
+
+def list_common_data_dirs(project: ComposeProject) -> dict[str, Path]:
+    """Return the directories that several nodes of the user's declare as DATA_DIR, each under the name of its first node.
+
+    Such a directory is the cluster's, but says nothing about a single node, so it is no node's `data_dir`. It has to be in the
+    project's directory, or linked there: one like `/tmp` or `~/data` may have anybody's files.
+    """
+    nodes = [node for node in project.nodes if not node.owns_data_dir]
+    directories = {node.name: node.mounted_data_dir for node in nodes if node.mounted_data_dir is not None}
+    common = {}
+    for name, directory in directories.items():
+        if find_relative_path(directory, project.directory) is None:
+            continue
+        sharing = [project.service(other) for other, path in directories.items() if is_same_path(path, directory)]
+        if name != sharing[0].name or any(_runs_from(node, directory) for node in sharing):
+            continue
+        others = [service for service in project.services if service not in sharing]
+        if all(_owns_data_dir(node, [node, *others], project.directory) for node in sharing):
+            common[name] = directory
+    return common
+
+
+def _runs_from(node: Service, directory: Path) -> bool:
+    """Return whether a directory has a node's `working_dir` or a file of its `command`. Nodes share their source too."""
+    working_dir = node.host_path(node.working_dir)
+    if working_dir is not None and is_inside(working_dir, directory):
+        return True
+    start = node.working_dir or node.environment.get("DATA_DIR", "")  # the image's WORKDIR is unknown, and may be this
+    paths = [node.host_path(posixpath.join(start, word)) for word in " ".join(node.command).split()]
+    return any(os.path.isfile(path) and is_inside(path, directory) for path in filter(None, paths))
 
 
 def _list_named_paths(service: Service, *, is_node_itself: bool) -> Iterator[Path]:

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 import yaml
 
+from votesync_cli.cluster.project import removal
 from votesync_cli.cluster.project.compose.file import load
 from votesync_cli.cluster.project.compose.sources import find_sources
 from votesync_cli.cluster.project.node_kinds import HAND_WRITTEN
@@ -125,6 +126,35 @@ def test_only_its_own_records_show_that_an_unknown_image_runs_the_built_in_node(
 def test_a_node_has_a_data_directory_only_if_it_declares_one_of_its_own(tmp_path, data_dir, volume, expected):
     project = read(tmp_path, volumes=(SHARED, volume), variables={"DATA_DIR": data_dir} if data_dir else {})
     assert project.nodes[0].data_dir == (expected and tmp_path / expected)
+
+
+@pytest.mark.parametrize(
+    ("changes", "is_moved"),
+    [
+        ({}, True),
+        ({"command": "python3 node.py --data /data"}, True),
+        ({"variables": {}}, False),
+        ({"volumes": (SHARED, "./common:/data:ro")}, False),
+        ({"volumes": ("./common/shared:/shared", "./common:/data")}, False),
+        ({"volumes": (SHARED, "./common:/data", "./common:/app")}, False),
+        ({"build": "./common"}, False),
+        ({"working_dir": "/data"}, False),
+        ({"command": "sh -c 'python3 /data/file'"}, False),
+        ({"command": "python3 file"}, False),
+    ],
+)
+def test_a_fresh_start_empties_a_data_directory_of_all_nodes_unless_it_has_more(tmp_path, changes, is_moved):
+    common = tmp_path / "common"
+    common.mkdir()
+    common.chmod(0o777)
+    (common / "file").touch()
+    project = read(tmp_path, **{"volumes": (SHARED, "./common:/data"), "variables": {"DATA_DIR": "/data"}, **changes})
+    moves = removal.plan_fresh_start(project)
+    removal.start_fresh(project, moves)
+    assert (common / "file").exists() != is_moved
+    assert common.stat().st_mode & 0o777 == 0o777
+    assert removal.undo_fresh_start(project, moves)
+    assert (common / "file").exists()
 
 
 @pytest.mark.parametrize(
