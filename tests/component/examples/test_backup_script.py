@@ -1,0 +1,77 @@
+"""The script of docs/guides/backup.md leaves a complete backup or none, and resumes the nodes whatever happens.
+
+`votesync` is a script here, which records its calls. tests/e2e/test_operating.py has a real cluster.
+"""
+
+import os
+import shutil
+import subprocess
+
+import pytest
+
+from tests.support.guides import read_blocks
+from tests.support.waiting import LIMIT
+
+pytestmark = pytest.mark.skipif(not shutil.which("flock"), reason="the script needs the tools of Linux")
+
+PROGRAM = """#!/bin/sh
+echo "$1" >>../calls
+case $1 in
+    ps) echo "cluster_sync_1  node   0  $STATE" ;;
+    pause) eval "$ON_PAUSE" ;;
+esac
+"""
+
+
+@pytest.fixture
+def lab(tmp_path):
+    directory = tmp_path / "my lab"
+    directory.mkdir()
+    (directory / "backup.sh").write_text(read_blocks("backup.md")["Copy a running cluster"])
+    (tmp_path / "votesync").write_text(PROGRAM)
+    (tmp_path / "votesync").chmod(0o755)
+    return directory
+
+
+def back_up(lab, command="bash backup.sh", state="running", on_pause=""):
+    """Return the exit code, the calls of votesync and the backups."""
+    environment = {"PATH": f"{lab.parent}:{os.environ['PATH']}", "STATE": state, "ON_PAUSE": on_pause}
+    done = subprocess.run(["sh", "-c", command], cwd=lab, env=environment, timeout=LIMIT, check=False)
+    return done.returncode, (lab.parent / "calls").read_text().split(), list(lab.parent.glob("backup*"))
+
+
+def test_links_are_followed_and_hard_links_and_modes_are_kept(lab):
+    disk = lab.parent / "disk"
+    (disk / "lost+found").mkdir(parents=True)
+    (disk / "admin.sock").symlink_to("nowhere")
+    (disk / "runs" / "one").mkdir(parents=True)
+    (disk / "runs" / "latest").symlink_to("one")
+    (disk / "runs" / "one" / "file").touch(0o600)
+    (disk / "runs" / "two").hardlink_to(disk / "runs" / "one" / "file")
+    (lab / ".votesync").symlink_to(disk)
+    code, calls, (backup,) = back_up(lab)
+    shutil.rmtree(disk)
+    assert (code, calls) == (0, ["ps", "pause", "unpause"])
+    assert {path.name for path in backup.rglob("*")} == {"backup.sh", ".votesync", "runs", "one", "two", "file"}
+    status = (backup / ".votesync" / "runs" / "two").stat()
+    assert (status.st_nlink, status.st_mode & 0o777) == (2, 0o600)
+
+
+def test_a_stopped_cluster_is_copied_as_it_is(lab):
+    code, calls, backups = back_up(lab, state="exited (0)")
+    assert (code, calls, len(backups)) == (0, ["ps"], 1)
+
+
+@pytest.mark.parametrize("trouble", ["exit 1", "kill -TERM $PPID", "ln -s unmounted shared_data", "rmdir ../.partial-*/"])
+def test_a_failure_leaves_no_backup_and_no_paused_node(lab, trouble):
+    code, calls, backups = back_up(lab, on_pause=trouble)
+    assert code != 0
+    assert (calls[-1], backups) == ("unpause", [])
+    assert not (lab.parent / ".partial-my lab").exists()
+
+
+def test_cron_resumes_the_nodes_if_the_script_is_killed_and_the_next_night_succeeds(lab):
+    (table,) = read_blocks("backup.md", "crontab").values()
+    command = table.partition("* * * ")[2].replace("/srv/lab", ".")
+    assert back_up(lab, command, on_pause="kill -KILL $PPID")[1:] == (["ps", "pause", "unpause"], [])
+    assert len(back_up(lab, command)[2]) == 1
