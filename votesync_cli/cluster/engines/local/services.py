@@ -85,13 +85,21 @@ def _published_port(service: Service, target: int) -> int | None:
 
 
 def describe_moved_ports(project: ComposeProject, before: PortMap, now: PortMap) -> str:
-    """Return a message about the ports that this `up` had to change, or "". A published number is not a change."""
+    """Return a message about the ports that this `up` had to change or cannot publish, or "".
+
+    A published number is not a change.
+    """
     moved = []
     for node in project.nodes:
         for port in node_ports(node).values():
+            actual = now[node.name][port]
+            if _published_port(node, port) not in {None, actual}:
+                return (
+                    "note: Local nodes keep their ports while the cluster exists."
+                    f" For the published ones, run {format_command('down')}, then {format_command('up --engine local')}."
+                )
             if port in before.get(node.name, {}):
                 continue
-            actual = now[node.name][port]
             published = [mapping.published for mapping in node.ports if mapping.target == port]
             if actual != port and actual not in published:
                 moved.append(port)

@@ -248,6 +248,8 @@ def test_a_published_port_in_use_is_reported(local, progress, tmp_path):
     local.create(made, made.services[0])
     assert seen(local, made).client_address == f"127.0.0.1:{taken}"
     assert "5000" not in "".join(progress), "it was published under another number, not taken"
+    local.prepare(project(tmp_path, node(tmp_path, 0, PORT="5000", ports=(Port(5000, taken - 1),))))
+    assert "keep their ports" in progress[-1]
     remove_all(local, made)
 
 
