@@ -8,8 +8,8 @@ from itertools import islice
 
 from votesync_cli.advice import format_command
 from votesync_cli.evidence.runs.evidence import RunEvidence
+from votesync_cli.sections.reader import find_overlaps
 from votesync_cli.verify.check import Evidence
-from votesync_cli.verify.sections import find_overlaps
 from votesync_cli.verify.verdict import Report, Verdict
 
 
