@@ -100,4 +100,20 @@ MUTANTS = (
         "answerable",
         ("tests/scenarios/test_effects.py",),
     ),
+    Mutant(
+        "rounds that a stop left unwritten count as damage",
+        "104",
+        "core/file_repair.py",
+        "core.size_at_stop is None or offset < core.size_at_stop",
+        "True",
+        ("tests/simulation/test_restarts.py",),
+    ),
+    Mutant(
+        "a stop excuses a file of any size",
+        "104",
+        "disk/stop_mark.py",
+        "found.size == highest.size and ",
+        "",
+        ("tests/simulation/test_restarts.py",),
+    ),
 )

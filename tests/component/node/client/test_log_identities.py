@@ -112,7 +112,7 @@ async def test_a_log_uses_a_node_of_0_9_0_that_compose_has_recreated_without_the
     variables |= {"PEERS": f"0=127.0.0.1:{peer_port}", "SHARED_DIR": str(tmp_path), "DATA_DIR": str(tmp_path / "data")}
     access = {"cluster": "lab", "cluster_id": "first", "nodes_tell_id": True, "authority": None}
     (tmp_path / "team.votesync").write_text(json.dumps(access | {"nodes": {"0": f"127.0.0.1:{port}"}}))
-    code = code_of("adc70a9", tmp_path / "code")
+    code = code_of("adc70a9")
     node = await asyncio.create_subprocess_exec(
         sys.executable, "-m", "node_runtime", "node", cwd=code, env=os.environ | variables
     )
