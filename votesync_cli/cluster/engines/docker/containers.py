@@ -1,8 +1,13 @@
-"""Finds the containers of a project on a Docker Engine. Each is a summary, as `GET /containers/json` returns it."""
+"""Finds the containers of a project on a Docker Engine. Each is a summary, as `GET /containers/json` returns it.
+
+A list of containers costs the engine many times as much as the inspection of one. So each list passes the IDs on to the actions
+that follow it. Nothing else is kept: an action inspects its container, and asks for a new list if that one is gone.
+"""
 
 from __future__ import annotations
 
 import json
+import threading
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -25,11 +30,44 @@ class ContainerFinder:
     def __init__(self, api: Any) -> None:
         self._api = api
         self._image_labels: dict[str, Mapping[str, str]] = {}  # by the ID of the image
+        self._ids: dict[str, dict[str, list[str]]] = {}  # from the latest list, by the names of the project and the service
+        self._first_list_lock = threading.Lock()
 
-    def list_labelled(self, project: ComposeProject, *more_labels: str) -> list[Summary]:
+    def list_labelled(self, project: ComposeProject) -> list[Summary]:
         """Return every container that was created for a project of this name, including those that are not ours."""
+        summaries = self._request_list(project)
+        ids: dict[str, list[str]] = {}
+        for summary in summaries:
+            ids.setdefault(labels.labelled_service(summary), []).append(summary["Id"])
+        self._ids[project.name] = ids
+        return summaries
+
+    def add_created(self, project: ComposeProject, name: str, container_id: str) -> None:
+        """Take the ID of the container that was just created for a service, so that starting it needs no list."""
+        self._ids.setdefault(project.name, {})[name] = [container_id]
+
+    def _list_for_service(self, project: ComposeProject, name: str) -> list[Summary]:
+        """Return what `list_labelled` would for one service. While its only container exists, that takes no list."""
+        with self._first_list_lock:  # the services are often asked in parallel
+            if project.name not in self._ids:
+                return [summary for summary in self.list_labelled(project) if labels.labelled_service(summary) == name]
+        ids = self._ids[project.name].get(name, [])
+        if len(ids) == 1:
+            with translate_sdk_errors(f"inspect {name}", ignore=[404]):  # removed or replaced meanwhile
+                summary = _summarize(self._api.inspect_container(ids[0]))
+                if not labels.is_oneoff(summary):
+                    return self._select_labelled(project, [summary])
+        summaries = self._request_list(project, f"{labels.SERVICE}={name}")
+        self._ids[project.name][name] = [summary["Id"] for summary in summaries]
+        return summaries
+
+    def _request_list(self, project: ComposeProject, *more_labels: str) -> list[Summary]:
         with translate_sdk_errors("list the containers"):
             summaries = self._api.containers(all=True, filters=labels.compose_filter(project, *more_labels))
+        return self._select_labelled(project, summaries)
+
+    def _select_labelled(self, project: ComposeProject, summaries: Sequence[dict[str, Any]]) -> list[Summary]:
+        """Add the recorded labels, and return the containers that have more labels than those of their images."""
         recorded = _read_recorded_labels(project)
         for summary in summaries:
             summary["Labels"] = {**(summary.get("Labels") or {}), **recorded.get(summary["Id"], {})}
@@ -51,10 +89,7 @@ class ContainerFinder:
 
     def list_ours(self, project: ComposeProject, names: Sequence[str] | None = None) -> list[Summary]:
         """Return our containers for these services (default: all)."""
-        if names is not None and len(names) == 1:  # a list of all containers for each service would take quadratic time
-            summaries = self.list_labelled(project, f"{labels.SERVICE}={names[0]}")
-        else:
-            summaries = self.list_labelled(project)
+        summaries = self._list_for_service(project, names[0]) if names and len(names) == 1 else self.list_labelled(project)
         matching = [summary for summary in summaries if names is None or labels.labelled_service(summary) in names]
         return [summary for summary in matching if self._is_ours(project, summary) and not labels.is_oneoff(summary)]
 
@@ -98,6 +133,19 @@ class ContainerFinder:
             image = find_image(self._api, image_id) or {}
             self._image_labels[image_id] = (image.get("Config") or {}).get("Labels") or {}
         return self._image_labels[image_id]
+
+
+def _summarize(inspected: Mapping[str, Any]) -> dict[str, Any]:
+    """Return an inspected container as a list would show it."""
+    return {
+        "Id": inspected["Id"],
+        "Names": [inspected.get("Name", "")],
+        "ImageID": inspected.get("Image", ""),
+        "Command": " ".join([inspected.get("Path", ""), *(inspected.get("Args") or ())]),
+        "State": inspected["State"].get("Status"),
+        "Labels": inspected["Config"].get("Labels"),
+        "NetworkSettings": inspected.get("NetworkSettings"),
+    }
 
 
 def find_record_file(project: ComposeProject) -> Path:

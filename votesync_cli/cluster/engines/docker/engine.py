@@ -202,10 +202,15 @@ class DockerEngine(Engine):
             project, service, self._isolation, image_id=image_id, compose_hash=compose_hash, volumes=volumes
         )
         name = labels.container_name(project, service)
-        if self._containers.list_ours(project, [service.name]):
-            raise already_exists_error(service.name)
-        with translate_sdk_errors(f"create {service.name}"):
-            return str(self._api.create_container_from_config(request, name)["Id"])
+        try:
+            with translate_sdk_errors(f"create {service.name}"):
+                container = str(self._api.create_container_from_config(request, name)["Id"])
+        except EnvironmentFault:
+            if self._containers.list_ours(project, [service.name]):  # it has taken the name
+                raise already_exists_error(service.name) from None
+            raise
+        self._containers.add_created(project, service.name, container)
+        return container
 
     def start(self, project: ComposeProject, name: str) -> None:
         self._call_sdk("start", project, name)

@@ -111,7 +111,7 @@ class Container:
         return {"Id": self.id, "Names": [f"/toy-{self.name}-1"], "State": self.state, "Labels": self.labels}
 
     def _inspect(self, exchange):
-        exchange.say({"Id": self.id, "Config": {"Tty": False, "Labels": {}}, "State": {"Status": self.state}})
+        exchange.say({"Id": self.id, "Config": {"Tty": False, "Labels": self.labels}, "State": {"Status": self.state}})
 
     def _logs(self, exchange):
         asked = (re.search(r"since=([^&]+)", exchange.path) or ["", "0"])[1]
