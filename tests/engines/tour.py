@@ -122,7 +122,10 @@ def test_a_failed_build_names_its_own_cause(project, instruction, cause):
 
 
 def test_a_cluster_survives_a_kill_and_a_disconnected_node(project):
+    project.variables["BUILDX_BUILDER"] = "elsewhere"  # only the engine's own builder has the base image
     assert "Step 2/" in project.cli(*UP, "--nodes", "3", "--clients", "1", "--messages", "3").stderr
+    last_step = docker("history", "--format", "{{.Comment}}.", project.project.image).splitlines()[0]
+    assert ("buildkit" in last_step) is (ENGINE != "podman")
     project.cli("wait", "--timeout", "180")
     project.cli("send", "before the kill", "--timeout", "180")
     until(lambda: "before the kill" in project.cli("tail", "--no-follow").stdout, "tail shows the message")

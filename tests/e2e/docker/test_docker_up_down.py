@@ -205,7 +205,7 @@ def test_ctrl_c_during_up_leaves_nothing(make_cluster, moment):
 
 
 def test_ctrl_c_during_the_build_leaves_nothing(make_cluster, other_base):
-    _interrupt_up(make_cluster("unbuilt"), "Step 5/", "--base-image", other_base)
+    _interrupt_up(make_cluster("unbuilt"), ": RUN python", "--base-image", other_base)
     left = ("ps", "-aq", "--filter", f"ancestor={other_base}")
     until(lambda: docker(*left) == "", "the engine removes the container of the build that was interrupted")
 

@@ -10,18 +10,19 @@ from docker.api.client import APIClient
 from docker.errors import APIError, DockerException
 
 from votesync_cli.cluster.engines.docker.build_output import BASE_IMAGE_HINT as BASE_IMAGE_HINT
-from votesync_cli.cluster.engines.docker.build_output import BuildStep, explain_failed_build, split_steps
+from votesync_cli.cluster.engines.docker.build_output import BuildStep, explain_failed_build, read_buildkit_step, split_steps
+from votesync_cli.cluster.engines.docker.buildkit import run_docker_build
 from votesync_cli.cluster.engines.docker.context_archive import pack_context
 from votesync_cli.cluster.engines.docker.pull import read_event_error
 from votesync_cli.cluster.engines.docker.registry_auth import without_logins
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
-from votesync_cli.cluster.engines.docker.tool_output import CONTROL_CODES, print_last_lines
+from votesync_cli.cluster.engines.docker.tool_output import CONTROL_CODES, ToolOutput, print_last_lines
 from votesync_cli.cluster.project.services import Build, ComposeProject
 from votesync_cli.progress import Step, report_step
 
 
 def build_image(api: APIClient, project: ComposeProject, name: str, build: Build, labels: Mapping[str, str]) -> list[BuildStep]:
-    """Build an image, and return the steps of the build.
+    """Build an image with the classic builder, and return the steps of the build.
 
     Only the Dockerfiles of votesync get `labels`. They need nothing but the base image, which is there by now.
 
@@ -46,8 +47,7 @@ def build_image(api: APIClient, project: ComposeProject, name: str, build: Build
             text = CONTROL_CODES.sub("", str(event.get("stream", "")))
             output += text
             for step in split_steps(text):
-                line = f"Step {step.number}/{step.total}: {step.short_instruction}"
-                report_step(Step("image", name, "building", detail=f"step {step.number} of {step.total}"), line)
+                _report_build_step(name, step)
             if reason := CONTROL_CODES.sub("", read_event_error(event)):
                 steps = split_steps(output)
                 failed_step = steps[-1] if steps else None
@@ -55,6 +55,27 @@ def build_image(api: APIClient, project: ComposeProject, name: str, build: Build
                 print_last_lines("build", failed_step.output if failed_step else output)
                 raise explain_failed_build(reason, failed_step, name, build, is_ours=is_ours)
     return split_steps(output)
+
+
+def build_with_buildkit(project: ComposeProject, name: str, build: Build, labels: Mapping[str, str]) -> ToolOutput:
+    """Build an image with BuildKit, and return the output, also if it fails. `labels` are as for `build_image`.
+
+    Raises: EnvironmentFault.
+    """
+    reported: set[BuildStep] = set()  # BuildKit announces a step again whenever its output continues
+
+    def report_new_step(line: str) -> None:
+        step = read_buildkit_step(line)
+        if step is not None and step not in reported:
+            reported.add(step)
+            _report_build_step(name, step)
+
+    return run_docker_build(project, name, build, labels, report_new_step)
+
+
+def _report_build_step(name: str, step: BuildStep) -> None:
+    line = f"Step {step.number}/{step.total}: {step.short_instruction}"
+    report_step(Step("image", name, "building", detail=f"step {step.number} of {step.total}"), line)
 
 
 def _build_events(api: APIClient, options: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:

@@ -24,6 +24,7 @@ _QUOTED_STEP = re.compile(r"""\A(?:The command '.*' (?=returned a)|(?:error )?bu
 _EXIT_CODE = re.compile(r"(?:returned a non-zero code:|exit code:|while running runtime: exit status) (\d+)\Z")
 _MISSING_FILE = re.compile(r'stat (.+): file does not exist|copier: stat: "/(.+)": no such file|"/(.+)": not found')
 _NO_SHELL = re.compile(r'exec: "/bin/sh"|/bin/sh: (?:stat|no such)|find user root|`/bin/sh` not found|up user "root"')
+_BUILDKIT_STEP = re.compile(r"#\d+ \[[^]\n]*?(\d+)/(\d+)\] (\S.*)")
 _FAILED_BUILDKIT_STEP = re.compile(r"^ > \[[^]\n]*?(\d+)/(\d+)\] (?!FROM )(.+):$", re.MULTILINE)
 _BUILDKIT_PREFIX = re.compile(r'.*failed to solve: (?:process ".*" did not complete successfully: )?')
 _DUMPED_STEP = re.compile(r" &imagebuilder\.Step\{.*")  # Podman's record of an instruction that it does not know
@@ -72,13 +73,24 @@ def split_steps(output: str) -> list[BuildStep]:
     ]
 
 
+def read_buildkit_step(line: str) -> BuildStep | None:
+    """Return the step that a line of BuildKit's plain progress announces, or None."""
+    match = _BUILDKIT_STEP.match(line)
+    return BuildStep(int(match[1]), int(match[2]), match[3], line) if match else None
+
+
 class BuildKitUnusable(EnvironmentFault):
     """BuildKit has failed before the first instruction, for example because it cannot fetch the image in `# syntax=`."""
 
 
+def read_buildkit_reason(output: ToolOutput) -> str:
+    """Return why BuildKit has failed, without the instruction that it quotes."""
+    return _BUILDKIT_PREFIX.sub("", output.last_line)
+
+
 def explain_buildkit_failure(output: ToolOutput, name: str, build: Build) -> VotesyncError:
     """Return the error for a failed build of `docker build` or Compose. If an instruction has failed, print its output."""
-    reason = _BUILDKIT_PREFIX.sub("", output.last_line)
+    reason = read_buildkit_reason(output)
     match = _FAILED_BUILDKIT_STEP.search(output.text)
     if match is None:
         return BuildKitUnusable(f"BuildKit could not build {name}: {reason}.", f"Check {build.dockerfile_path}.")

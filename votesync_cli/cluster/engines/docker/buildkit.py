@@ -1,4 +1,4 @@
-"""Builds a Dockerfile of the user's with BuildKit, through the docker command. The SDK has only the classic builder."""
+"""Builds a Dockerfile with BuildKit, through the docker command. The SDK has only the classic builder."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import os
 import re
 import shutil
 import tempfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -15,9 +15,10 @@ from docker.api.client import APIClient
 
 from votesync_cli.advice import quote_word
 from votesync_cli.cluster.engines.docker.context_archive import list_data_patterns, read_ignore_file
+from votesync_cli.cluster.engines.docker.contexts import find_context_name
 from votesync_cli.cluster.engines.docker.image_content import read_last_step
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
-from votesync_cli.cluster.engines.docker.tool_output import ToolOutput, run_docker_tool
+from votesync_cli.cluster.engines.docker.tool_output import ToolOutput, follow_docker_tool
 from votesync_cli.cluster.project.project_files import make_directory, translate_os_errors
 from votesync_cli.cluster.project.services import Build, ComposeProject
 from votesync_cli.errors import EnvironmentFault
@@ -89,14 +90,23 @@ def copy_dockerfile(project: ComposeProject, build: Build, directory: Path) -> P
     return copy
 
 
-def run_docker_build(project: ComposeProject, name: str, build: Build) -> ToolOutput:
-    """Build an image with `docker build`, and return its output, also if it fails.
+def run_docker_build(
+    project: ComposeProject, name: str, build: Build, labels: Mapping[str, str], on_line: Callable[[str], None]
+) -> ToolOutput:
+    """Build an image with `docker build`, and return its output, also if it fails. Only votesync's Dockerfiles get `labels`.
 
     Raises: EnvironmentFault.
     """
+    variables = dict(_VARIABLES)
+    options = ["--load", "--progress", "plain", *(f"--label={key}={value}" for key, value in labels.items())]
+    if labels:
+        # The image has to begin with the base image that the engine has. Another builder or platform would pull its own.
+        # The engine's own builder has the name of the context.
+        variables |= {"BUILDX_BUILDER": find_context_name(), "DOCKER_DEFAULT_PLATFORM": ""}
+        options += [] if build.network else ["--network", "none"]
     with open_build_directory(project) as directory:
         words = _list_build_words(build, [name], copy_dockerfile(project, build, directory))
-        return run_docker_tool([*words, "--load", "--progress", "plain"], project.directory, _VARIABLES)
+        return follow_docker_tool([*words, *options], project.directory, variables, on_line)
 
 
 def _list_build_words(build: Build, names: Sequence[str], dockerfile: Path) -> list[str]:

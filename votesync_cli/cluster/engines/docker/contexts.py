@@ -32,8 +32,8 @@ def find_endpoint() -> Endpoint:
     """
     if address := os.environ.get("DOCKER_HOST", "").strip():
         return Endpoint(address)
-    directory = Path(os.environ.get("DOCKER_CONFIG") or os.path.expanduser("~/.docker"))
-    name = os.environ.get("DOCKER_CONTEXT") or _read_current_context(directory / "config.json")
+    directory = _find_config_directory()
+    name = find_context_name()
     if name == "default":
         return Endpoint()
     hint = "Run `docker context use default`"
@@ -46,6 +46,17 @@ def find_endpoint() -> Endpoint:
     except (OSError, ValueError, KeyError, TypeError, AttributeError, TLSParameterError) as error:
         problem = f"The Docker context {name} in {directory} cannot be read: {str(error).rstrip('.')}."
     raise EnvironmentFault(problem, f"{hint}, {WITHOUT_DOCKER_HINT}.")
+
+
+def find_context_name() -> str:
+    """Return the name of the context that the docker command uses."""
+    if os.environ.get("DOCKER_HOST", "").strip():
+        return "default"
+    return os.environ.get("DOCKER_CONTEXT") or _read_current_context(_find_config_directory() / "config.json")
+
+
+def _find_config_directory() -> Path:
+    return Path(os.environ.get("DOCKER_CONFIG") or os.path.expanduser("~/.docker"))
 
 
 def _read_current_context(config_file: Path) -> str:

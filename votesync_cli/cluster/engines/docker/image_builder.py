@@ -17,9 +17,14 @@ from docker.api.client import APIClient
 from docker.utils import parse_repository_tag
 
 from votesync_cli.advice import quote_word
-from votesync_cli.cluster.engines.docker.build import BASE_IMAGE_HINT, build_image
+from votesync_cli.cluster.engines.docker.build import BASE_IMAGE_HINT, build_image, build_with_buildkit
 from votesync_cli.cluster.engines.docker.build_context import context_files, image_name, is_standalone_dockerfile
-from votesync_cli.cluster.engines.docker.build_output import BuildKitUnusable, BuildStep, explain_buildkit_failure
+from votesync_cli.cluster.engines.docker.build_output import (
+    BuildKitUnusable,
+    BuildStep,
+    explain_buildkit_failure,
+    read_buildkit_reason,
+)
 from votesync_cli.cluster.engines.docker.buildkit import (
     NeedsBuildKit,
     copy_dockerfile,
@@ -28,7 +33,6 @@ from votesync_cli.cluster.engines.docker.buildkit import (
     is_from_buildkit,
     is_podman,
     open_build_directory,
-    run_docker_build,
 )
 from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool
 from votesync_cli.cluster.engines.docker.image_content import (
@@ -104,8 +108,11 @@ class ImageBuilder:
 
     def find_outdated(self, recipe: _Recipe, names: Sequence[str]) -> tuple[str, list[str]]:
         """Return the name of an image that is known to be up to date, or "", and those of `names` that are not."""
-        outdated = [name for name in names if not self._is_current(name, recipe)]
-        if recipe.shared_name and self._is_current(recipe.shared_name, recipe):
+        if not recipe.content:
+            return "", list(names)
+        base = find_image(self._api, recipe.build.args["BASE_IMAGE"])
+        outdated = [name for name in names if not self._is_current(name, recipe, base)]
+        if recipe.shared_name and self._is_current(recipe.shared_name, recipe, base):
             return recipe.shared_name, outdated
         return next((name for name in names if name not in outdated), ""), outdated
 
@@ -174,19 +181,21 @@ class ImageBuilder:
     def _ensure_built(self, recipe: _Recipe, names: Sequence[str], *, with_buildkit: bool) -> None:
         """Build an image unless one is known to be up to date, and move the other names to it."""
         current, outdated = self.find_outdated(recipe, names)
+        is_removable = False
         if current:
             report_step(Step("image", recipe.shared_name or names[0], "up to date", "done"))
         elif self._fetch_base(recipe, names):
             current = recipe.shared_name or names[0]
             try:
-                self._build(current, recipe, with_buildkit=with_buildkit)
+                steps = self._build(current, recipe, with_buildkit=with_buildkit)
             except NeedsBuildKit as error:
                 self._accept_prebuilt(recipe.build, names, error)
                 return
+            is_removable = not steps and not recipe.shared_name  # the classic builder's images are recorded with its steps
         else:
             return
         if outdated:
-            self._record_result(outdated, recipe, current, is_removable=with_buildkit)
+            self._record_result(outdated, recipe, current, is_removable=is_removable)
 
     def _record_result(self, names: Sequence[str], recipe: _Recipe, source: str, *, is_removable: bool) -> None:
         """Give these names to the image `source`, and record that. With `is_removable`, it goes once it has lost its names."""
@@ -226,25 +235,38 @@ class ImageBuilder:
             return False
         return True
 
-    def _build(self, name: str, recipe: _Recipe, *, with_buildkit: bool) -> None:
+    def _build(self, name: str, recipe: _Recipe, *, with_buildkit: bool) -> list[BuildStep]:
         base = recipe.build.args.get("BASE_IMAGE", "")
         report_step(Step("image", name, "building"), f"Building the image {name}" + (f" from {base}" if base else ""))
         if recipe.content:
-            labels = {CONTENT_LABEL: recipe.content, BASE_LABEL: hash_variables(find_image(self._api, base) or {})}
-            steps = build_image(self._api, self._project, name, recipe.build, labels)
+            steps = self._build_our_dockerfile(name, recipe)
         else:
             steps = self._build_users_dockerfile(name, recipe.build, with_buildkit=with_buildkit)
         if not recipe.shared_name:  # other projects use the shared image too, so it is never removed
             self._record.created += [step.new_layer for step in _list_last_stage(steps) if step.new_layer]
             self._record.cache[name] = [step.layer for step in steps[:-1] if step.layer]
         report_step(Step("image", name, "built", "done"))
+        return steps
+
+    def _build_our_dockerfile(self, name: str, recipe: _Recipe) -> list[BuildStep]:
+        """Build it with BuildKit, which is faster, or else with the classic builder, which also explains a failure."""
+        base = find_image(self._api, recipe.build.args["BASE_IMAGE"]) or {}
+        labels = {CONTENT_LABEL: recipe.content, BASE_LABEL: hash_variables(base)}
+        if has_buildkit(self._api):
+            output = build_with_buildkit(self._project, name, recipe.build, labels)
+            # The docker command may be a wrapper that builds on another engine.
+            if not output.has_failed and read_label(find_image(self._api, name) or {}, CONTENT_LABEL) == recipe.content:
+                return []
+            reason = read_buildkit_reason(output) if output.has_failed else "its result is not on this engine"
+            print_progress(f"note: BuildKit could not build {name}: {reason}. Trying the classic builder.")
+        return build_image(self._api, self._project, name, recipe.build, labels)
 
     def _build_users_dockerfile(self, name: str, build: Build, *, with_buildkit: bool) -> list[BuildStep]:
         """Build it. Only the classic builder returns steps."""
         if not with_buildkit and has_here_document(build) and not is_podman(self._api):
             raise NeedsBuildKit(build, [name], "it has a here-document")
         with self._starting_from_base(name, build):
-            if with_buildkit and (output := run_docker_build(self._project, name, build)).has_failed:
+            if with_buildkit and (output := build_with_buildkit(self._project, name, build, {})).has_failed:
                 raise explain_buildkit_failure(output, name, build)
             return [] if with_buildkit else build_image(self._api, self._project, name, build, {})
 
@@ -271,12 +293,11 @@ class ImageBuilder:
         with translate_sdk_errors(f"tag the image {image}"):
             self._api.tag(image, *parse_repository_tag(name))
 
-    def _is_current(self, name: str, recipe: _Recipe) -> bool:
+    def _is_current(self, name: str, recipe: _Recipe, base: Mapping[str, Any] | None) -> bool:
         """Return whether an image is known to have the source and the base of a recipe. A missing base has not changed."""
-        image = find_image(self._api, name) if recipe.content else None
+        image = find_image(self._api, name)
         if image is None:
             return False
-        base = find_image(self._api, recipe.build.args["BASE_IMAGE"])
         base_layers = list_layers(base)
         if list_layers(image)[: len(base_layers)] != base_layers:
             return False

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 import subprocess
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -44,6 +44,33 @@ def run_docker_tool(
     except (OSError, subprocess.TimeoutExpired) as error:
         return ToolOutput(str(error), has_failed=True)
     return ToolOutput(CONTROL_CODES.sub("", process.stdout.decode(errors="replace")), has_failed=process.returncode != 0)
+
+
+def follow_docker_tool(
+    command: Sequence[str], directory: Path, variables: Mapping[str, str], on_line: Callable[[str], None]
+) -> ToolOutput:
+    """Run a command as `run_docker_tool` does, and pass each line to `on_line` as soon as it is printed."""
+    try:
+        process = subprocess.Popen(
+            command,
+            cwd=directory,
+            env={**os.environ, **variables},
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+        )
+    except OSError as error:
+        return ToolOutput(str(error), has_failed=True)
+    lines = []
+    with process:
+        try:
+            for data in process.stdout or ():
+                lines.append(CONTROL_CODES.sub("", data.decode(errors="replace")))
+                on_line(lines[-1])
+        except BaseException:
+            process.kill()
+            raise
+    return ToolOutput("".join(lines), has_failed=process.returncode != 0)
 
 
 def print_last_lines(source: str, output: str) -> None:

@@ -76,6 +76,32 @@ def connected(directory, config):
         yield api
 
 
+# --- the builder of the node image ---
+
+
+@pytest.mark.parametrize(
+    ("script", "reason"),
+    [
+        ("echo 'ERROR: failed to solve: no session'; exit 1", "no session"),
+        ("exit 0", "its result is not on this engine"),
+    ],
+)
+def test_the_classic_builder_takes_over_from_buildkit(fake, tmp_path, progress, script, reason):
+    announce = "echo '#5 [2/5] WORKDIR /opt'"
+    docker = tmp_path / "bin/docker"
+    docker.write_text(f'#!/bin/sh\n[ "$1" = buildx ] && exec echo v0.30\n{announce}; {announce}; {script}\n', "utf-8")
+    docker.chmod(0o755)
+    name = image_name("python:3.12-slim")
+    project = generated(tmp_path, image=name)
+    write_context(project.build.context)
+    fake.on("GET", "/images/python:3.12-slim/json", {"Id": "sha256:0"})
+    with connected(tmp_path, {}) as api:
+        ensure_images(api, project)
+    note = f"note: BuildKit could not build {name}: {reason}. Trying the classic builder."
+    assert progress[1:] == ["Step 2/5: WORKDIR /opt", note]
+    assert "/build" in fake.sent
+
+
 # --- credential helpers ---
 
 
