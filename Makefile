@@ -51,7 +51,7 @@ help: ## List the targets
 ##@ Start here
 
 demo: $(RUNS) ## Start a cluster of five, watch it, kill the leader, verify the file, stop (ENGINE=local|docker)
-	@$(BIN)/votesync demo vote dead-leader --auto --engine $(ENGINE) --directory .
+	@$(BIN)/votesync demo vote dead-leader --auto --engine $(ENGINE) --directory votesync-demo
 
 venv: $(TESTS) ## Create .venv with votesync and everything the tests need
 

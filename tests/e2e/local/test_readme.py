@@ -31,6 +31,11 @@ def clone(target):
             shutil.copy2(ROOT / name, target / name)
 
 
+def list_project_files(directory):
+    """The files in a clone that decide what Compose starts there, and with which data."""
+    return {path for pattern in ("*compose*", ".env", ".votesync", "shared_data/*") for path in directory.glob(pattern)}
+
+
 def commands():
     """Every command of the page, without its comment. `make test` would run this suite inside itself."""
     lines = [line.partition("#")[0].strip() for block in BLOCK.findall(PAGE) for line in block.splitlines()]
@@ -51,6 +56,7 @@ def test_the_commands_of_the_readme_work_on_a_clean_clone(tmp_path, request, eng
     if engine_name == "docker":
         variable = f"VOTESYNC_BASE_IMAGE={request.getfixturevalue('base_image')}"
     clone(tmp_path / "clone")
+    cloned = list_project_files(tmp_path / "clone")
     shell = Shell(tmp_path)
     try:
         shell.run(f"cd {shlex.quote(str(tmp_path / 'clone'))}; export COMPOSE_PROJECT_NAME={project} {variable}")
@@ -67,6 +73,8 @@ def test_the_commands_of_the_readme_work_on_a_clean_clone(tmp_path, request, eng
         assert PASSES_ALL in printed["votesync verify"]
         assert "repair" in printed["votesync verify"].lower()
         assert "Who leads now?" in (tmp_path / "lab/shared_data/output.txt").read_text("utf-8")
+        assert "Hello, class" in (tmp_path / "clone/votesync-demo/shared_data/output.txt").read_text("utf-8")
+        assert list_project_files(tmp_path / "clone") == cloned, "the section on Compose begins as in a new clone"
     finally:
         shell.run("votesync down -v")
         shell.close()

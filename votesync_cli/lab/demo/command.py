@@ -20,6 +20,7 @@ from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli.cluster.engines.context import find_base_image
 from votesync_cli.cluster.engines.selection import connect_docker
 from votesync_cli.cluster.project.services import OUTPUT_FILE
+from votesync_cli.cluster.project.spec import BASE_IMAGE_VARIABLE, DEFAULT_BASE_IMAGE
 from votesync_cli.commands import completions
 from votesync_cli.commands.options import check_known
 from votesync_cli.errors import CommandFailed, Interrupted, VotesyncError
@@ -75,7 +76,7 @@ def _play(global_options: GlobalOptions, names: Sequence[str], *, auto: bool, ke
     """
     from votesync_cli.lab.demo.player import DemoPlayer
 
-    _prepare_environment(global_options)
+    _prepare_environment(global_options, kept)
     # Closing the terminal ends the demo like Ctrl-C. SIGINT is set too, since a shell ignores it for background
     # jobs.
     for number in platform.STOP_SIGNALS:
@@ -101,9 +102,12 @@ def _play(global_options: GlobalOptions, names: Sequence[str], *, auto: bool, ke
         return player.rows
 
 
-def _prepare_environment(global_options: GlobalOptions) -> None:
-    """Set the environment for the demo's commands: pass on the output options, and drop any other project's name."""
+def _prepare_environment(global_options: GlobalOptions, kept: Path | None) -> None:
+    """Set the environment for the demo's commands: pass on the output options and the base image, but no project's name."""
     os.environ.pop("COMPOSE_PROJECT_NAME", None)
+    base = find_base_image(global_options)
+    if base != DEFAULT_BASE_IMAGE and not (kept and (kept / ".env").exists()):
+        os.environ[BASE_IMAGE_VARIABLE] = base  # it may be from the `.env` here, which the demo's directory does not see
     if global_options.plain:
         os.environ["VOTESYNC_PLAIN"] = "1"
     if global_options.no_color:
