@@ -2,15 +2,24 @@
 
 from __future__ import annotations
 
+import contextlib
+import os
+import shutil
 import subprocess
 import tempfile
 import time
+import uuid
+from collections.abc import Iterator
 from pathlib import Path
+from typing import NamedTuple
 
 import psutil
 
-from benchmarks.procs import BenchmarkError, child_environment, python
+from benchmarks.procs import ROOT, BenchmarkError, child_environment, python
 from benchmarks.store import Result, say
+from votesync_cli.cluster.engines.docker.build_context import image_name
+from votesync_cli.cluster.project.spec import BASE_IMAGE_VARIABLE, DEFAULT_BASE_IMAGE
+from votesync_cli.programs import command_output
 
 NODES = (5, 15, 32)
 IDLE_SECONDS = 21.0  # one interval of the health checks of the largest cluster
@@ -19,10 +28,88 @@ VOTESYNC = python("-m", "votesync_cli", "--engine", "docker")
 COMPOSE = ["docker", "compose"]
 
 
+class Tool(NamedTuple):
+    """The commands with which a user starts a project, starts it with any edits, and removes it."""
+
+    up: list[str]
+    update: list[str]
+    down: list[str]
+
+
+TOOLS = {
+    "votesync": Tool([*VOTESYNC, "up"], [*VOTESYNC, "up"], [*VOTESYNC, "down"]),
+    "compose": Tool([*COMPOSE, "up", "-d"], [*COMPOSE, "up", "-d", "--build"], [*COMPOSE, "down"]),
+}
+
+
 def compare_with_compose(directory: Path, repetitions: int) -> Result:
+    """Measure what a user of each tool waits for, in turns, in a generated project and in a hand-written one."""
+    versions = _describe_versions(directory)
+    measurements = {"five generated nodes": _measure_generated, "`examples/assignment`": _measure_assignment}
+    projects = {title: {name: [] for name in TOOLS} for title in measurements}
+    for _ in range(repetitions):
+        for title, measure in measurements.items():
+            for name, tool in TOOLS.items():
+                with _open_unbuilt_project(directory) as project:
+                    figures = measure(project, tool)
+                say(f"{title}, {name}: {figures}")
+                projects[title][name].append(figures)
+    return {"projects": projects, "versions": versions}
+
+
+def _measure_generated(project: Path, tool: Tool) -> dict[str, float]:
+    _run(project, *VOTESYNC, "generate", "--nodes", "5", "--messages", "5")
+    figures = {"the first `up`": _time(project, *tool.up)}
+    _run(project, *VOTESYNC, "wait")
+    figures["`down`"] = _time(project, *tool.down)
+    figures["the next `up`"] = _time(project, *tool.up)
+    return figures
+
+
+def _measure_assignment(project: Path, tool: Tool) -> dict[str, float]:
+    for name in "Dockerfile", "compose.yml", "node.py", "client.py":
+        shutil.copy(ROOT / "examples/assignment" / name, project)
+    (project / "shared_data").mkdir()
+    figures = {"the first `up`": _time(project, *tool.update)}
+    figures["`up` without an edit"] = _time(project, *tool.update)
+    with (project / "node.py").open("a", encoding="utf-8") as file:
+        file.write("# An edit.\n")
+    figures["`up` after an edit"] = _time(project, *tool.update)
+    figures["`down`"] = _time(project, *tool.down)
+    return figures
+
+
+@contextlib.contextmanager
+def _open_unbuilt_project(directory: Path) -> Iterator[Path]:
+    """Yield an empty project for which the engine has only the base image, and remove its containers and images afterwards.
+
+    The base image gets a new layer, so no cache applies, and nobody's cache has to be deleted.
+    """
+    name = f"votesync-bench-{uuid.uuid4().hex[:8]}"
+    base = f"{name}:base"
+    original = os.environ.get(BASE_IMAGE_VARIABLE) or DEFAULT_BASE_IMAGE
+    with tempfile.TemporaryDirectory(dir=directory) as parent, contextlib.ExitStack() as cleanup:
+        Path(parent, "Dockerfile").write_text(f"FROM {original}\nCOPY Dockerfile /{name}\n", "utf-8")
+        _run(parent, "docker", "build", "--tag", base, ".")
+        cleanup.callback(_run, parent, "docker", "rmi", "--force", image_name(base), base)
+        project = Path(parent, name)
+        project.mkdir()
+        (project / ".env").write_text(f"{BASE_IMAGE_VARIABLE}={base}\n", "utf-8")
+        cleanup.callback(_run, project, *COMPOSE, "down", "--rmi", "all")
+        yield project
+
+
+def _describe_versions(directory: Path) -> str:
+    compose = _run(directory, *COMPOSE, "version", "--short").strip()
+    engine, _, driver = _run(directory, "docker", "info", "--format", "{{.ServerVersion}} {{.DriverStatus}}").partition(" ")
+    store = "containerd" if "io.containerd.snapshotter" in driver else "classic"
+    buildx = "buildx" if command_output(["docker", "buildx", "version"]) else "no buildx"
+    return f"Docker Engine {engine} with the {store} image store, {buildx}, Compose {compose}"
+
+
+def compare_sizes(directory: Path, repetitions: int) -> Result:
     """Start and remove clusters of each size with both tools, in turns. Each start has a new project, whose image is built."""
-    version = _run(directory, *COMPOSE, "version", "--short").strip()
-    engine = _run(directory, "docker", "version", "--format", "{{.Server.Version}}").strip()
+    versions = _describe_versions(directory)
     _measure_votesync(directory, 1, measures_idle=False)  # builds the image
     points = [{"nodes": nodes, "repetitions": []} for nodes in NODES]
     for repetition in range(repetitions):
@@ -31,7 +118,7 @@ def compare_with_compose(directory: Path, repetitions: int) -> Result:
             figures |= _measure_compose(directory, point["nodes"])
             say(f"{point['nodes']} nodes: {figures}")
             point["repetitions"].append(figures)
-    return {"points": points, "versions": f"Docker Engine {engine}, Compose {version}"}
+    return {"points": points, "versions": versions}
 
 
 def _measure_votesync(directory: Path, nodes: int, *, measures_idle: bool) -> dict[str, float]:
@@ -70,8 +157,13 @@ def _time(directory: Path | str, *command: str) -> float:
 
 def _run(directory: Path | str, *command: str) -> str:
     """Return what a command prints. Raises: BenchmarkError if it fails."""
+    environment = child_environment()
+    environment.pop("COMPOSE_PROJECT_NAME", None)
+    environment.pop("COMPOSE_FILE", None)
+    if Path(directory, ".env").exists():  # it names the project's own base image
+        environment.pop(BASE_IMAGE_VARIABLE, None)
     done = subprocess.run(
-        command, cwd=directory, env=child_environment(), capture_output=True, text=True, timeout=COMMAND_TIMEOUT, check=False
+        command, cwd=directory, env=environment, capture_output=True, text=True, timeout=COMMAND_TIMEOUT, check=False
     )
     if done.returncode != 0:
         raise BenchmarkError(f"`{' '.join(command)}` ended with {done.returncode}: {done.stderr.strip()[-300:]}")

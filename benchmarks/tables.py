@@ -203,6 +203,17 @@ def split_append(result: Result) -> str:
 
 
 def docker_up(result: Result) -> str:
+    """The seconds that a user waits for each command, beside those of Compose."""
+    parts = []
+    for project, runs in result["projects"].items():
+        ours = runs["votesync"]
+        theirs = runs["compose"]
+        rows = [_compare_medians(step, [run[step] for run in ours], [run[step] for run in theirs]) for step in ours[0]]
+        parts.append(table((project, "votesync, s", "Compose, s", "ratio"), rows))
+    return "\n\n".join([*parts, f"{result['versions']}; {describe_runs(len(ours))}."])
+
+
+def docker_sizes(result: Result) -> str:
     """`up` and `down` beside those of Compose, and the processor time of the idle cluster."""
     rows = []
     for point in result["points"]:
@@ -231,6 +242,7 @@ RENDERERS: Mapping[str, Callable[[Result], str]] = {
     "start": facts,
     "verify": facts,
     "docker-up": docker_up,
+    "docker-sizes": docker_sizes,
     **dict.fromkeys(("up", "failover", "send", "top", "live"), facts),
 }
 # The parts that show the result of a benchmark with another name.
