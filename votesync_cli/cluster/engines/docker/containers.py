@@ -46,19 +46,22 @@ class ContainerFinder:
         """Take the ID of the container that was just created for a service, so that starting it needs no list."""
         self._ids.setdefault(project.name, {})[name] = [container_id]
 
-    def _list_for_service(self, project: ComposeProject, name: str) -> list[Summary]:
-        """Return what `list_labelled` would for one service. While its only container exists, that takes no list."""
+    def find_replicas(self, project: ComposeProject, name: str) -> list[Summary]:
+        """Return our containers of a service, to act on them. While its only container exists, that takes no list."""
         with self._first_list_lock:  # the services are often asked in parallel
             if project.name not in self._ids:
-                return [summary for summary in self.list_labelled(project) if labels.labelled_service(summary) == name]
+                return self.list_by_service(project).get(name, [])
         ids = self._ids[project.name].get(name, [])
         if len(ids) == 1:
             with translate_sdk_errors(f"inspect {name}", ignore=[404]):  # removed or replaced meanwhile
-                summary = _summarize(self._api.inspect_container(ids[0]))
-                if not labels.is_oneoff(summary):
-                    return self._select_labelled(project, [summary])
+                summaries = self._select_labelled(project, [_summarize(self._api.inspect_container(ids[0]))])
+                if ours := self._select_ours(project, summaries):
+                    return ours
+        return self.list_ours(project, [name])
+
+    def _list_for_service(self, project: ComposeProject, name: str) -> list[Summary]:
         summaries = self._request_list(project, f"{labels.SERVICE}={name}")
-        self._ids[project.name][name] = [summary["Id"] for summary in summaries]
+        self._ids.setdefault(project.name, {})[name] = [summary["Id"] for summary in summaries]
         return summaries
 
     def _request_list(self, project: ComposeProject, *more_labels: str) -> list[Summary]:
@@ -91,7 +94,10 @@ class ContainerFinder:
         """Return our containers for these services (default: all)."""
         summaries = self._list_for_service(project, names[0]) if names and len(names) == 1 else self.list_labelled(project)
         matching = [summary for summary in summaries if names is None or labels.labelled_service(summary) in names]
-        return [summary for summary in matching if self._is_ours(project, summary) and not labels.is_oneoff(summary)]
+        return self._select_ours(project, matching)
+
+    def _select_ours(self, project: ComposeProject, summaries: Sequence[Summary]) -> list[Summary]:
+        return [summary for summary in summaries if self._is_ours(project, summary) and not labels.is_oneoff(summary)]
 
     def list_by_service(self, project: ComposeProject) -> dict[str, list[Summary]]:
         """Return our containers by the name of their service. After `docker compose up --scale`, a service has several."""
@@ -110,7 +116,7 @@ class ContainerFinder:
 
         Raises: CommandFailed if it has none.
         """
-        replicas = self.list_ours(project, [name])
+        replicas = self.find_replicas(project, name)
         if not replicas:
             raise no_such_service_error(project, name)
         return labels.choose_replica(replicas)

@@ -233,12 +233,12 @@ class DockerEngine(Engine):
         self._call_sdk("unpause", project, name)
 
     def remove(self, project: ComposeProject, name: str) -> None:
-        for summary in self._containers.list_ours(project, [name]):
+        for summary in self._containers.find_replicas(project, name):
             self._remove(project, str(summary["Id"]), name)
 
     def remove_for_recreation(self, project: ComposeProject, name: str) -> None:
         """Remove a service's container, and keep its volumes for the next one, as Compose does."""
-        for summary in self._containers.list_ours(project, [name]):
+        for summary in self._containers.find_replicas(project, name):
             with translate_sdk_errors(f"remove {name}", ignore=GONE_STATUSES):
                 mounts = self._api.inspect_container(summary["Id"]).get("Mounts") or ()
                 self._kept_volumes[name] = {each["Destination"]: each["Name"] for each in mounts if each["Type"] == "volume"}
@@ -329,7 +329,7 @@ class DockerEngine(Engine):
         if not may_keep_logs(project):
             return {}
         environments = {}
-        for summary in self._containers.list_ours(project, names):
+        for summary in (each for name in names for each in self._containers.find_replicas(project, name)):
             with translate_sdk_errors(f"inspect {labelled_service(summary)}", ignore=[404]):  # removed meanwhile
                 environments[labelled_service(summary)] = container_environment(self._api.inspect_container(summary["Id"]))
         return {name: path for name in names if (path := find_kept_log(project, name, environments.get(name)))}
@@ -343,7 +343,7 @@ class DockerEngine(Engine):
         summary = self._containers.find(project, node.name)
         if project.node_kind.answers_status:
             return connect_through_exec(self._api, str(summary["Id"]), node, node.client_address)
-        links = self._containers.list_ours(project, [project.links.name]) if project.links else []
+        links = self._containers.find_replicas(project, project.links.name) if project.links else []
         running_links = next((str(each["Id"]) for each in links if each.get("State") == "running"), None)
         return self._custom_nodes.connect(project, node, summary, running_links)
 
