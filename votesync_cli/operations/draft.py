@@ -178,7 +178,7 @@ def _read_unchanged(
     unmet_in_file = unmet
     if unmet and project.overrides:
         with contextlib.suppress(ComposeFileError):  # the file may be incomplete without its overrides
-            alone = load_project(replace(sources, files=(sources.main,)), global_options.project, text)
+            alone = load_project(replace(sources, files=(sources.main,), is_found=False), global_options.project, text)
             unmet_in_file = _find_unmet_options(alone, spec, unmet)
     if new := [name for name in unmet_in_file if not _is_repeated(name, requested[name], stored)]:
         refusal = _refuse_to_replace(_format_flags(new), sources.main, text)

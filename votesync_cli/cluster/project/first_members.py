@@ -9,8 +9,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from node_runtime.protocol.config import FRESH_PEERS, parse_peers
-from votesync_cli.cluster.project.compose.file import load
 from votesync_cli.cluster.project.compose.sources import ComposeSources
+from votesync_cli.cluster.project.compose_reading import load_with_compose
 from votesync_cli.cluster.project.journals import has_votesync_data, initial_member_count
 from votesync_cli.cluster.project.services import ComposeProject, Service
 
@@ -18,11 +18,11 @@ from votesync_cli.cluster.project.services import ComposeProject, Service
 def load_project(
     sources: ComposeSources, name: str | None = None, text: str | None = None, *, starts_over: bool = False
 ) -> ComposeProject:
-    """Read a project as `load` does, with the PEERS that fit its data. With `starts_over`, that is about to be moved aside.
+    """Read a project with the PEERS that fit its data. With `starts_over`, that data is about to be moved aside.
 
-    Raises: as `load`.
+    Raises: as `load_with_compose`.
     """
-    return _resolve_fresh_peers(load(sources, name, text), starts_over=starts_over)
+    return _resolve_fresh_peers(load_with_compose(sources, name, text), starts_over=starts_over)
 
 
 def _resolve_fresh_peers(project: ComposeProject, *, starts_over: bool) -> ComposeProject:

@@ -10,7 +10,7 @@ import hashlib
 import json
 import posixpath
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any, Literal
@@ -178,6 +178,16 @@ class Service:
         """The port on which a node accepts clients."""
         return self.environment.get("PORT") or str(5000 + self.id)
 
+    def has_client_port(self, ports: Collection[int], environment: Mapping[str, str]) -> bool:
+        """Return whether a node that runs with this `environment`, and listens on these TCP ports, listens for clients.
+
+        If the file gives it no PORT, its program may have chosen any port but that for its peers.
+        """
+        if int(environment.get("PORT") or self.client_port) in ports:
+            return True
+        peer_ports = re.findall(r":(\d+)", f"{environment.get('PEERS', '')} :{environment.get('CLUSTER_PORT', '')}")
+        return "PORT" not in self.environment and any(str(port) not in peer_ports for port in ports)
+
     @property
     def client_address(self) -> str:
         """Where clients in the cluster's network reach a node."""
@@ -261,6 +271,8 @@ class ComposeProject:
     with_own_image: frozenset[str] = frozenset()
     never_pulled: frozenset[str] = frozenset()
     overrides_images: bool = False
+    is_found: bool = field(default=False, compare=False)  # Compose finds its files from the current directory, without `-f`
+    is_partly_read: bool = False  # its services may have more than votesync knows, and no Compose could tell
     start_obstacle: ComposeFileError | None = field(default=None, compare=False)
 
     def require_startable(self) -> None:

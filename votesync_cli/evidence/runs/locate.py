@@ -8,7 +8,7 @@ from pathlib import Path
 
 from node_runtime import platform
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
-from votesync_cli.advice import format_command, format_command_line, quote_word
+from votesync_cli.advice import format_command, format_command_line, format_compose_command, quote_word
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.context import compose_sources
 from votesync_cli.cluster.project.compose.document import ComposeDocument
@@ -111,6 +111,11 @@ def _find_missing_shared_dir(project: ComposeProject) -> UsageError | None:
     node = project.nodes[0]
     if node.shared_dir is not None or any(is_same_entry(mount.source, project.shared_dir) for mount in node.volumes):
         return None
+    if project.is_partly_read:
+        return UsageError(
+            f"The volumes of {node.name} are unknown, because only Compose can read all of {project.file.name}.",
+            f"That takes Compose 2 or newer, and a file that {format_compose_command('config')} accepts.",
+        )
     return UsageError(
         f"The shared file of {node.name} is in no directory of this machine.",
         f"Mount one at its SHARED_DIR under `volumes`, such as ./{SHARED_DIR_NAME}:/shared.",
@@ -122,6 +127,8 @@ def _may_write(project: ComposeProject, file: Path) -> bool:
     node = project.nodes[0]
     if node.other_volumes and node.environment.get("SHARED_DIR", "").startswith("/"):
         return False
+    if project.is_partly_read:
+        return True
     return any(file.resolve().is_relative_to(mount.source.resolve()) for mount in node.volumes if not mount.read_only)
 
 

@@ -185,6 +185,21 @@ def load(sources: ComposeSources, project: str | None = None, text: str | None =
         raise
 
 
+def load_flattened(sources: ComposeSources, name: str, text: str, others: Collection[str]) -> ComposeProject:
+    """Read what `docker compose config` has printed for a project.
+
+    The `others` have no role in the files themselves. One that inherits ID and PEERS is a node only if PEERS names it, since a
+    tool may extend a node just for its image and its mounts. Raises: ComposeFileError.
+    """
+    environment = {**sources.environment, "COMPOSE_PROJECT_NAME": name}
+    source = ComposeDocument((sources.main.name, text), environment=environment)
+    services = source.merge({"services": True}).get("services") or {}
+    peers = " ".join(str((each.get("environment") or {}).get("PEERS")) for each in services.values())
+    hosts = set(re.findall(r"[\w.-]+", peers))
+    excluded = [other for other in others if hosts.isdisjoint({other, services.get(other, {}).get("container_name")})]
+    return _build_project(source, sources, name, environment, excluded)
+
+
 def read_project_name(sources: ComposeSources, project: str | None = None) -> str:
     """Return the project's name by compose's rules. Missing and invalid files are ignored.
 
@@ -242,7 +257,7 @@ def read_text(path: Path) -> str:
 
 
 def _build_project(
-    source: ComposeDocument, sources: ComposeSources, name: str, environment: Mapping[str, str]
+    source: ComposeDocument, sources: ComposeSources, name: str, environment: Mapping[str, str], excluded: Collection[str] = ()
 ) -> ComposeProject:
     obstacles: list[ComposeFileError] = []
     with collect_error(obstacles):
@@ -252,6 +267,7 @@ def _build_project(
         raise obstacles[0] if obstacles else ComposeFileError(*source.locate(("services",)), "the file has no services.", "")
     active = [service for service in source.data["services"] if is_active(source, service, environment)]
     by_name = {service: read_service(source, service, sources.directory, environment, obstacles) for service in active}
+    by_name |= {service: None for service in active if service in excluded}
     services = [service for service in by_name.values() if service is not None]
     others = tuple(service for service in active if by_name[service] is None)
     kind = decide_node_kind(services, source.settings, sources.directory / STATE_DIR_NAME)
@@ -278,6 +294,7 @@ def _build_project(
         other_services=others,
         inactive_services=tuple(service for service in source.data["services"] if service not in by_name),
         overrides=sources.files[1:],
+        is_found=sources.is_found,
         converts_windows_paths=environment.get("COMPOSE_CONVERT_WINDOWS_PATHS", "").lower() in _TRUE,
         node_kind=kind,
         start_obstacle=start_obstacle,

@@ -34,13 +34,15 @@ class ComposeSources:
     """The compose files of a project. Later files override earlier ones. votesync writes the first, which may not exist yet.
 
     `environment` has the variables of `.env`, overridden by those of this process. `note` says which file was ignored.
-    `is_in_parent` is True if the files were found by searching the directories above the current one.
+    `is_in_parent` is True if the files were found by searching the directories above the current one. `is_found` is True if
+    no option has named them, so that Compose finds them too.
     """
 
     files: tuple[Path, ...]
     environment: Mapping[str, str]
     note: str = ""
     is_in_parent: bool = False
+    is_found: bool = False
 
     @property
     def main(self) -> Path:
@@ -75,7 +77,8 @@ def find_sources(file: Path | None, environment: Mapping[str, str]) -> ComposeSo
         for found in (main_files, overrides):
             if len(found) > 1:
                 notes.append(f"{found[1].name} is ignored, because docker compose prefers {found[0].name}.")
-    return ComposeSources(tuple(files), _add_env_files(variables, files[0].parent), " ".join(notes), directory != cwd)
+    variables = _add_env_files(variables, files[0].parent)
+    return ComposeSources(tuple(files), variables, " ".join(notes), is_in_parent=directory != cwd, is_found=file is None)
 
 
 def _find_project_directory(cwd: Path) -> Path:

@@ -1,0 +1,72 @@
+"""Compose reads the hand-written files that votesync can read only in part, and is asked about no others."""
+
+import json
+import shlex
+
+import pytest
+
+from node_runtime.platform import IS_POSIX
+from tests.compose.real import require_compose
+from tests.support.cli import votesync
+from votesync_cli.cluster.project.compose.sources import find_sources
+from votesync_cli.cluster.project.first_members import load_project
+
+pytestmark = pytest.mark.skipif(not IS_POSIX, reason="a shell script stands for the docker command")
+
+BASE = {"image": "node", "volumes": ["./shared_data:/shared"]}
+PEERS = "0=a:6000,1=b:6000"
+VARIABLES = {name: {"environment": {"ID": str(node), "PEERS": PEERS}} for node, name in enumerate("ab")}
+WHOLE = {name: {**BASE, **keys} for name, keys in VARIABLES.items()}
+EXTENDING = {name: {"extends": {"file": "other.yml", "service": "base"}, **keys} for name, keys in VARIABLES.items()}
+
+
+@pytest.fixture
+def calls(tmp_path, monkeypatch):
+    """Put the real Compose first on the PATH, and return the file that exists once it was called."""
+    script = tmp_path / "bin" / "docker"
+    script.parent.mkdir()
+    script.write_text(
+        f'#!/bin/sh\n: >"$0.called"; shift; PATH=${{PATH#*:}}; exec {shlex.join(require_compose())} "$@"\n', "utf-8"
+    )
+    script.chmod(0o755)
+    monkeypatch.setenv("PATH", str(script.parent), prepend=":")
+    return script.with_suffix(".called")
+
+
+def write_files(directory, main, other):
+    (directory / "compose.yml").write_text(json.dumps(main), "utf-8")
+    (directory / "other.yml").write_text(json.dumps({"services": other}), "utf-8")
+    return find_sources(directory / "compose.yml", {})
+
+
+@pytest.mark.parametrize(
+    ("main", "other", "is_asked"),
+    [
+        ({"services": WHOLE}, {}, False),
+        ({"services": EXTENDING}, {"base": BASE}, True),
+        ({"include": ["other.yml"]}, WHOLE, True),
+        (
+            {"services": {"a": WHOLE["a"], "b": {"extends": "a", "environment": {"ID": "1"}}, "tool": {"extends": "a"}}},
+            {},
+            True,
+        ),
+    ],
+    ids=["one file", "extends", "include", "a node and a tool extend a node"],
+)
+def test_the_nodes_are_the_same_however_the_files_are_split(tmp_path, calls, main, other, is_asked):
+    project = load_project(write_files(tmp_path, main, other), "lab")
+    nodes = [(node.name, node.image, node.shared_dir) for node in project.nodes]
+    assert nodes == [(name, "node", tmp_path / "shared_data") for name in "ab"]
+    assert calls.exists() is is_asked
+    assert (project.start_obstacle is not None and project.start_obstacle.is_left_to_compose) is is_asked
+
+
+def test_without_compose_verify_checks_the_usual_file_and_says_what_it_does_not_know(tmp_path):
+    write_files(tmp_path, {"services": EXTENDING}, {"base": BASE})
+    (tmp_path / "shared_data").mkdir()
+    (tmp_path / "shared_data/output.txt").write_text(
+        f"Container 1 \nMensagem: client 1 time: 1 - message: 1\n{'#' * 56}\n", "utf-8"
+    )
+    printed = " ".join(votesync(tmp_path, "verify", "--engine", "local", PATH=str(tmp_path)).stdout.split())
+    assert "1 block in 1 round" in printed
+    assert "only Compose can read all of compose.yml" in printed
