@@ -5,6 +5,7 @@ Compose is the oracle: both have to give the same containers, and neither may ch
 
 import json
 import shutil
+import signal
 
 import pytest
 
@@ -12,6 +13,8 @@ from tests.e2e.docker.docker_cluster import LABEL, containers, docker, networks,
 from tests.engines.tour import ENGINE, UP, Project
 from tests.support.assignment import copy_quick_assignment
 from tests.support.cli import ROOT
+from tests.support.waiting import LIMIT, until
+from votesync_cli.errors import EnvironmentFault, TimedOut
 
 NODE = {
     "build": ".",
@@ -194,3 +197,114 @@ def test_a_volume_survives_an_edit_and_a_failed_start(project):
     (project.directory / "compose.yml").write_text("services: [", "utf-8")
     project.cli("down")
     assert containers("lab") == []
+
+
+# The following nodes only listen, and end at once. What Compose does with them is the same on all engines.
+on_docker = pytest.mark.skipif(ENGINE != "docker", reason="Compose does the same on the others")
+LISTENER = """\
+import signal, socket, sys
+signal.signal(signal.SIGTERM, lambda *_: sys.exit("last words"))
+server = socket.create_server(("", 5000))
+signal.pause()
+"""
+NEVER_HEALTHY = {"test": "false", "interval": "1h"}
+
+
+def write_listeners(project, **services):
+    write_project(project, "nothing special")
+    (project.directory / "node.py").write_text(LISTENER, "utf-8")
+    write_override(project, services)
+
+
+def write_override(project, services, **sections):
+    (project.directory / "compose.override.yml").write_text(json.dumps({"services": services, **sections}), "utf-8")
+
+
+def declare_service(project, command, **keys):
+    return {"image": project.variables["VOTESYNC_BASE_IMAGE"], "command": command, "init": True, **keys}
+
+
+def list_running(project):
+    return sorted(docker("ps", "--filter", f"label={LABEL}={project.name}", "--format", "{{.Names}}").split())
+
+
+def list_steps(rows):
+    return [(row["kind"], row["service"], row["reason"]) for row in rows]
+
+
+@on_docker
+def test_as_released_the_steps_are_reported_and_recorded_and_other_services_are_left_alone(project):
+    client = declare_service(project, "true", **{"x-votesync": {"role": "client"}})
+    services = {"client": client, "store": declare_service(project, "sleep 600"), "a": {"depends_on": ["store"]}}
+    write_listeners(project, **services)
+    created = [("create", name, "not created yet") for name in ("a", "b", "client")]
+    assert list_steps(project.rows(*UP, "--dry-run")) == created
+    (started,) = project.rows(*UP)
+    assert list_steps(started["operations"]) == created
+    assert [started[key] for key in ("engine", "nodes", "clients", "formed", "leader")] == ["docker", 2, 1, True, None]
+    assert "lab-store-1" not in containers("lab")
+
+    project.compose("up", "--detach", "store")
+    docker("wait", "lab-client-1")
+    docker("kill", "lab-a-1")
+    write_override(project, {**services, "b": {"environment": {"EDITED": "1"}}})
+    changes = [("start", "a", "exited with code 137"), ("recreate", "b", "configuration changed")]
+    assert list_steps(project.rows(*UP, "--dry-run")) == [*changes, ("nothing", "client", "finished")]
+    finished = project.inspect("client")["State"]
+    assert list_steps(project.rows(*UP)[0]["operations"]) == changes
+    assert project.inspect("client")["State"] == finished
+    logs = [path.read_text("utf-8") for path in project.directory.glob(".votesync/runs/*/votes/*.log")]
+    assert any("last words" in log for log in logs)
+
+    docker("pause", "lab-a-1")
+    assert list_steps(project.rows(*UP)[0]["operations"]) == [("unpause", "a", "paused")]
+    (removed,) = project.rows("down")
+    assert removed["removed"] == ["client", "b", "a"]
+    assert containers("lab") == list_running(project) == ["lab-store-1"]
+
+
+@on_docker
+def test_as_released_a_timeout_rolls_a_new_cluster_back(project):
+    write_listeners(project, b={"command": "sleep 600"})
+    assert "timed out" in project.cli("up", "--timeout", "2", code=TimedOut.exit_code).stderr.lower()
+    assert containers("lab") == networks("lab") == []
+
+
+@on_docker
+def test_what_compose_cannot_apply_leaves_the_nodes_running(project):
+    store = {"store": declare_service(project, "sleep 600")}
+    write_listeners(project, **store)
+    project.compose("up", "--build", "--detach")
+    started = [project.inspect(name)["State"] for name in "ab"]
+    write_override(project, {**store, "a": {"restat": "always"}})
+    assert "restat" in project.cli(*UP, code=2).stderr
+    write_override(project, store, networks={"default": {"internal": True}})
+    assert "also used by lab-store-1" in project.cli(*UP, code=1).stderr
+    project.edit("Dockerfile", COPY_NODE, f"{COPY_NODE}RUNN true\n")
+    assert "RUNN" in project.cli(*UP, code=EnvironmentFault.exit_code).stderr
+    assert [project.inspect(name)["State"] for name in "ab"] == started
+
+
+@on_docker
+def test_compose_gets_the_users_env_file_and_a_removed_argument_leaves_the_history(project):
+    keys = {"build": {"args": {"TOKEN": "${TOKEN}"}}, "environment": {"TEXT": "${TEXT}${NOT_SET}"}}
+    write_listeners(project, a=keys)
+    project.edit("Dockerfile", COPY_NODE, f"{COPY_NODE}ARG TOKEN\n")
+    project.directory = project.directory.parent
+    variables = "COMPOSE_FILE=lab/compose.yml:lab/compose.override.yml\nTEXT=hi\nTOKEN=password\n"
+    (project.directory / ".env").write_text(variables, "utf-8")
+    assert project.cli(*UP).stderr.count('"NOT_SET" variable is not set') == 1
+    assert "TEXT=hi" in project.inspect("a")["Config"]["Env"]
+    assert "password" in docker("history", "--no-trunc", "lab-a")
+    project.edit(".env", "password", "")
+    assert list_steps(project.rows(*UP)[0]["operations"]) == [("recreate", "a", "its image has changed")]
+    assert "password" not in docker("history", "--no-trunc", "lab-a")
+
+
+@on_docker
+def test_ctrl_c_ends_compose_and_says_what_runs(project):
+    write_listeners(project, a={"healthcheck": NEVER_HEALTHY}, b={"depends_on": {"a": {"condition": "service_healthy"}}})
+    with project.begin(*UP, "--no-rollback") as process:
+        until(lambda: list_running(project) == ["lab-a-1"], "Compose waits for the health check")
+        process.send_signal(signal.SIGINT)
+        assert "All services are running except b." in process.communicate(timeout=LIMIT)[1]

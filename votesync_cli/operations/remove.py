@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from votesync_cli.cluster.engines import selection
-from votesync_cli.cluster.engines.base import Engine, ServiceState
+from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, ServiceState
 from votesync_cli.cluster.engines.context import open_engine
 from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.engines.polling import query_in_parallel
@@ -18,6 +18,7 @@ from votesync_cli.cluster.project.state import Intent
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations.composed_start import find_compose
 from votesync_cli.operations.hard_links import separate_runs
 from votesync_cli.operations.survey import can_read_journals, diagnose_project
 from votesync_cli.progress import Phase, Step, print_progress, report_activity, report_step
@@ -57,12 +58,8 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
     services = sorted(engine.observe(project), key=lambda observed: (observed.role == "node", -observed.id))
     has_nodes = any(service.role == "node" for service in services)
     _report(services, "waiting", "pending")
-    delegate = engine.find_delegate(project) if services else None
-    names = [each.name for each in reversed(project.services) if any(each.name == service.service for service in services)]
-    if delegate is not None and names:
-        _report(services, "stopping", "busy")
-        _try_delegate(delegate.stop, names)
-    stop_all(engine, project, services)
+    stopped = _stop_with_compose(engine, project, services)
+    stop_all(engine, project, [service for service in services if service not in stopped])
     run = None
     if record and has_nodes:
         report_activity("Recording the run")
@@ -72,8 +69,6 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
     if volumes:
         for line in engine.discard_remote_data(project):
             print_progress(line)
-    if delegate is not None and names:
-        _try_delegate(delegate.remove, names)
     change_in_parallel(
         services,
         lambda service: engine.remove(project, service.service),
@@ -91,12 +86,21 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
     return RemovalResult([service.service for service in services], others, run)
 
 
-def _try_delegate(action: Callable[[Sequence[str]], None], names: Sequence[str]) -> None:
-    """Let Compose act on services. The engine does whatever is left, so a file that Compose refuses cannot prevent `down`."""
+def _stop_with_compose(engine: Engine, project: ComposeProject, services: Sequence[ServiceState]) -> list[ServiceState]:
+    """Let Compose stop the services that it starts, and return them. A file that it refuses cannot prevent `down`."""
+    names = {service.name for service in project.services}
+    running = [service for service in services if service.service in names and service.state in ACTIVE_STATES]
+    compose = find_compose(engine, project) if running else None
+    if compose is None:
+        return []
+    _report(running, "stopping", "busy")
     try:
-        action(names)
+        compose.stop([service.service for service in running])
     except VotesyncError as error:
         print_progress(f"note: {error.message} Continuing without it.")
+        return []
+    _report(running, "stopped", "busy")
+    return running
 
 
 def _release_journals(engine: Engine, project: ComposeProject) -> None:

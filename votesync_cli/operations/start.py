@@ -10,7 +10,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, NamedTuple
 
-from votesync_cli.advice import format_command
+from votesync_cli.advice import format_command, format_compose_command
 from votesync_cli.chaos.inject import heal_nodes
 from votesync_cli.cluster.deploy.client_groups import announce_client_group
 from votesync_cli.cluster.deploy.fault_hints import name_active_faults
@@ -19,6 +19,7 @@ from votesync_cli.cluster.deploy.plan import Operation, effective_operations, pl
 from votesync_cli.cluster.deploy.recreation import Cause, Recreation, find_recreations
 from votesync_cli.cluster.deploy.rolling_update import disruptive_steps, roll_update
 from votesync_cli.cluster.deploy.rollout import Rollout
+from votesync_cli.cluster.deploy.startup import Startup
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, NodeStatus, ServiceState
 from votesync_cli.cluster.engines.cluster_id import record_cluster_id
@@ -35,6 +36,7 @@ from votesync_cli.cluster.project.state import Intent, ProjectState, describe_ol
 from votesync_cli.errors import CheckFailed, CommandFailed, EnvironmentFault, Interrupted, TimedOut, VotesyncError
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations.composed_start import ComposedStart, find_compose
 from votesync_cli.operations.draft import (
     ComposeDraft,
     create_mounted_directories,
@@ -91,29 +93,23 @@ def start_cluster(
         if not fresh and engine.restore_records(project):
             draft = draft_compose_file(global_options, options, force=force)
             project = draft.project
-        if timeout is None:
-            rollout = Rollout(engine, project, time.monotonic() + PATIENCE_SECONDS, patience=PATIENCE_SECONDS)
-        else:
-            rollout = Rollout(engine, project, time.monotonic() + timeout)
+        patience = PATIENCE_SECONDS if timeout is None else None
+        deadline = time.monotonic() + (PATIENCE_SECONDS if timeout is None else timeout)
+        recorded_options = {**options, "fresh": True} if fresh else options
+        if compose := find_compose(engine, project):
+            start = ComposedStart(engine, project, deadline, patience, compose=compose, before=engine.observe(project))
+            return _start_with_compose(start, draft, recorded_options, wait=wait, rollback=rollback, fresh=fresh)
+        rollout = Rollout(engine, project, deadline, patience)
         previous = previous_project(global_options, project)
         before = observe_draft(engine, draft, previous)
         if wait and rollback and not fresh:
             refuse_outage(plan(project, before), before)
-        moves = _check_data(engine, project, before, choose_intent(engine, fresh=fresh, wait=wait))
-        restore_files = prepare_file_rollback(draft, previous)
-        rollout.after_undo = restore_files
-        save_draft(draft)
-        if fresh:
-            _start_fresh(rollout, moves, rollback=rollback)
-            rollout.after_undo = partial(_undo_fresh_start, rollout, moves, restore_files)
-        else:
-            removal.discard_recovery_plan(project)
-            separate_hard_links(engine, project, before)
+        _prepare_files(rollout, draft, previous, before, choose_intent(engine, fresh=fresh, wait=wait), rollback=rollback)
         warn_of_other_version(engine, project)
         image_ids = _prepare_images(rollout, rollback=rollback) if before else None
-        steps = plan(project, before, image_ids=image_ids, outdated=_ask_delegate_for_outdated(engine, project, before))
+        steps = plan(project, before, image_ids=image_ids)
+        _refuse_takeover(project, steps, before)
         rollout.is_upgrade = _changes_version(previous, project, steps) and previous.is_secured == project.is_secured
-        recorded_options = {**options, "fresh": True} if fresh else options
         heal_before_update(engine, previous, steps, before)
         recording = _record_run(rollout, previous, steps, before, recorded_options, draft.old_text)
         with _explain_failure(engine, project), recording:
@@ -125,27 +121,80 @@ def start_cluster(
         return StartResult(project, engine.name, effective_operations(steps), nodes, is_new=not before)
 
 
+def _start_with_compose(
+    start: ComposedStart, draft: ComposeDraft, options: Mapping[str, Any], *, wait: bool, rollback: bool, fresh: bool
+) -> StartResult:
+    """Do the rest of `start_cluster` for a hand-written project. `options` are recorded with the run."""
+    engine = start.engine
+    project = start.project
+    is_new = not start.before
+    _prepare_files(start, draft, project, start.before, choose_intent(engine, fresh=fresh, wait=wait), rollback=rollback)
+    try:
+        _prepare_engine(start, start.before)
+        start.announce(start.ask_for_steps())
+        journals.record_member_count(project)
+        with start.record_run(options):
+            nodes = start.start_services(wait=wait)
+            changes = start.finish(wait=wait)
+    except VotesyncError:
+        if rollback:
+            _roll_back(start, is_new_project=is_new)
+        raise
+    except KeyboardInterrupt:
+        raise _handle_interruption(start, rollback=rollback, is_new_project=is_new) from None
+    engine.remove_replaced_images(project)
+    return StartResult(project, engine.name, changes, nodes, is_new)
+
+
+def _prepare_files(
+    start: Startup,
+    draft: ComposeDraft,
+    previous: ComposeProject,
+    before: Sequence[ServiceState],
+    intent: Intent,
+    *,
+    rollback: bool,
+) -> None:
+    """Check the project's data, write the files that the services need, and move the data aside if that is the intent."""
+    engine = start.engine
+    project = start.project
+    moves = _check_data(engine, project, before, intent)
+    restore_files = prepare_file_rollback(draft, previous)
+    start.after_undo = restore_files
+    save_draft(draft)
+    if intent is Intent.DISCARD:
+        _start_fresh(start, moves, rollback=rollback)
+        start.after_undo = partial(_undo_fresh_start, start, moves, restore_files)
+    else:
+        removal.discard_recovery_plan(project)
+        separate_hard_links(engine, project, before)
+
+
 def plan_start(engine: Engine, global_options: GlobalOptions, draft: ComposeDraft) -> tuple[Operation, ...]:
     """Return the steps that `start_cluster` would execute for a draft, without changing anything.
 
     Raises: VotesyncError.
     """
     project = draft.project
+    if compose := find_compose(engine, project):
+        start = ComposedStart(engine, project, math.inf, compose=compose, before=engine.observe(project))
+        return tuple(start.ask_for_steps(dry_run=True))
     observed = observe_draft(engine, draft, previous_project(global_options, project))
     warn_of_other_version(engine, project)
     image_ids = engine.prepare_images(project, dry_run=True) if observed else None
-    outdated = _ask_delegate_for_outdated(engine, project, observed)
-    return plan(project, observed, engine.describe_placement(project), image_ids, outdated)
+    return plan(project, observed, engine.describe_placement(project), image_ids)
 
 
-def _ask_delegate_for_outdated(engine: Engine, project: ComposeProject, observed: Sequence[ServiceState]) -> set[str]:
-    """Return the services that Compose would recreate, and those which votesync has created without some of their keys."""
-    delegate = engine.find_delegate(project)
-    if delegate is None:
-        return set()
-    incomplete = {service.name for service in project.services if service.has_ignored_keys}
-    incomplete &= {each.service for each in observed if not each.container_facts.is_from_compose}
-    return incomplete.union(delegate.find_outdated([each.service for each in observed]))
+def _refuse_takeover(project: ComposeProject, steps: Sequence[Operation], before: Sequence[ServiceState]) -> None:
+    """Refuse to replace a hand-written project's container from Compose by one that lacks some of its keys, such as secrets."""
+    composed = {each.service for each in before if each.container_facts.is_from_compose}
+    replaced = [step.service for step in steps if step.kind == "recreate" and step.service in composed]
+    incomplete = [name for name in replaced if project.service(name).has_ignored_keys]
+    if incomplete and project.node_kind.is_hand_written:
+        raise EnvironmentFault(
+            f"Compose has created {', '.join(incomplete)} with keys that votesync can follow only through Compose 2 or newer.",
+            f"Run {format_compose_command('up --build -d')}. To do without those keys, run {format_command('down')} first.",
+        )
 
 
 def observe_draft(engine: Engine, draft: ComposeDraft, previous: ComposeProject) -> Sequence[ServiceState]:
@@ -180,17 +229,15 @@ def _prepare_images(rollout: Rollout, *, rollback: bool) -> Mapping[str, str]:
 
 
 @contextlib.contextmanager
-def _preparing(rollout: Rollout, *, rollback: bool, is_new_project: bool) -> Iterator[None]:
+def _preparing(start: Startup, *, rollback: bool, is_new_project: bool) -> Iterator[None]:
     """Return a context for work that comes before the first step. Its time does not count toward --timeout."""
-    started = time.monotonic()
     try:
-        yield
+        with start.pause_deadline():
+            yield
     except (VotesyncError, KeyboardInterrupt):
         if rollback:
-            _roll_back(rollout, is_new_project=is_new_project)
+            _roll_back(start, is_new_project=is_new_project)
         raise
-    finally:
-        rollout.deadline += time.monotonic() - started
 
 
 def choose_intent(engine: Engine, *, fresh: bool, wait: bool) -> Intent:
@@ -226,6 +273,10 @@ def prepare_start(engine: Engine, project: ComposeProject, names: Collection[str
     if not recreated:
         create_mounted_directories(project)
         return recreated
+    if compose := find_compose(engine, project):
+        _recreate_with_compose(ComposedStart(engine, project, math.inf, compose=compose, before=before, steps=steps))
+        return recreated
+    _refuse_takeover(project, steps, before)
     rollout = Rollout(engine, project, math.inf)
     with selection.project_lock(project, _LOCK_WAIT), _record_run(rollout, project, steps, before, {}):
         create_service_files(project)
@@ -233,6 +284,18 @@ def prepare_start(engine: Engine, project: ComposeProject, names: Collection[str
         rollout.execute(steps)
         engine.remove_replaced_images(project)
     return recreated
+
+
+def _recreate_with_compose(start: ComposedStart) -> None:
+    with selection.project_lock(start.project, _LOCK_WAIT):
+        start.engine.check_start(start.project)
+        create_service_files(start.project)
+        _prepare_engine(start, start.before)
+        if forecast := start.compose.forecast():
+            start.compose.check_networks(forecast, [step.service for step in start.steps])
+        with start.record_run({}):
+            start.start_services(wait=False)
+        start.engine.remove_replaced_images(start.project)
 
 
 def _find_recreations(
@@ -371,20 +434,20 @@ def _check_data(engine: Engine, project: ComposeProject, before: Sequence[Servic
     return removal.plan_fresh_start(project)
 
 
-def _start_fresh(rollout: Rollout, moves: list[removal.Move], *, rollback: bool) -> None:
+def _start_fresh(start: Startup, moves: list[removal.Move], *, rollback: bool) -> None:
     """Move the data aside. The images and the ports come first, so that it stays where it is if they cannot be had."""
-    project = rollout.project
-    if not rollout.engine.capabilities.has_remote_files:  # other hosts are prepared for the data that they have
-        with _preparing(rollout, rollback=rollback, is_new_project=True):
-            rollout.prepare()
+    project = start.project
+    if not start.engine.capabilities.has_remote_files:  # other hosts are prepared for the data that they have
+        with _preparing(start, rollback=rollback, is_new_project=True):
+            start.prepare()
     removal.start_fresh(project, moves)
-    for line in rollout.engine.discard_remote_data(project):
+    for line in start.engine.discard_remote_data(project):
         print_progress(line)
     create_mounted_directories(project)
 
 
-def _undo_fresh_start(rollout: Rollout, moves: list[removal.Move], restore_files: Callable[..., None]) -> None:
-    is_undone = not rollout.engine.capabilities.has_remote_files and removal.undo_fresh_start(rollout.project, moves)
+def _undo_fresh_start(start: Startup, moves: list[removal.Move], restore_files: Callable[..., None]) -> None:
+    is_undone = not start.engine.capabilities.has_remote_files and removal.undo_fresh_start(start.project, moves)
     restore_files(is_fresh_start=not is_undone)
 
 
@@ -420,11 +483,21 @@ def execute_plan(
             print_progress(f"Nothing is rolled back: the cluster has begun to change. To continue, run {format_command('up')}.")
         raise
     except KeyboardInterrupt:
-        outcome = "what was already started keeps running"
-        if can_roll_back:
-            _roll_back(rollout, is_new_project=not before)
-            outcome = "the changes were rolled back"
-        raise Interrupted(f"Interrupted: {outcome}.", "Run the command again.") from None
+        raise _handle_interruption(rollout, rollback=can_roll_back, is_new_project=not before) from None
+
+
+def _handle_interruption(start: Startup, *, rollback: bool, is_new_project: bool) -> Interrupted:
+    """Roll back after Ctrl-C, if that is wanted, and return an error that says what runs now."""
+    outcome = "what was already started keeps running"
+    if rollback:
+        has_replaced = any(step.kind in {"recreate", "remove"} for step in start.list_done())
+        _roll_back(start, is_new_project=is_new_project)
+        outcome = "the services that were replaced cannot be brought back" if has_replaced else "the changes were rolled back"
+    names = [service.name for service in start.project.services]
+    running = {each.service for each in start.engine.observe(start.project) if each.state == "running"}
+    stopped = [name for name in names if name not in running]
+    state = f"All services are running except {', '.join(stopped)}." if stopped else "All services are running."
+    return Interrupted(f"Interrupted: {outcome}. {state if running else 'No service is running.'}", "Run the command again.")
 
 
 class _Phases(NamedTuple):
@@ -436,13 +509,13 @@ class _Phases(NamedTuple):
     clients: list[Operation]  # clients, which start when the cluster is ready
 
 
-def _prepare_engine(rollout: Rollout, before: Sequence[ServiceState]) -> None:
+def _prepare_engine(start: Startup, before: Sequence[ServiceState]) -> None:
     """Record the engine and the cluster's identity, create what the services need, and stop misplaced nodes."""
-    selection.record_engine(rollout.project, rollout.engine.name)
-    record_cluster_id(rollout.project, before)
-    with _preparing(rollout, rollback=False, is_new_project=False):
-        rollout.prepare()
-    stop_all(rollout.engine, rollout.project, _find_misplaced_nodes(before))
+    selection.record_engine(start.project, start.engine.name)
+    record_cluster_id(start.project, before)
+    with _preparing(start, rollback=False, is_new_project=False):
+        start.prepare()
+    stop_all(start.engine, start.project, _find_misplaced_nodes(before))
 
 
 def _split_into_phases(rollout: Rollout, steps: Sequence[Operation], before: Sequence[ServiceState]) -> _Phases:
@@ -497,14 +570,14 @@ def _retire_node(rollout: Rollout, leaving: Sequence[Operation], node: int) -> N
     removal.retire_journal(rollout.project, service, node)
 
 
-def _roll_back(rollout: Rollout, *, is_new_project: bool) -> None:
-    """Undo the rollout's changes. Raises: Interrupted after a second Ctrl-C."""
+def _roll_back(start: Startup, *, is_new_project: bool) -> None:
+    """Undo the start's changes. Raises: Interrupted after a second Ctrl-C."""
     try:
-        rollout.roll_back(is_new_project=is_new_project)
+        start.roll_back(is_new_project=is_new_project)
         if is_new_project:
-            selection.record_engine(rollout.project, None)
-            if not rollout.engine.capabilities.has_remote_files:
-                removal.clear_member_count(rollout.project)
+            selection.record_engine(start.project, None)
+            if not start.engine.capabilities.has_remote_files:
+                removal.clear_member_count(start.project)
     except KeyboardInterrupt:
         raise Interrupted(
             "Interrupted again: some services are left.", f"Run {format_command('down')} to remove them."

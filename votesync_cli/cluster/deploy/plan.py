@@ -6,12 +6,12 @@ nothing to do, because a client that finished and exited with 0 is left alone.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import groupby
 from typing import Literal
 
-from votesync_cli.cluster.deploy.recreation import Cause, Recreation, find_recreation
+from votesync_cli.cluster.deploy.recreation import Cause, Recreation, find_recreations
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.project.services import ComposeProject, Service
 
@@ -47,13 +47,22 @@ def plan(
     observed: Iterable[ServiceState],
     placement: Mapping[str, str] | None = None,
     image_ids: Mapping[str, str] | None = None,
-    outdated: Collection[str] = (),
 ) -> tuple[Operation, ...]:
     """Return the operations that turn the observed services into the project's.
 
-    `placement` is from the engine's `describe_placement`, and `image_ids` from its `prepare_images`. The `outdated`
-    services are recreated even if votesync itself finds no difference.
+    `placement` is from the engine's `describe_placement`, and `image_ids` from its `prepare_images`.
     """
+    observed = list(observed)
+    return list_steps(project, observed, find_recreations(project, observed, image_ids or {}), placement)
+
+
+def list_steps(
+    project: ComposeProject,
+    observed: Iterable[ServiceState],
+    recreations: Mapping[str, Recreation],
+    placement: Mapping[str, str] | None = None,
+) -> tuple[Operation, ...]:
+    """Return a step for each service, once it is decided which of them have a reason to be recreated."""
     by_name = {existing.service: existing for existing in observed}
     wanted = {service.name for service in project.services}
     orphans = [existing for name, existing in sorted(by_name.items()) if name not in wanted]
@@ -65,14 +74,11 @@ def plan(
             reason += f"; it is on {orphan.host}"
         operations.append(Operation("remove", orphan.service, orphan.role, reason))
     placement = placement or {}
-    image_ids = image_ids or {}
     for service in project.services:
         host = placement.get(service.name, "")
         existing = by_name.get(service.name)
-        step = _plan_service(service, existing, host, image_ids.get(service.image, ""))
-        if step.kind != "recreate" and service.name in outdated:
-            step = plan_recreation(service, Recreation(Cause.SETTINGS, "Compose would create it differently now"))
-        elif step.kind == "nothing" and _loses_its_node(service, existing, operations):
+        step = _plan_service(service, existing, host, recreations.get(service.name))
+        if step.kind == "nothing" and _loses_its_node(service, existing, operations):
             step = plan_recreation(service, Recreation(Cause.CHANGED, "nodes are recreated, which ends its connection"))
         operations.append(step)
     return tuple(operations)
@@ -90,14 +96,13 @@ def plan_recreation(service: Service, recreation: Recreation) -> Operation:
     return Operation("recreate", service.name, service.role, recreation.reason, recreation)
 
 
-def _plan_service(service: Service, existing: ServiceState | None, placement: str, image_id: str) -> Operation:
+def _plan_service(service: Service, existing: ServiceState | None, placement: str, recreation: Recreation | None) -> Operation:
     def step(kind: OperationKind, reason: str) -> Operation:
         return Operation(kind, service.name, service.role, reason)
 
     if existing is None:
         return step("create", f"not created yet; {placement}" if placement else "not created yet")
     has_finished = service.role == "client" and existing.exit_code == 0
-    recreation = find_recreation(service, existing, image_id)
     # A finished client sends another batch when it is recreated. So leave it alone if only its container was changed, or if
     # its settings cannot be compared.
     if recreation is not None and not (has_finished and recreation.cause in {Cause.CHANGED, Cause.UNKNOWN}):
@@ -126,6 +131,7 @@ def plan_rollback(done: Sequence[Operation], *, keeps_recreated: bool = False) -
         "create": "remove",
         "recreate": "stop" if keeps_recreated else "remove",
         "start": "stop",
+        "stop": "start",
         "unpause": "pause",
     }
     return tuple(Operation(opposite[step.kind], step.service, step.role) for step in reversed(done) if step.kind in opposite)

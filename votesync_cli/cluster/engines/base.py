@@ -151,22 +151,6 @@ class ExecResult:
 LineFilter = Callable[[bytes], bytes]
 
 
-class Delegate(Protocol):
-    """Another program that creates and removes the services of one project in place of the engine. `names` are services."""
-
-    def find_outdated(self, names: Collection[str]) -> Collection[str]:
-        """Return those of these existing services that it would recreate."""
-
-    def create(self, names: Sequence[str]) -> None:
-        """Create and start these services. One that exists is replaced, and keeps its volumes."""
-
-    def remove(self, names: Sequence[str]) -> None:
-        """Remove these services, but not their volumes."""
-
-    def stop(self, names: Sequence[str]) -> None:
-        """Stop these services."""
-
-
 class Engine(Protocol):
     """Runs services. Methods raise only the errors of `votesync_cli.errors`.
 
@@ -188,10 +172,6 @@ class Engine(Protocol):
         project.require_startable()
         for note in project.start_notes:
             print_progress(f"note: {note}")
-
-    def find_delegate(self, project: ComposeProject) -> Delegate | None:
-        """Return the program that creates and removes the project's services, if that is not the engine itself."""
-        return None
 
     def prepare(self, project: ComposeProject) -> None:
         """Create what all services need, unless it exists: an image and a network, or ports."""

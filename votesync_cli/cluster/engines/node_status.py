@@ -54,9 +54,11 @@ def ask_if_started(engine: Engine, project: ComposeProject, name: str, timeout: 
     if project.node_protocol:
         return ask_node(engine, project, name, {"op": "status"}, timeout)
     node = project.service(name)
-    is_listening = engine.is_listening(project, node) if "PORT" in node.environment else None
+    is_listening = engine.is_listening(project, node)
     if is_listening is None:
         time.sleep(_UNSEEN_START_SECONDS)
+    if is_listening is False and "PORT" not in node.environment:
+        return {"ok": True, "healthy": False, "why": "it does not listen on its default port", "assumes_port": True}
     if is_listening is False:
         return {"ok": True, "healthy": False, "why": "it does not listen on its PORT"}
     return {"ok": True, "healthy": True, "why": ""}

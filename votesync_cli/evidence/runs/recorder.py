@@ -98,30 +98,38 @@ def _versions() -> dict[str, str]:
 
 
 def prepare_run_start(
-    engine: Engine, project: ComposeProject, steps: Sequence[Operation], *, is_new_cluster: bool, old_compose: str | None = None
+    engine: Engine,
+    project: ComposeProject,
+    steps: Sequence[Operation],
+    *,
+    is_new_cluster: bool,
+    old_compose: str | None = None,
+    observed: Sequence[ServiceState] = (),
 ) -> RunStart:
     """Note where the next run starts. Call this before `up` changes any service. `is_new_cluster` means that none exists yet.
 
     Nodes that are replaced lose their logs, so these are gathered first, and a new run begins. `old_compose` is the text that
-    the compose file had, if `up` has already rewritten it.
+    the compose file had, if `up` has already rewritten it. If it has stopped services, `observed` is their state before.
     """
     started = store.now()
     ended = None
     if any(step.role == "node" and step.kind in ("recreate", "remove") for step in steps):
-        ended = _end_run_of_old_nodes(engine, project, started, old_compose)
+        ended = _end_run_of_old_nodes(engine, project, started, old_compose, observed)
     # What the nodes write from now on belongs to the new run.
     size = _measure_written_size(project) if ended is None else ended.size or 0
     return RunStart(started, size, is_new_cluster or ended is not None, ended)
 
 
-def _end_run_of_old_nodes(engine: Engine, project: ComposeProject, now: datetime, old_compose: str | None) -> store.Run | None:
+def _end_run_of_old_nodes(
+    engine: Engine, project: ComposeProject, now: datetime, old_compose: str | None, observed: Sequence[ServiceState]
+) -> store.Run | None:
     """Record and end the run of the existing nodes. If Compose has started them, they have none yet, so open one first."""
     with store.warn_on_failure("the run is not recorded"):
         if store.current_run(project) is None:
             run = open_run(project, engine.name, {}, RunStart(now))
             if old_compose is not None:
                 project_files.write_file(run.path / store.COMPOSE, old_compose)
-        return finish_run(engine, project)
+        return finish_run(engine, project, observed)
     return None
 
 

@@ -18,7 +18,7 @@ from votesync_cli.cluster.engines.docker.context_archive import list_data_patter
 from votesync_cli.cluster.engines.docker.contexts import find_context_name
 from votesync_cli.cluster.engines.docker.image_content import read_last_step
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
-from votesync_cli.cluster.engines.docker.tool_output import ToolOutput, follow_docker_tool
+from votesync_cli.cluster.engines.docker.tool_output import ToolOutput, run_docker_tool
 from votesync_cli.cluster.project.project_files import make_directory, translate_os_errors
 from votesync_cli.cluster.project.services import Build, ComposeProject
 from votesync_cli.errors import EnvironmentFault
@@ -106,7 +106,7 @@ def run_docker_build(
         options += [] if build.network else ["--network", "none"]
     with open_build_directory(project) as directory:
         words = _list_build_words(build, [name], copy_dockerfile(project, build, directory))
-        return follow_docker_tool([*words, *options], project.directory, variables, on_line)
+        return run_docker_tool([*words, *options], project.directory, variables, on_line=on_line)
 
 
 def _list_build_words(build: Build, names: Sequence[str], dockerfile: Path) -> list[str]:

@@ -1,21 +1,24 @@
-"""Runs Docker Compose for a project that the user wrote, so that each of its keys means what it means to Compose."""
+"""Runs Docker Compose for a project that the user wrote, as the user would: in their directory and with their environment."""
 
 from __future__ import annotations
 
 import json
+import os
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
+from typing import Any, NamedTuple
 
 from votesync_cli.advice import format_compose_command
 from votesync_cli.cluster.engines.docker.containers import ContainerFinder, get_container_name
 from votesync_cli.cluster.engines.docker.labels import labelled_service
 from votesync_cli.cluster.engines.docker.sdk_errors import known_error
 from votesync_cli.cluster.engines.docker.tool_output import ToolOutput, print_last_lines, run_docker_tool
-from votesync_cli.cluster.project.services import Build, ComposeProject
-from votesync_cli.errors import EnvironmentFault, UsageError
-from votesync_cli.programs import command_output, find_compose
+from votesync_cli.cluster.project.compose_reading import QUERY_TIMEOUT, find_current_compose, list_compose_options
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut, UsageError
+from votesync_cli.progress import print_progress
 
 # Compose is to print plain lines, and to leave alone the containers of services that it is not asked about.
 _VARIABLES = {
@@ -24,68 +27,54 @@ _VARIABLES = {
     "COMPOSE_REMOVE_ORPHANS": "0",
     "COMPOSE_IGNORE_ORPHANS": "1",
 }
-_REPLACED = re.compile(r"\bContainer (\S+) +(?:Recreate|Stopping|Removing)\b")  # in the output of a dry run
-_QUERY_TIMEOUT = 60.0  # seconds
+_UP = "up", "--no-deps", "--no-build"
+_REPLACED_CONTAINER = re.compile(r"\bContainer (\S+) +(?:Recreate|Stopping|Removing)\b")
+_REPLACED_NETWORK = re.compile(r"\bNetwork (\S+) +Remov")
+_JSON_OBJECT = re.compile(r"^\{$.*^\}", re.MULTILINE | re.DOTALL)  # between the warnings
 
 
-def list_project_options(project: ComposeProject) -> list[str]:
-    """Return the options with which Compose reads the same project."""
-    files = [word for file in project.files for word in ("-f", str(file))]
-    return ["-p", project.name, *files, "--project-directory", str(project.directory)]
+class Forecast(NamedTuple):
+    """The `services` and the `networks` that `compose up` would replace."""
+
+    services: frozenset[str] = frozenset()
+    networks: frozenset[str] = frozenset()
 
 
 def find_compose_tool(project: ComposeProject, containers: ContainerFinder) -> ComposeTool | None:
-    """Return Compose for a hand-written project, if version 2 or newer is installed and accepts the project's files.
-
-    Version 1 cannot recreate a container on a current engine.
-    """
-    if not project.node_kind.is_hand_written:
-        return None
-    command, version = find_compose()
-    if not command or version.startswith(("0.", "1.")):
-        return None
-    command = (*command, *list_project_options(project))
-    # If votesync cannot start the project either, Compose has the better message about its files.
-    if project.start_obstacle is None and not command_output([*command, "config", "--services"], _QUERY_TIMEOUT):
-        return None
-    return ComposeTool(command, project, containers)
+    """Return Compose for a hand-written project, if version 2 or newer is installed."""
+    command = find_current_compose() if project.node_kind.is_hand_written else ()
+    return ComposeTool(command, project, containers) if command else None
 
 
 class ComposeTool:
-    """Compose as the `Delegate` of the Docker engine, for one project. Methods raise EnvironmentFault."""
+    """Compose for one project. `names` are services. Methods raise EnvironmentFault, and print each warning of Compose once."""
 
     def __init__(self, command: Sequence[str], project: ComposeProject, containers: ContainerFinder) -> None:
-        self._command = command
+        self._command = *command, *list_compose_options(project.name, project.files, is_found=project.is_found)
         self._project = project
         self._containers = containers
-        self._would_recreate: dict[str, bool] | None = None
-
-    def check_files(self) -> None:
-        """Make sure that Compose accepts the project's files. Raises: UsageError."""
-        output = run_docker_tool([*self._command, "config", "--quiet"], self._project.directory, _VARIABLES, _QUERY_TIMEOUT)
-        if output.has_failed:
-            raise UsageError(f"Compose refuses {self._project.file.name}: {output.last_line}.", "Correct the file.")
-
-    @property
-    def unread_services(self) -> list[str]:
-        """The services that may have a `build` which votesync cannot read, for example through `extends`."""
-        return [each.name for each in self._project.services if each.build is None and self._project.start_obstacle is not None]
+        self._warnings: set[str] = set()
 
     @cached_property
-    def unread_builds(self) -> dict[str, Build]:
-        """The context and the Dockerfile of those of them that have both on this machine, as Compose reads them."""
-        names = self.unread_services
-        text = command_output([*self._command, "config", "--format", "json"], _QUERY_TIMEOUT) if names else ""
-        services = json.loads(text)["services"] if text else {}  # if Compose refuses the files, the build says why
-        sections = {name: services.get(name, {}).get("build") for name in names}
-        builds = {
-            name: Build(self._project.directory / section.get("context", "."), dockerfile=section.get("dockerfile", ""))
-            for name, section in sections.items()
-            if section and not section.get("dockerfile_inline")
-        }
-        return {name: build for name, build in builds.items() if build.dockerfile_path.is_file()}
+    def _config(self) -> ToolOutput:
+        return self._print_warnings(self._run("config", "--format", "json", timeout=QUERY_TIMEOUT))
 
-    def build(self, names: Sequence[str], dockerfiles: Mapping[str, Path], directory: Path) -> ToolOutput:
+    @property
+    def refusal(self) -> UsageError | None:
+        """Why Compose does not accept the project's files; None if it does."""
+        if not self._config.has_failed and _JSON_OBJECT.search(self._config.text):
+            return None
+        return UsageError(f"Compose refuses {self._project.file.name}: {self._config.last_line}.", "Correct the file.")
+
+    @cached_property
+    def services(self) -> Mapping[str, Mapping[str, Any]]:
+        """All services as Compose reads them, also those outside of the cluster. Empty if it refuses the files."""
+        match = _JSON_OBJECT.search(self._config.text)
+        return json.loads(match[0].replace("$$", "$"))["services"] if match else {}
+
+    def build(
+        self, names: Sequence[str], dockerfiles: Mapping[str, Path], directory: Path, on_line: Callable[[str], None]
+    ) -> ToolOutput:
         """Build the images of these services, and return the output, also if that fails.
 
         Some are built from other `dockerfiles`. The override file for that goes into `directory`.
@@ -93,54 +82,87 @@ class ComposeTool:
         services = {name: {"build": {"dockerfile": str(path).replace("$", "$$")}} for name, path in dockerfiles.items()}
         override = directory / "compose.json"
         override.write_text(json.dumps({"services": services}, ensure_ascii=False), "utf-8")
-        return run_docker_tool([*self._command, "-f", str(override), "build", *names], self._project.directory, _VARIABLES)
+        # Compose reads either the variables or the options.
+        separator = 2 * os.pathsep  # a single one may be part of a path
+        files = separator.join(map(str, (*self._project.files, override)))
+        variables = {**_VARIABLES, "COMPOSE_FILE": files, "COMPOSE_PATH_SEPARATOR": separator}
+        options = () if self._project.is_found else ("-f", str(override))
+        output = run_docker_tool([*self._command, *options, "build", *names], None, variables, on_line=on_line)
+        return self._print_warnings(output)
 
     def pull(self, names: Sequence[str]) -> None:
         """Pull the images of these services."""
-        self._run("pull the images", "pull", "--quiet", *names)
+        self._change("pull the images", "pull", "--quiet", *names)
 
-    def find_outdated(self, names: Collection[str]) -> Collection[str]:
-        """Ask Compose which services it would recreate now. One that cannot tell, such as a version before 2.18, finds none."""
-        self._would_recreate = self._run_dry()
-        return [name for name in names if self._would_recreate.get(name)]
-
-    def is_known_to_keep(self, name: str) -> bool:
-        """Return whether Compose has said that it would keep the container of a service. It is asked only once for this."""
-        if self._would_recreate is None:
-            self._would_recreate = self._run_dry()
-        return self._would_recreate.get(name) is False
-
-    def _run_dry(self) -> dict[str, bool]:
-        """Return for each existing service whether Compose would recreate it; nothing if the dry run fails."""
+    def forecast(self) -> Forecast | None:
+        """Ask Compose what it would replace now. None if it cannot tell, like a version before 2.18."""
         summaries = self._containers.list_ours(self._project, [service.name for service in self._project.services])
-        containers = {labelled_service(summary): get_container_name(summary) for summary in summaries}
-        if not containers:
-            return {}
-        words = "--dry-run", "up", "--detach", "--no-deps", "--no-build", "--pull", "never", *containers
-        output = run_docker_tool([*self._command, *words], self._project.directory, _VARIABLES, _QUERY_TIMEOUT)
-        replaced = set(_REPLACED.findall(output.text))
-        return {} if output.has_failed else {name: container in replaced for name, container in containers.items()}
+        services = {get_container_name(summary): labelled_service(summary) for summary in summaries}
+        if not services:
+            return Forecast()
+        words = "--dry-run", *_UP, "--no-start", "--pull", "never", *sorted(set(services.values()))
+        output = self._run(*words, timeout=QUERY_TIMEOUT)
+        networks = frozenset(_REPLACED_NETWORK.findall(output.text))
+        if output.has_failed and not networks:
+            return None
+        containers = _REPLACED_CONTAINER.findall(output.text)
+        containers += [get_container_name(each) for name in networks for each in self._containers.list_on_network(name)]
+        return Forecast(frozenset(services[name] for name in containers if name in services), networks)
 
-    def create(self, names: Sequence[str]) -> None:
-        """Create and start these services, and record their containers as votesync's."""
+    @cached_property
+    def first_forecast(self) -> Forecast | None:
+        """The same, for callers that ask often."""
+        return self.forecast()
+
+    def check_networks(self, forecast: Forecast, leaving: Sequence[str] | None = None) -> None:
+        """Refuse to replace a network on which other containers run. Compose would stop the nodes, and only then fail.
+
+        `leaving` are the services that will be stopped first; by default, the whole cluster. Raises: CommandFailed.
+        """
+        for network in sorted(forecast.networks):
+            ours = {summary["Id"] for summary in self._containers.list_ours(self._project, leaving)}
+            running = [each for each in self._containers.list_on_network(network) if each.get("State") in {"running", "paused"}]
+            if others := sorted(get_container_name(each) for each in running if each["Id"] not in ours):
+                raise CommandFailed(
+                    f"The network {network} was edited and has to be created again, but it is also used by {', '.join(others)}."
+                    " The nodes were left as they are.",
+                    f"Run {format_compose_command('up --build -d')}, which restarts all services of the file.",
+                )
+
+    def up(self, names: Sequence[str], forced: Sequence[str], timeout: float | None) -> None:
+        """Bring these services up to date, and start them. The `forced` ones are recreated in any case. Raises: TimedOut."""
+        action = f"start {', '.join(names)}"
         try:
-            self._run(f"start {', '.join(names)}", "up", "--detach", "--no-deps", "--force-recreate", *names)
+            if set(forced) == set(names):
+                self._change(action, *_UP, "--detach", "--force-recreate", *names, timeout=timeout)
+                return
+            if forced:
+                self._change(action, *_UP, "--no-start", "--force-recreate", *forced, timeout=timeout)
+            self._change(action, *_UP, "--detach", *names, timeout=timeout)
         finally:
             self._containers.record_started(self._project, names)
 
     def stop(self, names: Sequence[str]) -> None:
-        """Stop these services."""
-        self._run("stop the services", "stop", *names)
+        """Stop these services, in the order and with the hooks that the file asks for."""
+        self._change("stop the services", "stop", *names)
 
-    def remove(self, names: Sequence[str]) -> None:
-        """Remove the containers of these services, but not their volumes."""
-        self._run("remove the services", "rm", "--stop", "--force", *names)
+    def _run(self, *words: str, timeout: float | None) -> ToolOutput:
+        return run_docker_tool([*self._command, *words], None, _VARIABLES, timeout)
 
-    def _run(self, action: str, *words: str) -> None:
-        output = run_docker_tool([*self._command, *words], self._project.directory, _VARIABLES)
-        if output.has_failed:
-            hint = f"Fix the cause; {format_compose_command('config')} shows how Compose reads the project."
+    def _change(self, action: str, *words: str, timeout: float | None = None) -> None:
+        output = self._print_warnings(self._run(*words, timeout=timeout))
+        if output.has_timed_out:
             print_last_lines("compose", output.text)
-            raise known_error(output.last_line, action) or EnvironmentFault(
-                f"Compose could not {action}: {output.last_line}.", hint
-            )
+            raise TimedOut(f"Timed out waiting for Compose to {action}.", "Allow more time with --timeout.")
+        if output.has_failed:
+            print_last_lines("compose", "\n".join(output.list_messages()[:-1]))
+            hint = f"Fix the cause; {format_compose_command('config')} shows how Compose reads the project."
+            unknown = EnvironmentFault(f"Compose could not {action}: {output.last_line}.", hint)
+            raise known_error(output.last_line, action) or unknown
+
+    def _print_warnings(self, output: ToolOutput) -> ToolOutput:
+        for warning in output.list_warnings():
+            if warning not in self._warnings:
+                self._warnings.add(warning)
+                print_progress(f"warning: Compose: {warning}")
+        return output

@@ -9,7 +9,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Iterator
 
-from votesync_cli.cluster.engines.docker.compose_tool import list_project_options
+from votesync_cli.cluster.project.compose_reading import list_compose_options
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.programs import COMPOSE_COMMANDS, command_output
 
@@ -29,7 +29,11 @@ class ComposeHashes:
 
     def find(self, name: str) -> Iterator[str]:
         """Yield a service's hash from each Compose that understands the file, v2 first. The versions compute different ones."""
-        options = list_project_options(self.project)
+        project = self.project
+        is_found = project.is_found and project.node_kind.is_hand_written  # version 1 may prefer another file to compose.yml
+        options = list_compose_options(project.name, project.files, is_found=is_found)
+        if not is_found:
+            options += "--project-directory", str(project.directory)
         for compose in COMPOSE_COMMANDS:
             with self._lock:
                 if compose not in self._answers:

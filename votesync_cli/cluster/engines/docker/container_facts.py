@@ -20,6 +20,7 @@ from votesync_cli.cluster.project.services import Mount
 
 _MAX_LINKS = 40  # in one path, as in Linux
 _LISTEN = "0A"  # the state of a socket in /proc/net/tcp
+_DNS_ADDRESS = "0B00007F"  # 127.0.0.11 in that file, where the engine's own name server listens
 
 
 def read_container_facts(
@@ -97,7 +98,8 @@ def read_listening_ports(inspected: Mapping[str, Any]) -> set[int] | None:
         rows = [line.split() for table in process.glob("net/tcp*") for line in table.read_text("ascii").splitlines()[1:]]
     except OSError:
         return None
-    return {int(address.rpartition(":")[2], 16) for _, address, _, state, *_ in rows if state == _LISTEN}
+    sockets = [address.split(":") for _, address, _, state, *_ in rows if state == _LISTEN]
+    return {int(port, 16) for host, port in sockets if host != _DNS_ADDRESS}
 
 
 def resolve_in_root(root: str, path: str) -> str:

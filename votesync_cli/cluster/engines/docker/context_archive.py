@@ -11,9 +11,9 @@ import io
 import re
 import tarfile
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import IO
+from typing import IO, Any
 
 from docker.utils.build import Pattern, PatternMatcher
 from docker.utils.fnmatch import fnmatchcase
@@ -22,7 +22,7 @@ from node_runtime import platform
 from node_runtime.file_system import find_relative_path
 from node_runtime.protocol.blocks import KEPT_PREFIX
 from node_runtime.protocol.layout import MARKER_DIR
-from votesync_cli.cluster.project.project_files import HISTORY_DIR, OWNER_FILE, translate_os_errors
+from votesync_cli.cluster.project.project_files import HISTORY_DIR, OWNER_FILE, relative_to_cwd, translate_os_errors
 from votesync_cli.cluster.project.services import OUTPUT_FILE, Build, ComposeProject
 from votesync_cli.progress import print_progress
 
@@ -65,8 +65,35 @@ def read_ignore_file(build: Build) -> str:
 
     Raises: OSError.
     """
-    paths = Path(f"{build.dockerfile_path}.dockerignore"), build.context / ".dockerignore"
-    return next((path.read_text("utf-8-sig", "replace") for path in paths if path.is_file()), "")
+    path = _find_ignore_file(build)
+    return path.read_text("utf-8-sig", "replace") if path.is_file() else ""
+
+
+def _find_ignore_file(build: Build) -> Path:
+    beside = Path(f"{build.dockerfile_path}.dockerignore")
+    return beside if beside.is_file() else build.context / ".dockerignore"
+
+
+def _list_user_patterns(build: Build) -> list[str]:
+    return [line for line in map(str.strip, read_ignore_file(build).splitlines()) if line and not line.startswith("#")]
+
+
+def warn_of_private_keys(project: ComposeProject, builds: Iterable[Build]) -> None:
+    """Warn if the cluster's private keys are in the context of a build. They stay in it, since a Dockerfile may need them.
+
+    Raises: EnvironmentFault.
+    """
+    directory = project.state_dir / "tls"
+    for ignore_file, build in {_find_ignore_file(build): build for build in builds}.items():
+        with translate_os_errors(ignore_file):
+            keys = [_find_inner_path(path, build.context) for path in directory.rglob("key.pem")]
+            matcher: Any = _create_matcher(_list_user_patterns(build))  # the stubs ask for a path, but it takes text
+        if not all(matcher.matches(key) for key in keys if key):
+            line = _find_inner_path(directory, build.context)
+            print_progress(
+                f"warning: The cluster's private keys are in the context of a build, so `COPY . .` would put them into the"
+                f" image. Add the line `{line}` to {relative_to_cwd(ignore_file)}."
+            )
 
 
 def pack_context(project: ComposeProject, build: Build) -> tuple[IO[bytes], str]:
@@ -76,7 +103,7 @@ def pack_context(project: ComposeProject, build: Build) -> tuple[IO[bytes], str]
     """
     inner_path = _find_inner_path(build.dockerfile_path, build.context)
     with translate_os_errors(build.context):
-        lines = [line for line in map(str.strip, read_ignore_file(build).splitlines()) if line and not line.startswith("#")]
+        lines = _list_user_patterns(build)
         patterns = [*list_data_patterns(project, build.context), *lines]  # the last match counts
         paths = _list_included_paths(build.context, [*patterns, f"!{inner_path or _OUTSIDE_DOCKERFILE}"])
         if misread := [line for line in lines if _MISREAD_PATTERN.search(line)]:
@@ -100,10 +127,14 @@ class _DockerPattern(Pattern):
         return any(fnmatchcase(each.as_posix(), self.cleaned_pattern) for each in (path, *path.parents[:-1]))
 
 
-def _list_included_paths(context: Path, patterns: list[str]) -> list[str]:
+def _create_matcher(patterns: list[str]) -> PatternMatcher:
     matcher = PatternMatcher([])
     matcher.patterns[:0] = [pattern for pattern in map(_DockerPattern, patterns) if pattern.dirs]
-    return sorted(matcher.walk(str(context)))
+    return matcher
+
+
+def _list_included_paths(context: Path, patterns: list[str]) -> list[str]:
+    return sorted(_create_matcher(patterns).walk(str(context)))
 
 
 def _write_archive(context: Path, paths: list[str], added: dict[str, bytes]) -> IO[bytes]:

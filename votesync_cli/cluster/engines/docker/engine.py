@@ -27,6 +27,7 @@ from votesync_cli.cluster.engines.base import (
 )
 from votesync_cli.cluster.engines.docker import CAPABILITIES, labels
 from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool, find_compose_tool
+from votesync_cli.cluster.engines.docker.composed_builds import ensure_composed_images
 from votesync_cli.cluster.engines.docker.config_hash import ComposeHashes
 from votesync_cli.cluster.engines.docker.connection import has_feature, open_api, remote_engine_address
 from votesync_cli.cluster.engines.docker.container_facts import read_container_facts, read_listening_ports
@@ -87,6 +88,7 @@ class DockerEngine(Engine):
         self._compose_hashes: ComposeHashes | None = None
         self._hashes_lock = threading.Lock()
         self._compose_tool: tuple[ComposeProject, ComposeTool | None] | None = None
+        self._is_starter: dict[ComposeTool, bool] = {}  # decided once, since the containers that it depends on change
         self._kept_volumes: dict[str, dict[str, str]] = {}  # of services that are being recreated: the names by their targets
 
     @classmethod
@@ -117,22 +119,28 @@ class DockerEngine(Engine):
         return find_image(self._api, name) is not None
 
     def check_start(self, project: ComposeProject) -> None:
-        compose = self.find_delegate(project)
-        if compose is None:
+        compose = self._find_compose_tool(project)
+        obstacle = project.start_obstacle
+        if obstacle is not None and not obstacle.is_left_to_compose:
+            raise obstacle
+        refusal = None if compose is None else compose.refusal
+        if self.find_compose(project) is None:
+            if refusal is not None:
+                print_progress(f"warning: {refusal.message} So votesync creates the containers, from the keys that it knows.")
             Engine.check_start(self, project)
-        elif (obstacle := project.start_obstacle) is not None:
-            if not obstacle.is_left_to_compose:
-                raise obstacle
-            compose.check_files()
+        elif refusal is not None:
+            raise refusal
         self._check_name_conflict(project)
 
-    def find_delegate(self, project: ComposeProject) -> ComposeTool | None:
-        """Return Compose for a hand-written project, unless only votesync's own containers would work on this engine."""
+    def find_compose(self, project: ComposeProject) -> ComposeTool | None:
+        """Return Compose if it starts this project: a hand-written one, unless only votesync's own containers would work."""
         compose = self._find_compose_tool(project)
-        if compose is None or project.start_obstacle is not None or not needs_adaptation(project, self._isolation):
+        if compose is None or project.start_obstacle is not None:
             return compose
-        has_composed = any(labels.HASH not in summary["Labels"] for summary in self._containers.list_ours(project))
-        return compose if has_composed else None
+        if compose not in self._is_starter:
+            has_composed = any(labels.HASH not in summary["Labels"] for summary in self._containers.list_ours(project))
+            self._is_starter[compose] = has_composed or not (needs_adaptation(project, self._isolation) or compose.refusal)
+        return compose if self._is_starter[compose] else None
 
     def _find_compose_tool(self, project: ComposeProject) -> ComposeTool | None:
         if self._compose_tool is None or self._compose_tool[0] is not project:
@@ -147,7 +155,7 @@ class DockerEngine(Engine):
         self.prepare_images(project)
         if self._shares_kernel and (warning := describe_arp_shortage(project)):
             print_progress(warning)
-        if self.find_delegate(project) is None and not self._list_networks(project, f"{labels.NETWORK}=default"):
+        if self.find_compose(project) is None and not self._list_networks(project, f"{labels.NETWORK}=default"):
             network = {"name": labels.network_name(project), "driver": "bridge", "labels": labels.network_labels(project)}
             with translate_sdk_errors("create the network"):
                 _run_uninterrupted(lambda: self._api.create_network(**network, check_duplicate=True))
@@ -157,8 +165,8 @@ class DockerEngine(Engine):
 
         Raises: EnvironmentFault.
         """
-        is_delegated = self.find_delegate(project) is not None
-        if not is_delegated:
+        is_composed = self.find_compose(project) is not None
+        if not is_composed:
             project.require_startable()
         if dry_run:
             return predict_images(self._api, project)
@@ -167,11 +175,15 @@ class DockerEngine(Engine):
             check_mounts(self._api, project, is_snap=self._isolation.is_snap)
             existing = self._containers.list_ours(project)
             if not existing:
-                for line in plain_compose_warnings(project, self._isolation, is_adapted=not is_delegated):
+                for line in plain_compose_warnings(project, self._isolation, is_adapted=not is_composed):
                     print_progress(line)
-            composed = {summary.get("ImageID", "") for summary in existing if labels.HASH not in summary["Labels"]}
-            self._prepared_images = project, ensure_images(self._api, project, self._find_compose_tool(project), composed)
-            self._compose_hashes = None  # the compose file or an image may have changed
+            compose = self._find_compose_tool(project)  # it also builds for the containers that votesync creates
+            if compose is None or compose.refusal is not None:
+                self._prepared_images = project, ensure_images(self._api, project, existing)
+            else:
+                self._prepared_images = project, ensure_composed_images(self._api, project, compose, existing)
+            if not is_composed:
+                self._compose_hashes = None  # the compose file or an image may have changed
         return self._prepared_images[1]
 
     def create(self, project: ComposeProject, service: Service) -> None:
@@ -352,7 +364,7 @@ class DockerEngine(Engine):
             return None
         with translate_sdk_errors(f"inspect {node.name}"):
             ports = read_listening_ports(self._api.inspect_container(self._container_id(project, node.name)))
-        return None if ports is None else int(node.client_port) in ports
+        return None if ports is None else node.has_client_port(ports, node.environment)
 
     def admin_request(
         self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0
@@ -395,7 +407,8 @@ class DockerEngine(Engine):
     def _confirm_hash(self, project: ComposeProject, summary: Summary) -> Iterator[str]:
         """Yield a container's own hash if Compose would keep it. The hashes that Compose 2 prints leave `env_file` out."""
         compose = self._find_compose_tool(project)
-        if compose is not None and compose.is_known_to_keep(labelled_service(summary)):
+        forecast = None if compose is None else compose.first_forecast
+        if forecast is not None and labelled_service(summary) not in forecast.services:
             yield summary["Labels"].get(labels.COMPOSE_HASH, "")
 
     def _container_id(self, project: ComposeProject, name: str) -> str:

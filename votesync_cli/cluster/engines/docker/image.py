@@ -2,54 +2,43 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Sequence
 
 from docker.api.client import APIClient
 
-from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool
-from votesync_cli.cluster.engines.docker.composed_images import ComposedImage, keep_equal_images
+from votesync_cli.cluster.engines.docker.composed_images import EqualImages
+from votesync_cli.cluster.engines.docker.containers import Summary
 from votesync_cli.cluster.engines.docker.image_builder import ImageBuilder, ensure_present, list_declared_builds
 from votesync_cli.cluster.engines.docker.image_identity import find_image, identify_image
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.progress import print_progress, report_activity
+from votesync_cli.progress import print_progress
 
 _FUTURE_IMAGE = "future"  # stands for the ID of an image that has yet to be built or pulled
 
 
-def ensure_images(
-    api: APIClient, project: ComposeProject, compose: ComposeTool | None = None, composed: Collection[str] = ()
-) -> dict[str, str]:
+def ensure_images(api: APIClient, project: ComposeProject, containers: Sequence[Summary] = ()) -> dict[str, str]:
     """Make sure that the images of all services exist and are up to date, and return their identities by their names.
 
-    `compose` builds and pulls them if it can. `composed` has the IDs of the images from which Compose has created containers.
-
-    Raises: EnvironmentFault if there is no suitable base image, or the engine cannot build.
+    `containers` are those that exist. Raises: EnvironmentFault if there is no suitable base image, or the engine cannot build.
     """
+    pull_own_images(api, project)
+    builder = ImageBuilder(api, project)
+    groups = builder.group_by_recipe()
+    builds = {name: recipe.build for recipe, names in groups for name in names} if project.node_kind.is_hand_written else {}
+    with EqualImages(api, project, builds, containers) as images:
+        builder.build_all(groups)
+        images.inspect_results()
+        images.restore()
+    return {name: _identify_service_image(api, project, name) for name in _list_image_names(project)}
+
+
+def pull_own_images(api: APIClient, project: ComposeProject) -> None:
+    """Try to pull the missing images that the user has named for services whose `build` was written for another name."""
     declared = list_declared_builds(project)
     for name in dict.fromkeys(service.image for service in project.services if service.name in project.with_own_image):
         if name not in declared and name not in project.never_pulled:
             _try_to_pull(api, name)
-    builder = ImageBuilder(api, project)
-    groups = builder.group_by_recipe()
-    builds = {name: recipe.build for recipe, names in groups for name in names} if project.node_kind.is_hand_written else {}
-    if compose is not None:
-        builds |= {project.service(name).image: build for name, build in compose.unread_builds.items()}
-    by_compose = [
-        ComposedImage(name, image, build, may_have_data=not builder.is_recorded(name, image))
-        for name, build in builds.items()
-        if (image := find_image(api, name)) and image["Id"] in composed
-    ]
-    with keep_equal_images(api, project, by_compose):
-        builder.build_all(groups, compose)
-    builder.update_record([each.name for each in by_compose if not each.may_have_data])
-    if compose is None:
-        return {name: _identify_service_image(api, project, name) for name in _list_image_names(project)}
-    missing = [service.name for service in project.services if find_image(api, service.image) is None]
-    if missing and project.start_obstacle is None:  # otherwise votesync may not know their names, and `up` pulls them
-        report_activity("Pulling images", f"Pulling the images of {', '.join(missing)}")
-        compose.pull(missing)
-    return {name: identify_image(api, image) for name in _list_image_names(project) if (image := find_image(api, name))}
 
 
 def predict_images(api: APIClient, project: ComposeProject) -> dict[str, str]:
@@ -66,8 +55,6 @@ def predict_images(api: APIClient, project: ComposeProject) -> dict[str, str]:
         else:
             print_progress(f"note: Only a build can tell whether the image {names[0]} is up to date. This plan assumes it.")
     images = {name: find_image(api, source) if source else None for name, source in sources.items()}
-    if project.start_obstacle is not None:  # the image of such a service may have a name that only Compose knows
-        images = {name: image for name, image in images.items() if image}
     return {name: identify_image(api, image) if image else _FUTURE_IMAGE for name, image in images.items()}
 
 

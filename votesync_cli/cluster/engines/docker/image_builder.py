@@ -7,14 +7,10 @@ read, so it skips their build if nothing has changed. Any other Dockerfile goes 
 
 from __future__ import annotations
 
-import contextlib
-import re
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from docker.api.client import APIClient
-from docker.utils import parse_repository_tag
 
 from votesync_cli.advice import quote_word
 from votesync_cli.cluster.engines.docker.build import BASE_IMAGE_HINT, build_image, build_with_buildkit
@@ -27,14 +23,12 @@ from votesync_cli.cluster.engines.docker.build_output import (
 )
 from votesync_cli.cluster.engines.docker.buildkit import (
     NeedsBuildKit,
-    copy_dockerfile,
     has_buildkit,
     has_here_document,
     is_from_buildkit,
     is_podman,
-    open_build_directory,
 )
-from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool
+from votesync_cli.cluster.engines.docker.context_archive import warn_of_private_keys
 from votesync_cli.cluster.engines.docker.image_content import (
     BASE_LABEL,
     CONTENT_LABEL,
@@ -48,8 +42,9 @@ from votesync_cli.cluster.engines.docker.image_content import (
 )
 from votesync_cli.cluster.engines.docker.image_identity import find_image
 from votesync_cli.cluster.engines.docker.image_record import RecordedTag, read_image_record, write_image_record
+from votesync_cli.cluster.engines.docker.image_tags import move_tag, starting_from_base
 from votesync_cli.cluster.engines.docker.pull import pull_image
-from votesync_cli.cluster.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT, translate_sdk_errors
+from votesync_cli.cluster.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT
 from votesync_cli.cluster.project.node_source import DOCKERFILE, read_source
 from votesync_cli.cluster.project.old_images import was_built_under_name
 from votesync_cli.cluster.project.services import Build, ComposeProject
@@ -75,6 +70,7 @@ class ImageBuilder:
     def __init__(self, api: APIClient, project: ComposeProject) -> None:
         self._api = api
         self._project = project
+        self._accepts_prebuilt = True
         self._reader = SourceReader(api)
         self._record = read_image_record(project.state_dir)
 
@@ -86,10 +82,7 @@ class ImageBuilder:
         for name, build in builds.items():
             image = None if name in declared else find_image(self._api, name)
             if image is not None and not self._has_set_tag(name, image, build):
-                print_progress(
-                    f"note: Your image {name} is used as it is; `docker compose build` would replace it. If it has nothing of"
-                    f" your own, run `docker rmi --force {quote_word(name)}`, so that `up` builds it and keeps it up to date."
-                )
+                note_own_image(name)
                 continue
             if all(recipe.build != build for recipe, _ in groups):
                 groups.append((_read_recipe(self._project, build), []))
@@ -116,18 +109,6 @@ class ImageBuilder:
             return recipe.shared_name, outdated
         return next((name for name in names if name not in outdated), ""), outdated
 
-    def is_recorded(self, name: str, image: Mapping[str, Any]) -> bool:
-        """Return whether votesync has recorded that it gave a name this inspected image."""
-        return self._record.find_tag(name, image["Id"]) is not None
-
-    def update_record(self, names: Sequence[str]) -> None:
-        """Record the IDs of these recorded names, which votesync may have moved back to their earlier images."""
-        for name in names:
-            image = find_image(self._api, name)
-            if image is not None and not self.is_recorded(name, image):
-                self._record.tags[name] = replace(self._record.tags[name], id=image["Id"])
-                write_image_record(self._project.state_dir, self._record)
-
     def has_older_source(self, recipe: _Recipe, name: str) -> bool:
         """Return whether an image of a standalone project has a `node_runtime` or a Dockerfile that the project has edited."""
         image = find_image(self._api, name) if recipe.build.context == self._project.source_dir else None
@@ -136,47 +117,26 @@ class ImageBuilder:
         edited = read_source(recipe.build.context)
         return any(edited.get(path, data) != data for path, data in self._reader.read(image).files.items())
 
-    def build_all(self, groups: Sequence[tuple[_Recipe, list[str]]], compose: ComposeTool | None) -> None:
+    def build_all(self, groups: Sequence[tuple[_Recipe, list[str]]]) -> None:
         """Bring these images up to date. A Dockerfile of the user's goes to BuildKit, or to the classic builder without it."""
-        is_any_users = compose is not None or not all(recipe.content for recipe, _ in groups)
-        with_buildkit = is_any_users and has_buildkit(self._api)
+        with_buildkit = not all(recipe.content for recipe, _ in groups) and has_buildkit(self._api)
         try:
-            if compose is not None and with_buildkit:
-                self._build_with_compose(compose, groups)
-                return
             for recipe, names in groups:
                 self._ensure_built(recipe, names, with_buildkit=with_buildkit and not recipe.content)
         except BuildKitUnusable as error:
-            print_progress(f"note: {error.message} Trying the classic builder.")
-            try:
-                for recipe, names in groups:
-                    self._ensure_built(recipe, names, with_buildkit=False)
-            except NeedsBuildKit:
-                raise error from None
+            self.build_without_buildkit(groups, error)
 
-    def _build_with_compose(self, compose: ComposeTool, groups: Sequence[tuple[_Recipe, list[str]]]) -> None:
-        """Let Compose build the images with these names, each once, and those whose `build` votesync cannot read."""
-        project = self._project
-        builds = {name: recipe.build for recipe, names in groups if self._fetch_base(recipe, names) for name in names}
-        services = {each.image: each.name for each in project.services if each.build and builds.get(each.image) == each.build}
-        unread = compose.unread_services
-        if not services and not unread:
-            return
-        for name in services:
-            report_step(Step("image", name, "building"), f"Building the image {name}")
-        builds_by_service = {service: builds[name] for name, service in services.items()} | compose.unread_builds
-        with open_build_directory(project) as directory, contextlib.ExitStack() as bases:
-            for name in services:
-                bases.enter_context(self._starting_from_base(name, builds[name]))
-            dockerfiles = {service: copy_dockerfile(project, build, directory) for service, build in builds_by_service.items()}
-            output = compose.build([*services.values(), *unread], dockerfiles, directory)
-            if output.has_failed:  # its last line names the service, if it has built several
-                failed = [name for name, service in services.items() if f"target {service}:" in output.last_line]
-                name = next(iter([*failed, *services, *unread]))
-                raise explain_buildkit_failure(output, name, builds.get(name, Build(project.directory)))
-        for name in services:
-            self._record_result([name], _Recipe(builds[name]), name, is_removable=True)
-            report_step(Step("image", name, "built", "done"))
+    def build_without_buildkit(self, groups: Sequence[tuple[_Recipe, list[str]]], failure: BuildKitUnusable | None) -> None:
+        """Bring these images up to date with the classic builder, because BuildKit is missing or has ended with a `failure`."""
+        if failure is not None:
+            print_progress(f"note: {failure.message} Trying the classic builder.")
+        # The failure may be a mistake in the file, which an older image would hide.
+        self._accepts_prebuilt = failure is None or not self._project.node_kind.is_hand_written
+        try:
+            for recipe, names in groups:
+                self._ensure_built(recipe, names, with_buildkit=False)
+        except NeedsBuildKit as error:
+            raise failure or error from None
 
     def _ensure_built(self, recipe: _Recipe, names: Sequence[str], *, with_buildkit: bool) -> None:
         """Build an image unless one is known to be up to date, and move the other names to it."""
@@ -206,7 +166,7 @@ class ImageBuilder:
             )
         for name in names:
             if name != source:
-                self._move_tag(name, source)
+                move_tag(self._api, name, source)
             self._record.tags[name] = RecordedTag(image["Id"], recipe.content, recipe.build.args.get("BASE_IMAGE", ""))
         if is_removable and image["Id"] not in self._record.created:
             self._record.created.append(image["Id"])
@@ -215,7 +175,7 @@ class ImageBuilder:
     def _accept_prebuilt(self, build: Build, names: Sequence[str], error: NeedsBuildKit) -> None:
         """Use the images that BuildKit has built under these names. If there are none, raise an error for all of the names."""
         images = [find_image(self._api, name) for name in names]
-        if not all(image and is_from_buildkit(self._api, image) for image in images):
+        if not self._accepts_prebuilt or not all(image and is_from_buildkit(self._api, image) for image in images):
             raise NeedsBuildKit(build, names, error.reason) from None
         print_progress(f"note: {error.message} So {names[0]} is used as BuildKit has built it, without any edit since.")
 
@@ -238,6 +198,7 @@ class ImageBuilder:
     def _build(self, name: str, recipe: _Recipe, *, with_buildkit: bool) -> list[BuildStep]:
         base = recipe.build.args.get("BASE_IMAGE", "")
         report_step(Step("image", name, "building"), f"Building the image {name}" + (f" from {base}" if base else ""))
+        old_id = None if recipe.content else (find_image(self._api, name) or {}).get("Id")
         if recipe.content:
             steps = self._build_our_dockerfile(name, recipe)
         else:
@@ -245,7 +206,8 @@ class ImageBuilder:
         if not recipe.shared_name:  # other projects use the shared image too, so it is never removed
             self._record.created += [step.new_layer for step in _list_last_stage(steps) if step.new_layer]
             self._record.cache[name] = [step.layer for step in steps[:-1] if step.layer]
-        report_step(Step("image", name, "built", "done"))
+        is_unchanged = old_id is not None and old_id == (find_image(self._api, name) or {}).get("Id")
+        report_step(Step("image", name, "up to date" if is_unchanged else "built", "done"))
         return steps
 
     def _build_our_dockerfile(self, name: str, recipe: _Recipe) -> list[BuildStep]:
@@ -265,33 +227,11 @@ class ImageBuilder:
         """Build it. Only the classic builder returns steps."""
         if not with_buildkit and has_here_document(build) and not is_podman(self._api):
             raise NeedsBuildKit(build, [name], "it has a here-document")
-        with self._starting_from_base(name, build):
+        warn_of_private_keys(self._project, [build])
+        with starting_from_base(self._api, self._record, name, build):
             if with_buildkit and (output := build_with_buildkit(self._project, name, build, {})).has_failed:
                 raise explain_buildkit_failure(output, name, build)
             return [] if with_buildkit else build_image(self._api, self._project, name, build, {})
-
-    @contextlib.contextmanager
-    def _starting_from_base(self, name: str, build: Build) -> Iterator[None]:
-        """Return a context for a build. If it extends its own name, it begins from the same image each time."""
-        previous = (find_image(self._api, name) or {}).get("Id", "")
-        start = previous
-        base = self._record.bases.get(name)
-        if base and self._record.find_tag(name, previous) and find_image(self._api, base):
-            start = base
-            self._move_tag(name, base)
-        try:
-            yield
-        except BaseException:
-            if start != previous:
-                self._move_tag(name, previous)
-            raise
-        self._record.bases.pop(name, None)
-        if start and _may_extend(build, name):
-            self._record.bases[name] = start
-
-    def _move_tag(self, name: str, image: str) -> None:
-        with translate_sdk_errors(f"tag the image {image}"):
-            self._api.tag(image, *parse_repository_tag(name))
 
     def _is_current(self, name: str, recipe: _Recipe, base: Mapping[str, Any] | None) -> bool:
         """Return whether an image is known to have the source and the base of a recipe. A missing base has not changed."""
@@ -313,11 +253,12 @@ class ImageBuilder:
         return label == recipe.content and labelled is not None and labelled["Id"] == image["Id"]
 
 
-def _may_extend(build: Build, name: str) -> bool:
-    """Return whether a Dockerfile or its arguments have the name of an image as a word."""
-    text = build.dockerfile_path.read_text("utf-8", "replace")
-    words = {word.removesuffix(":latest") for word in (*re.split(r"[\s=\"']+", text), *build.args.values())}
-    return name.removesuffix(":latest") in words
+def note_own_image(name: str) -> None:
+    """Say that an image which the user has named is not built."""
+    print_progress(
+        f"note: Your image {name} is used as it is; `docker compose build` would replace it. If it has nothing of"
+        f" your own, run `docker rmi --force {quote_word(name)}`, so that `up` builds it and keeps it up to date."
+    )
 
 
 def _list_last_stage(steps: Sequence[BuildStep]) -> Sequence[BuildStep]:

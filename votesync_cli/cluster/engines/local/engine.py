@@ -273,7 +273,7 @@ class LocalEngine(Engine):
         lifecycle = self._load_lifecycle(project, strict=True)
         main = lifecycle.inspect(node.name).main
         ports = list_listening_ports(main.pid) if main else set()
-        return None if ports is None else int(lifecycle.get_record(node.name).environment["PORT"]) in ports
+        return None if ports is None else node.has_client_port(ports, lifecycle.get_record(node.name).environment)
 
     def admin_request(
         self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0

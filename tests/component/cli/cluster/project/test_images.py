@@ -12,8 +12,8 @@ from node_runtime import platform
 from tests.support.cli import votesync
 from tests.support.projects import generated
 from votesync_cli.cluster.engines.docker.buildkit import has_here_document
-from votesync_cli.cluster.engines.docker.composed_images import differ_only_in_data
-from votesync_cli.cluster.engines.docker.context_archive import pack_context
+from votesync_cli.cluster.engines.docker.composed_images import differ_only_in_data, list_commands
+from votesync_cli.cluster.engines.docker.context_archive import pack_context, warn_of_private_keys
 from votesync_cli.cluster.project.compose.file import load, render
 from votesync_cli.cluster.project.compose.images import is_generated_name
 from votesync_cli.cluster.project.compose.sources import ComposeSources
@@ -225,3 +225,20 @@ def test_an_image_of_compose_is_kept_only_if_the_new_one_lacks_nothing_but_data(
     shutil.rmtree(project.state_dir, ignore_errors=True)
     old, new = ({PurePosixPath(path): content for path, content in files.items()} for files in (old, new))
     assert differ_only_in_data(old, new, project, tmp_path) == is_equal
+
+
+@pytest.mark.parametrize(("ignored", "warns"), [("", True), ("*.pem", True), (".votesync/tls", False), (".*\r\n", False)])
+def test_private_keys_in_a_context_get_a_warning_that_names_the_line_to_add(tmp_path, capsys, ignored, warns):
+    project = write_project(tmp_path, {})
+    (tmp_path / ".votesync/tls/ca").mkdir(parents=True)
+    (tmp_path / ".votesync/tls/ca/key.pem").touch()
+    (tmp_path / ".dockerignore").write_text(ignored, "utf-8")
+    warn_of_private_keys(project, [Build(tmp_path), Build(tmp_path, stage="small"), Build(tmp_path / "src")])
+    assert capsys.readouterr().err.count("Add the line `.votesync/tls` to") == int(warns)
+
+
+def test_the_histories_of_both_builders_have_the_same_commands():
+    classic = ["/bin/sh -c #(nop) COPY dir:12ab in /app ", "|1 TOKEN=abc /bin/sh -c make", "/bin/sh -c #(nop)  ENV A=1"]
+    buildkit = ["COPY . /app # buildkit", "RUN |1 TOKEN=abc /bin/sh -c make # buildkit", "ENV A=1", ""]
+    for history in classic, buildkit:
+        assert list_commands([{"CreatedBy": text} for text in history]) == {"|1 TOKEN=abc /bin/sh -c make", "ENV A=1"}

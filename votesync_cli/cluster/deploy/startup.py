@@ -1,0 +1,263 @@
+"""What `up` does whoever creates the services: it reports, waits until the cluster is ready, and rolls back after a failure."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+
+from node_runtime.errors import RECOVER_HINT
+from votesync_cli.advice import add_project_flags, format_command
+from votesync_cli.cluster.deploy.exits import check_services, explain_timeout, save_output
+from votesync_cli.cluster.deploy.fault_hints import prepend_fault_hint
+from votesync_cli.cluster.deploy.plan import Operation, group_operations, plan_rollback
+from votesync_cli.cluster.deploy.readiness import ClusterProgress, UnmetCondition, unmet_conditions, unrepairable_nodes
+from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, NodeStatus
+from votesync_cli.cluster.engines.node_status import query_node_statuses
+from votesync_cli.cluster.engines.parallel import change_in_parallel
+from votesync_cli.cluster.engines.polling import poll_until
+from votesync_cli.cluster.project.node_kinds import names_runtime
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.project.spec import parse_node_service_name
+from votesync_cli.errors import CheckFailed, CommandFailed, TimedOut, VotesyncError
+from votesync_cli.progress import Phase, Step, print_progress, report_activity, report_step
+from votesync_cli.result import plural
+
+_SHORTEST_PAUSE = 0.1  # seconds between two polls
+_LONGEST_PAUSE = 1.0
+_DEFAULT_PORT_SECONDS = 30.0  # how long after its start a node without PORT is expected to listen
+
+
+@dataclass(slots=True)
+class Startup(ABC):
+    """One run of `up` on an engine. `deadline` is on the monotonic clock.
+
+    With `patience`, any progress moves the deadline to that many seconds later. `after_undo` is called if a rollback leaves the
+    services as they were before.
+    """
+
+    engine: Engine
+    project: ComposeProject
+    deadline: float
+    patience: float | None = None
+    after_undo: Callable[[], None] = lambda: None
+    _progress: ClusterProgress = field(default_factory=ClusterProgress)
+    _is_prepared: bool = False
+
+    @abstractmethod
+    def list_done(self) -> Sequence[Operation]:
+        """Return what this run has changed so far."""
+
+    @abstractmethod
+    def execute_step(self, step: Operation) -> None:
+        """Execute one step, such as that of a rollback. Raises: VotesyncError."""
+
+    @contextlib.contextmanager
+    def pause_deadline(self) -> Iterator[None]:
+        """Return a context whose time does not count toward --timeout."""
+        started = time.monotonic()
+        try:
+            yield
+        finally:
+            self.deadline += time.monotonic() - started
+
+    def prepare(self) -> None:
+        """Let the engine create what all services need, unless it has done so for this run. Raises: VotesyncError."""
+        if not self._is_prepared:
+            self.engine.prepare(self.project)
+            self._is_prepared = True
+
+    def poll(self) -> Iterator[None]:
+        """Return an iterator for a polling loop. It pauses between the iterations, and ends at the deadline."""
+        return poll_until(lambda: self.deadline, _SHORTEST_PAUSE, _LONGEST_PAUSE)
+
+    def query_nodes(self) -> Sequence[NodeStatus]:
+        """Return the status of every node, and move the deadline if they have made progress."""
+        nodes = query_node_statuses(self.engine, self.project, 5.0, are_starting=True)
+        if self._progress.update(nodes):
+            self._extend_deadline()
+        return nodes
+
+    def _extend_deadline(self) -> None:
+        if self.patience is not None:
+            self.deadline = time.monotonic() + self.patience
+
+    def announce(self, steps: Sequence[Operation]) -> None:
+        """Report all services of a plan, so that a display has its rows from the start."""
+        for step in steps:
+            if step.kind == "nothing":
+                self.report(step, step.reason.removeprefix("already "), "done")
+            else:
+                self.report(step, "waiting", "pending")
+
+    def report(self, step: Operation, state: str, phase: Phase, line: str = "") -> None:
+        """Report the state of the service of a step. Without a display, only `line` is printed."""
+        ids = {service.name: service.id for service in self.project.services}
+        service_id = ids.get(step.service, parse_node_service_name(step.service))
+        report_step(Step(step.role, step.service, state, phase, id=service_id), line)
+
+    def report_end(self, step: Operation) -> None:
+        """Report that a step has been executed, which is progress."""
+        self._extend_deadline()
+        if step.kind == "remove":
+            self.report(step, "removed", "done")
+        else:  # a node is done only when it is ready
+            self.report(step, "started", "busy" if step.role == "node" else "done")
+
+    def check_deadline(self, step: Operation) -> None:
+        """Raise TimedOut if it is too late to begin a step."""
+        if time.monotonic() > self.deadline:
+            raise TimedOut(f"Timed out before {step.activity} {step.service}.", "Allow more time with --timeout.")
+
+    def change_state(self, step: Operation) -> None:
+        """Start, stop, pause or resume an existing service, if that is what a step does. Raises: VotesyncError."""
+        match step.kind:
+            case "start":
+                self.engine.start(self.project, step.service)
+            case "unpause":
+                self._unpause(step.service)
+            case "stop":
+                self.engine.stop(self.project, step.service, 2.0)
+            case "pause":
+                self.engine.pause(self.project, step.service)
+
+    def _unpause(self, name: str) -> None:
+        """Resume a service, unless another process has done so since the plan was made.
+
+        Raises: VotesyncError.
+        """
+        try:
+            self.engine.unpause(self.project, name)
+        except CommandFailed:
+            if not any((service.service, service.state) == (name, "running") for service in self.engine.observe(self.project)):
+                raise
+
+    def wait_until_ready(self) -> Sequence[NodeStatus]:
+        """Wait until the cluster is ready, and return the last status of its nodes.
+
+        Raises: CommandFailed if a node exited, CheckFailed if a majority lost part of their journals, TimedOut.
+        """
+        keeps_journals = self.project.node_kind.keeps_journals
+        progress = ""
+        began = time.monotonic()
+        for _ in self.poll():
+            nodes = self.query_nodes()
+            unmet = unmet_conditions(nodes)
+            if not keeps_journals or any(node.state in EXITED_STATES for node in nodes):
+                self.check_alive("node")
+            _report_readiness(nodes, unmet)
+            if not unmet or self._give_up_on_default_ports(unmet, began):
+                report_activity("")
+                return nodes
+            if keeps_journals and (damaged := unrepairable_nodes(nodes)):
+                raise CheckFailed(
+                    f"The journals of {', '.join(damaged)} are incomplete, which takes a majority of others to repair."
+                    " Perhaps they were copied while the nodes were writing (a backup, `git stash`).",
+                    "Restore a copy that was made while all nodes were paused or stopped (docs/guides/backup.md), continue with"
+                    f" what is left ({format_command('recover')}), or start over ({format_command('up --fresh')})."
+                    " Neither deletes anything.",
+                )
+            if progress != str(unmet[0]):
+                progress = str(unmet[0])
+                report_activity(f"Waiting for {progress}", f"Waiting for {progress} …")
+        reason = unmet[0].reason_suffix if unmet[0].condition == "answer" else ""
+        hint = prepend_fault_hint(self._advise_on_timeout(nodes, unmet[0]), nodes)
+        error = TimedOut(f"The cluster is not ready: timed out waiting for {progress}{reason}.", hint)
+        raise explain_timeout(self.engine, self.project, error)
+
+    def _give_up_on_default_ports(self, unmet: Sequence[UnmetCondition], began: float) -> bool:
+        """Return whether only nodes without PORT are left, and have had their time. They need not listen for clients at all."""
+        nodes = [node for condition in unmet for node in condition.nodes]
+        if not all(node.get("assumes_port") for node in nodes):
+            return False
+        names = [node.service for node in nodes]
+        starts = [each.started_at for each in self.engine.observe(self.project) if each.service in names and each.started_at]
+        waited = time.monotonic() - began
+        age = max(waited, time.time() - max(starts, default=time.time()))
+        if age < _DEFAULT_PORT_SECONDS and time.monotonic() + _LONGEST_PAUSE < self.deadline:
+            return False
+        print_progress(f"note: Nothing listens for clients in {', '.join(names)}. If a node has a port for them, set its PORT.")
+        self.deadline += waited
+        return True
+
+    def wait_for_dependencies(self, clients: Sequence[str]) -> None:
+        """Wait for the health checks that the user's own clients among these name in `depends_on`.
+
+        Raises: CommandFailed if a node exited, TimedOut.
+        """
+        conditions = [each.depends_on for each in map(self.project.service, clients) if not each.runs_votesync]
+        awaited = {name for each in conditions for name, condition in each.items() if condition == "service_healthy"}
+        if not awaited:
+            return
+        pending = sorted(awaited)
+        for _ in self.poll():
+            observed = self.engine.observe(self.project)
+            check_services(self.engine, self.project, with_clients=False, observed=observed)
+            pending = [each.service for each in observed if each.service in awaited and each.health not in {"", "healthy"}]
+            if not pending:
+                return
+            report_activity("Waiting for the health checks of the nodes")
+        raise TimedOut(
+            f"A client depends on {', '.join(pending)}, whose health check has not passed.",
+            "Correct the `healthcheck`, or allow more time with --timeout.",
+        )
+
+    def _advise_on_timeout(self, nodes: Sequence[NodeStatus], unmet: UnmetCondition) -> str:
+        hint = f"Allow more time with --timeout, or run {format_command('up --no-wait')} and see {format_command('status')}."
+        if not self.project.node_kind.keeps_journals:
+            return f"{hint} {format_command('tail --no-follow')} then shows what the nodes print."
+        silent = self.project.service(unmet.nodes[0].service)
+        if unmet.condition == "answer" and silent.command and not names_runtime(silent.command):
+            return (
+                f"The other nodes or the journals here are votesync's, but {silent.name} has a `command` of your own."
+                f" If that is a node of your own, start it with --node in another directory (docs/guides/your-node.md). {hint}"
+            )
+        if unmet.condition == "health":
+            hint += f" If a directory was deleted or replaced under running nodes, run {format_command('restart all')}."
+        if all(node.get("leader") is None for node in nodes):
+            hint += f" {add_project_flags(RECOVER_HINT)}"
+        return hint
+
+    def check_alive(self, role: str) -> None:
+        """For the role "client", check that no client has failed. For "node", check that no other service has exited.
+
+        Raises: CommandFailed, EnvironmentFault.
+        """
+        check_services(self.engine, self.project, with_clients=role == "client")
+
+    def roll_back(self, *, is_new_project: bool) -> None:
+        """Undo this run in reverse order. With `is_new_project`, nothing existed before, so the network is removed too."""
+        done: list[Operation] = []
+        _try_undo(lambda: done.extend(self.list_done()))
+        steps = plan_rollback(done, keeps_recreated=self.project.node_kind.is_hand_written)
+        restores_services = all(step.kind not in {"recreate", "remove"} for step in done)
+        if steps:
+            save_output(self.engine, self.project, [step.service for step in steps if step.kind == "remove"])
+            print_progress(f"Rolling back {plural(len(steps), 'service')} (--no-rollback keeps them)")
+        for group in group_operations(steps):
+            change_in_parallel([partial(self.execute_step, step) for step in group], _try_undo, self.engine.parallel_limit)
+        if restores_services:
+            _try_undo(self.after_undo)
+        if is_new_project:
+            _try_undo(partial(self.engine.teardown, self.project))
+
+
+def _try_undo(action: Callable[[], object]) -> None:
+    """Run one action of a rollback. A failure is only printed, so that the remaining actions still run."""
+    try:
+        action()
+    except VotesyncError as error:
+        print_progress(f"Rollback: {error.message} {error.hint}")
+
+
+def _report_readiness(nodes: Sequence[NodeStatus], unmet: Sequence[UnmetCondition]) -> None:
+    unready = {node.service for condition in unmet for node in condition.nodes}
+    for node in nodes:
+        role = str(node.get("role", ""))
+        if node.service in unready:
+            report_step(Step("node", node.service, "started", "busy", role, node.node))
+        else:
+            report_step(Step("node", node.service, "ready", "done", role, node.node))

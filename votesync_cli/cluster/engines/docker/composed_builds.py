@@ -1,0 +1,170 @@
+"""Lets Compose build and pull the images of a hand-written project.
+
+Without BuildKit, Compose cannot leave the cluster's data out of a context. Then `image_builder` builds what it can.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from docker.api.client import APIClient
+
+from votesync_cli.cluster.engines.docker.build_output import BuildKitUnusable, explain_buildkit_failure, read_buildkit_step
+from votesync_cli.cluster.engines.docker.buildkit import copy_dockerfile, has_buildkit, open_build_directory
+from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool
+from votesync_cli.cluster.engines.docker.composed_images import EqualImages
+from votesync_cli.cluster.engines.docker.context_archive import warn_of_private_keys
+from votesync_cli.cluster.engines.docker.image import pull_own_images
+from votesync_cli.cluster.engines.docker.image_builder import ImageBuilder, list_declared_builds, note_own_image
+from votesync_cli.cluster.engines.docker.image_identity import find_image, identify_image
+from votesync_cli.cluster.engines.docker.image_record import RecordedTag, read_image_record, write_image_record
+from votesync_cli.cluster.engines.docker.image_tags import starting_from_base
+from votesync_cli.cluster.project.services import Build, ComposeProject
+from votesync_cli.errors import VotesyncError
+from votesync_cli.progress import Step, print_progress, report_activity, report_step
+
+_PULLED_ONCE = frozenset({"missing", "if_not_present", "never", "build"})  # values of `pull_policy`
+
+
+class _Target(NamedTuple):
+    """An `image` that a `service` builds. `build` is None unless its context and its Dockerfile are on this machine.
+
+    Targets with the same build have the same `title` in messages.
+    """
+
+    image: str
+    service: str
+    build: Build | None
+    title: str
+
+
+def ensure_composed_images(
+    api: APIClient, project: ComposeProject, compose: ComposeTool, containers: Sequence[Mapping[str, Any]]
+) -> dict[str, str]:
+    """Bring the images of the nodes and clients up to date, and return their identities by their names.
+
+    `containers` are those that exist. Raises: EnvironmentFault.
+    """
+    pull_own_images(api, project)
+    targets = _list_targets(api, project, compose)
+    with EqualImages(api, project, {each.image: each.build for each in targets}, containers) as images:
+        built = _build(api, project, compose, targets)
+        _record_images(project, built, images.inspect_results())
+        changed = images.restore()
+    for title in dict.fromkeys(each.title for each in built):
+        has_changed = any(each.image in changed for each in built if each.title == title)
+        report_step(Step("image", title, "built" if has_changed else "up to date", "done"))
+    others = {service.image: service.name for service in project.services if service.image not in images.current}
+    _pull(api, compose, others)
+    found = {**images.current, **{name: find_image(api, name) for name in others}}
+    return {name: identify_image(api, image) for name, image in found.items() if image}
+
+
+def _list_targets(api: APIClient, project: ComposeProject, compose: ComposeTool) -> list[_Target]:
+    """Return the builds of the images that the cluster runs, also if another service has that `build`."""
+    images = {service.name: service.image for service in project.services}
+    builders = {}
+    for name in (*(name for name in compose.services if name not in images), *images):  # of several, the last one counts
+        section = compose.services.get(name, {})
+        image = images.get(name) or section.get("image") or f"{project.name}-{name}"
+        if section.get("build") and image in images.values() and not (name in project.with_own_image and image in builders):
+            builders[image] = name
+    record = read_image_record(project.state_dir)
+    for image in {images[name] for name in project.with_own_image}.difference(list_declared_builds(project)):
+        if (found := find_image(api, image)) and not record.find_tag(image, found["Id"]):
+            note_own_image(image)
+            builders.pop(image, None)
+    sections = {image: compose.services[name]["build"] for image, name in builders.items()}
+    targets = []
+    for image, section in sections.items():
+        first, *rest = (other for other in sections if sections[other] == section)
+        title = f"{first} and {len(rest)} more" if rest else first
+        targets.append(_Target(image, builders[image], _read_build(section, project.directory), title))
+    return targets
+
+
+def _read_build(section: Mapping[str, Any], directory: Path) -> Build | None:
+    arguments = {name: value for name, value in (section.get("args") or {}).items() if value is not None}
+    build = Build(directory / section.get("context", "."), arguments, section.get("dockerfile", ""))
+    return build if not section.get("dockerfile_inline") and build.dockerfile_path.is_file() else None
+
+
+def _build(api: APIClient, project: ComposeProject, compose: ComposeTool, targets: Sequence[_Target]) -> Sequence[_Target]:
+    """Build the images, and return those that Compose has built."""
+    if not targets:
+        return []
+    failure = None
+    if has_buildkit(api):
+        try:
+            _build_with_compose(api, project, compose, targets)
+        except BuildKitUnusable as error:
+            failure = error
+        else:
+            return targets
+    readable = {service.image for service in project.services if service.build is not None}
+    rest = [target for target in targets if target.image not in readable]
+    if failure and rest:
+        raise failure
+    builder = ImageBuilder(api, project)
+    builder.build_without_buildkit(builder.group_by_recipe(), failure)
+    if rest:
+        _build_with_compose(api, project, compose, rest)
+    return rest
+
+
+def _build_with_compose(api: APIClient, project: ComposeProject, compose: ComposeTool, targets: Sequence[_Target]) -> None:
+    titles = list(dict.fromkeys(target.title for target in targets))
+    for title in titles:
+        report_step(Step("image", title, "building"), f"Building the image {title}")
+
+    def report_progress(line: str) -> None:
+        if len(titles) == 1 and (step := read_buildkit_step(line)):
+            report_step(Step("image", titles[0], "building", detail=f"step {step.number} of {step.total}"))
+
+    record = read_image_record(project.state_dir)
+    builds = {target.title: target.build for target in targets if target.build is not None}
+    warn_of_private_keys(project, builds.values())
+    with open_build_directory(project) as directory, contextlib.ExitStack() as bases:
+        copies = {title: copy_dockerfile(project, build, directory) for title, build in builds.items()}
+        dockerfiles = {target.service: copies[target.title] for target in targets if target.title in copies}
+        for target in targets:
+            if target.build is not None:
+                bases.enter_context(starting_from_base(api, record, target.image, target.build))
+        output = compose.build([target.service for target in targets], dockerfiles, directory, report_progress)
+        if output.has_failed:  # its last line names the service, if it has built several
+            failed = next((target for target in targets if f"target {target.service}:" in output.last_line), targets[0])
+            raise explain_buildkit_failure(output, failed.image, failed.build or Build(project.directory))
+    write_image_record(project.state_dir, record)
+
+
+def _record_images(project: ComposeProject, targets: Sequence[_Target], images: Mapping[str, Mapping[str, Any]]) -> None:
+    """Record the results of the builds, so that they are removed once they have been replaced."""
+    record = read_image_record(project.state_dir)
+    for target in targets:
+        if image := images.get(target.image):
+            base = target.build.args.get("BASE_IMAGE", "") if target.build else ""
+            record.tags[target.image] = RecordedTag(image["Id"], "", base)
+            if image["Id"] not in record.created:
+                record.created.append(image["Id"])
+    if targets:
+        write_image_record(project.state_dir, record)
+
+
+def _pull(api: APIClient, compose: ComposeTool, services: Mapping[str, str]) -> None:
+    """Pull what `compose up` would, so that it is known beforehand which containers that replaces. `services` are by image."""
+    missing = [name for image, name in services.items() if find_image(api, image) is None]
+    policies = {name: compose.services.get(name, {}).get("pull_policy", "missing") for name in services.values()}
+    names = [name for name, policy in policies.items() if name in missing or policy not in _PULLED_ONCE]
+    if not names:
+        return
+    report_activity("Pulling images", f"Pulling the images of {', '.join(names)}")
+    try:
+        compose.pull(names)
+    except VotesyncError as error:
+        if missing:
+            raise
+        print_progress(f"warning: {error.message}")
+    report_activity("")

@@ -1,0 +1,54 @@
+"""Moves the name of an image, also for a Dockerfile that begins with the name that it is built under."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Iterator
+
+from docker.api.client import APIClient
+from docker.utils import parse_repository_tag
+
+from votesync_cli.cluster.engines.docker.image_identity import find_image
+from votesync_cli.cluster.engines.docker.image_record import ImageRecord
+from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
+from votesync_cli.cluster.project.project_files import translate_os_errors
+from votesync_cli.cluster.project.services import Build
+
+
+def move_tag(api: APIClient, name: str, image: str) -> None:
+    """Give a name to an image. Raises: EnvironmentFault."""
+    with translate_sdk_errors(f"tag the image {image}"):
+        api.tag(image, *parse_repository_tag(name))
+
+
+@contextlib.contextmanager
+def starting_from_base(api: APIClient, record: ImageRecord, name: str, build: Build) -> Iterator[None]:
+    """Return a context for a build. If it extends its own name, it begins from the same image each time.
+
+    Raises: EnvironmentFault.
+    """
+    may_extend = _may_extend(build, name)
+    previous = (find_image(api, name) or {}).get("Id", "") if may_extend else ""
+    start = previous
+    base = record.bases.get(name)
+    if base and record.find_tag(name, previous) and find_image(api, base):
+        start = base
+        move_tag(api, name, base)
+    try:
+        yield
+    except BaseException:
+        if start != previous:
+            move_tag(api, name, previous)
+        raise
+    record.bases.pop(name, None)
+    if start:
+        record.bases[name] = start
+
+
+def _may_extend(build: Build, name: str) -> bool:
+    """Return whether a Dockerfile or its arguments have the name of an image as a word."""
+    with translate_os_errors(build.dockerfile_path):
+        text = build.dockerfile_path.read_text("utf-8", "replace")
+    words = {word.removesuffix(":latest") for word in (*re.split(r"[\s=\"']+", text), *build.args.values())}
+    return name.removesuffix(":latest") in words

@@ -1,0 +1,153 @@
+"""Starts a hand-written project. Compose builds, and decides what to stop, recreate and start; votesync waits and records.
+
+The nodes come first, and the clients once the nodes are ready. A dry run of Compose tells beforehand whether nodes will be
+replaced, because their run has to be recorded while their containers exist. What `up` reports, and what a rollback undoes,
+is the difference between the containers before and after.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, cast
+
+from votesync_cli.cluster.deploy.client_groups import announce_client_group
+from votesync_cli.cluster.deploy.composed_steps import expect_steps, list_changes
+from votesync_cli.cluster.deploy.exits import check_services, explain_timeout
+from votesync_cli.cluster.deploy.plan import Operation, effective_operations
+from votesync_cli.cluster.deploy.startup import Startup
+from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, NodeStatus, ServiceState
+from votesync_cli.cluster.engines.parallel import change_in_parallel
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.errors import CommandFailed, TimedOut, VotesyncError
+from votesync_cli.evidence.runs import recorder
+from votesync_cli.progress import print_progress, report_activity
+
+if TYPE_CHECKING:
+    from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool
+    from votesync_cli.cluster.engines.docker.engine import DockerEngine
+
+_OVERTIME = 10.0  # seconds after --timeout in which Compose may finish what it has begun
+
+
+def find_compose(engine: Engine, project: ComposeProject) -> ComposeTool | None:
+    """Return Compose if it creates the containers of this project on this engine."""
+    return cast("DockerEngine", engine).find_compose(project) if engine.name == "docker" else None
+
+
+@dataclass(slots=True, kw_only=True)
+class ComposedStart(Startup):
+    """One run of `up` through Compose. `before` has the services that it has found. Methods raise VotesyncError."""
+
+    compose: ComposeTool
+    before: Sequence[ServiceState]
+    steps: Sequence[Operation] = ()
+    _left_to_compose: frozenset[str] = frozenset()  # the services that it recreates without being told to
+    _stopped: frozenset[str] = frozenset()
+
+    def ask_for_steps(self, *, dry_run: bool = False) -> Sequence[Operation]:
+        """Find out what is going to happen, and return it. Unless this is a `dry_run`, the images are built first."""
+        image_ids = self.engine.prepare_images(self.project, dry_run=dry_run) if self.before else {}
+        forecast = self.compose.forecast() if self.before else None
+        if forecast is not None:
+            try:
+                self.compose.check_networks(forecast)
+            except CommandFailed as error:
+                if not dry_run:
+                    raise
+                print_progress(f"note: `up` would refuse. {error.message} {error.hint}")
+            # A container that is stopped while its network is replaced would keep the ID of the old one.
+            self._left_to_compose = frozenset() if forecast.networks else forecast.services
+        self.steps = expect_steps(self.project, self.before, None if forecast is None else forecast.services, image_ids)
+        return self.steps
+
+    @contextlib.contextmanager
+    def record_run(self, options: Mapping[str, Any]) -> Iterator[None]:
+        """Stop the services that will be replaced, and record their run if nodes are among them. Open a run after the block."""
+        leaving = [step for step in self.steps if step.kind in {"recreate", "remove"}]
+        running = {each.service for each in self.before if each.state in ACTIVE_STATES}
+        with self.pause_deadline():
+            self._stop([step for step in leaving if step.service in running])
+            report_activity("Recording the run" if leaving else "")
+            begun = recorder.prepare_run_start(
+                self.engine, self.project, leaving, is_new_cluster=not self.before, observed=self.before
+            )
+            report_activity("")
+        with recorder.open_run_afterwards(self.engine, self.project, options, begun):
+            yield
+
+    def _stop(self, steps: Sequence[Operation]) -> None:
+        self._stopped = frozenset(step.service for step in steps)
+        for step in steps:
+            self.report(step, "stopping", "busy")
+        if names := [step.service for step in steps if step.kind == "recreate"]:
+            self.compose.stop(names)
+        orphans = [step.service for step in steps if step.kind == "remove"]  # Compose does not know them any more
+        change_in_parallel(orphans, lambda name: self.engine.stop(self.project, name, 5.0), self.engine.parallel_limit)
+
+    def start_services(self, *, wait: bool) -> Sequence[NodeStatus] | None:
+        """Start the nodes and then the clients. With `wait`, wait for the nodes in between, and return their status."""
+        for step in self.steps:
+            if step.kind == "remove":
+                self.report(step, step.activity, "busy", step.progress_line)
+                self.execute_step(step)
+                self.report_end(step)
+        # Compose is asked only about services with a step. It would start a finished client again, which would send again.
+        remaining = [step for step in effective_operations(self.steps) if step.kind != "remove"]
+        self._run_compose([step for step in remaining if step.role != "client"])
+        nodes = self.wait_until_ready() if wait else None
+        clients = [step for step in remaining if step.role == "client"]
+        starting = [step.service for step in clients if step.kind != "unpause"]
+        if wait:
+            self.wait_for_dependencies(starting)
+        announce_client_group(self.engine, self.project, starting)
+        self._run_compose(clients)
+        return nodes
+
+    def _run_compose(self, steps: Sequence[Operation]) -> None:
+        for step in steps:
+            self.check_deadline(step)
+            self.report(step, step.activity, "busy", step.progress_line)
+            if step.kind == "unpause":  # `compose up` fails for a paused container
+                self.change_state(step)
+        names = [step.service for step in steps if step.kind != "unpause"]
+        forced = [step.service for step in steps if step.kind == "recreate" and step.service not in self._left_to_compose]
+        timeout = self.deadline - time.monotonic() + _OVERTIME if self.patience is None else None
+        try:
+            if names:
+                self.compose.up(names, forced, timeout)
+        except TimedOut as error:
+            raise explain_timeout(self.engine, self.project, error) from None
+        except VotesyncError:  # Compose only says that a dependency has failed, and that service says why
+            old_starts = {each.service: each.started_at for each in self.before}
+            started = [each for each in self.engine.observe(self.project) if each.started_at != old_starts.get(each.service)]
+            check_services(self.engine, self.project, with_clients=steps[0].role == "client", observed=started)
+            raise
+        for step in steps:
+            recorder.record_step(self.project, step)
+            self.report_end(step)
+
+    def finish(self, *, wait: bool) -> Sequence[Operation]:
+        """Return what has changed. With `wait`, make sure that no client has failed."""
+        if not effective_operations(self.steps):
+            return ()
+        after = self.engine.observe(self.project)
+        if wait:
+            check_services(self.engine, self.project, with_clients=True, observed=after)
+        return list_changes(self.steps, self.before, after)
+
+    def list_done(self) -> Sequence[Operation]:
+        """Return what has changed so far, including the nodes that were stopped and then not replaced."""
+        changes = list_changes(self.steps, self.before, self.engine.observe(self.project)) if self.steps else []
+        only_stopped = self._stopped.difference(step.service for step in changes)
+        return [*(Operation("stop", node.name, "node") for node in self.project.nodes if node.name in only_stopped), *changes]
+
+    def execute_step(self, step: Operation) -> None:
+        """Execute a step that creates nothing, and so needs no Compose."""
+        if step.kind == "remove":
+            self.engine.remove(self.project, step.service)
+        else:
+            self.change_state(step)
+        recorder.record_step(self.project, step)
