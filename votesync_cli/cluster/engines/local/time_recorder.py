@@ -22,7 +22,8 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 
 _IDLE_SECONDS = 0.5  # between two checks whether the nodes still run
-_PAUSE_SECONDS = 0.005  # between two looks at the logs
+_POLL_SECONDS = 0.005  # between two looks at the logs, without inotify
+_PAUSE_SECONDS = 0.0005  # the same with it, so that a node that prints all the time does not keep this process busy
 _MAX_ATTEMPTS = 10  # to measure all logs while no node writes
 _MAX_READ_BYTES = 1 << 20  # what a log has gained beyond this gets the time of its last write
 _IN_MODIFY = 2
@@ -78,8 +79,10 @@ class TimeRecorder:
 
     def wait_for_write(self) -> None:
         """Return when a log may have grown."""
-        time.sleep(_PAUSE_SECONDS)
-        if self._events is not None:
+        if self._events is None:
+            time.sleep(_POLL_SECONDS)
+        else:
+            time.sleep(_PAUSE_SECONDS)
             select.select([self._events], [], [], _IDLE_SECONDS)
 
     def record_new_lines(self) -> None:
