@@ -367,7 +367,9 @@ def _observe_service(project: ComposeProject, lifecycle: Lifecycle, name: str) -
         return _observe_unrecorded(project, lifecycle, name)
     current = lifecycle.inspect_settled(name)
     health = ""
-    if current.state == "running" and record.start_period is not None:
+    # The `healthcheck` of a user's program is not run, since it is written for a container.
+    can_be_asked = project.node_kind.has_admin_socket and "DATA_DIR" in record.environment
+    if current.state == "running" and record.start_period is not None and can_be_asked:
         health = _query_health(record)
     client_address = None
     if record.role == "node":
