@@ -63,11 +63,12 @@ def find_error(lines: Sequence[str], *, has_exited: bool) -> PrintedError | None
 
     An error that a running node has handled is returned only if it is among its last lines.
     """
+    lines = [_GROUP_MARGIN.sub("", line) for line in lines]
     errors: dict[int, PrintedError] = {}  # by line index
     is_uncaught = False
     for index, line in enumerate(lines):
         is_uncaught = is_uncaught or _UNCAUGHT.search(line) is not None
-        if match := _ERROR.match(_GROUP_MARGIN.sub("", line)):
+        if match := _ERROR.match(line):
             errors[index] = PrintedError(match["error"], _list_lines_around(lines, index), is_uncaught)
             is_uncaught = False
     if errors and has_exited:

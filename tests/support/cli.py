@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import re
 import subprocess
 import sys
 import tempfile
@@ -17,8 +18,11 @@ from votesync_cli.commands.app import main
 ROOT = Path(__file__).resolve().parents[2]
 
 
-def votesync(directory, *words, code=0, **environment):
-    """Run a command in a directory and check its exit code. Its output goes to files, so it is formatted as for a pipe."""
+def votesync(directory, *words, code=0, quotes_errors=False, **environment):
+    """Run a command in a directory and check its exit code. Its output goes to files, so it is formatted as for a pipe.
+
+    With `quotes_errors`, it may show a traceback after the name of a service, but still none of its own.
+    """
     kept = {name: value for name, value in os.environ.items() if not name.startswith("COMPOSE_") and name != "NO_COLOR"}
     with contextlib.ExitStack() as stack:
         out, err = (stack.enter_context(tempfile.TemporaryFile("w+", encoding="utf-8")) for _ in range(2))
@@ -33,7 +37,8 @@ def votesync(directory, *words, code=0, **environment):
         err.seek(0)
         done = CompletedProcess(words, int(ended.value.code or 0), out.read(), err.read())
     transcript = f"votesync {' '.join(words)} ended with {done.returncode}:\n{done.stdout}{done.stderr}"
-    assert "Traceback" not in done.stderr, transcript
+    own_errors = re.sub(r"(?m)^  \w+ \| .*", "", done.stderr) if quotes_errors else done.stderr
+    assert "Traceback" not in own_errors, transcript
     assert code in {None, done.returncode}, transcript
     return done
 

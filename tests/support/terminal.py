@@ -12,12 +12,12 @@ from tests.support.waiting import until
 class Terminal:
     """A command and what it writes. It has a process group of its own, so that it can be suspended."""
 
-    def __init__(self, command, directory):
+    def __init__(self, command, directory, **variables):
         self._main, terminal = os.openpty()
         termios.tcsetwinsize(terminal, (24, 80))
         os.set_blocking(self._main, False)
         inherited = {name: value for name, value in os.environ.items() if name not in {"COLUMNS", "LINES", "TTY_INTERACTIVE"}}
-        environment = inherited | {"PYTHONPATH": str(ROOT), "TERM": "xterm", "NO_COLOR": "1"}
+        environment = inherited | {"PYTHONPATH": str(ROOT), "TERM": "xterm", "NO_COLOR": "1"} | variables
         streams = dict.fromkeys(("stdin", "stdout", "stderr"), terminal)
         self.process = subprocess.Popen(command, cwd=directory, env=environment, process_group=0, **streams)
         os.close(terminal)

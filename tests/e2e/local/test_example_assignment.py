@@ -63,6 +63,10 @@ def test_tail_on_a_terminal_follows_the_lines_and_the_rounds(cluster):
         until(lambda: terminal.read().count("(client ") == 10, "the earlier rounds")
         cluster.cli("send", "--node", "3", "later")
         until(lambda: re.search("node 3 .* later", terminal.read()), "a new round")
+        until(lambda: "All 5 clients have finished." in terminal.read(), "the end of the clients")
+        cluster.cli("kill", "2")
+        until(lambda: "cluster_sync_3 was killed" in terminal.read(), "the end of a node")
+        assert terminal.read().count("have finished") == 1
         terminal.process.send_signal(signal.SIGINT)
         assert terminal.wait() == 0
 

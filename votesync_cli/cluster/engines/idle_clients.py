@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from votesync_cli.advice import format_command_line, format_command_list
-from votesync_cli.cluster.engines.base import EXITED_STATES, Engine
+from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, ServiceState
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
 from votesync_cli.result import plural
@@ -22,6 +24,11 @@ def idle_clients_reason(engine: Engine, project: ComposeProject) -> str:
         return ""
     if len(clients) < len(names) or any(client.state not in EXITED_STATES for client in clients):
         return ""
+    return describe_ended_clients(clients)
+
+
+def describe_ended_clients(clients: Sequence[ServiceState]) -> str:
+    """Return a sentence about the clients of a project, none of which runs."""
     finished = [client for client in clients if client.exit_code == 0]
     if len(finished) < len(clients):
         return f"No client is running ({len(finished)} of {len(clients)} have finished)."

@@ -11,7 +11,7 @@ from functools import cache
 from itertools import groupby
 from operator import attrgetter
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from votesync_cli.cluster.deploy.failures import (
     SIGNAL_EXIT_CODES,
@@ -31,14 +31,35 @@ from votesync_cli.evidence.runs.evidence import RunEvidence
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.evidence.votelog.text import format_duration, format_nodes
 from votesync_cli.result import plural
-from votesync_cli.verify.findings import printable_text
-from votesync_cli.verify.unanswered import UnansweredMessage
-from votesync_cli.verify.wording import capitalize
 
 MAX_SESSIONS = 5  # further ones are only counted
 STALL_SECONDS = 5.0  # for which the file has to be unchanged before a run counts as stalled
 
 OutputReader = Callable[[ServiceState], Sequence[str]]
+
+
+class UnansweredMessage(Protocol):
+    """A message without an answer, as the checker or `open_messages` has found it."""
+
+    @property
+    def session(self) -> bytes:
+        """The name of its session."""
+
+    @property
+    def seq(self) -> int:
+        """Its number in that session."""
+
+    @property
+    def node(self) -> int:
+        """The node to which it was first sent."""
+
+    @property
+    def seconds(self) -> float | None:
+        """How long it has waited, if that is known."""
+
+    @property
+    def is_given_up(self) -> bool:
+        """Whether its client no longer waits for it."""
 
 
 class Statement(NamedTuple):
@@ -80,7 +101,7 @@ def describe_stall(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMes
 def measure_quiet_seconds(file: Path, services: Iterable[ServiceState], now: float) -> float:
     """Return for how long the file has not been written, and no service has been started."""
     changes = [each.started_at for each in services if each.started_at]
-    with contextlib.suppress(FileNotFoundError):  # it appears with the first message
+    with contextlib.suppress(FileNotFoundError, PermissionError):  # it appears late, and a container may keep it private
         changes.append(file.stat().st_mtime)
     return now - max(changes, default=now)
 
@@ -101,7 +122,8 @@ def describe_unanswered(unanswered: Sequence[UnansweredMessage]) -> Iterator[Sta
 def _describe_messages(messages: Sequence[UnansweredMessage]) -> str:
     """Return a sentence on the first unanswered message of a session, which counts the others."""
     first = messages[0]
-    text = f"Message {first.seq} of session {printable_text(first.session)}, sent to node {first.node}, "
+    session = escape_for_terminal(first.session.decode(errors="backslashreplace"))
+    text = f"Message {first.seq} of session {session}, sent to node {first.node}, "
     text += "got no answer" if first.is_given_up else "has had no answer"
     if first.seconds is not None:
         text += f" for {format_duration(round(first.seconds * 1e6))}"
@@ -116,7 +138,7 @@ def describe_failures(failures: Sequence[Failure]) -> Iterator[Statement]:
         service, error, _ = group[0]
         subject = name_services(group)
         if service.role == "node":
-            subject = capitalize(format_nodes(sorted(failure.service.id for failure in group)))
+            subject = format_nodes(sorted(failure.service.id for failure in group)).capitalize()
         has, was = ("have", "were") if group[1:] else ("has", "was")
         code = "" if service.exit_code is None else f" with exit code {service.exit_code}"
         sentences = [f"{subject} {has} ended{code}."] if has_ended(service) else []

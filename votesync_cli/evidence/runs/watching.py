@@ -11,7 +11,7 @@ from votesync_cli.cluster.deploy.failures import Failure, has_ended, has_finishe
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.project.project_files import HISTORY_DIR
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.evidence.runs.extent import files_in
+from votesync_cli.evidence.runs.open_messages import find_open_messages
 from votesync_cli.evidence.runs.stall import (
     STALL_SECONDS,
     Statement,
@@ -22,8 +22,6 @@ from votesync_cli.evidence.runs.stall import (
     measure_quiet_seconds,
 )
 from votesync_cli.evidence.votelog.text import format_duration
-from votesync_cli.verify.history import read_histories
-from votesync_cli.verify.unanswered import find_unanswered
 
 # Without a history that shows a waiting message, a client may only be making a pause. So that takes longer to be mentioned.
 IDLE_SECONDS = 3 * STALL_SECONDS
@@ -38,6 +36,7 @@ class RunWatch:
         self._failures: Sequence[Failure] = ()  # those that were reported
         self._is_stalled = False
         self._read_at = -math.inf
+        self.is_awaiting_cause = False  # a client's failure is put off, because its node may be about to exit
 
     def take_news(self, observed: Sequence[ServiceState], now: float, *, is_last: bool = False) -> list[Statement]:
         """Return what has changed since the last call. `now` is in Unix seconds. With `is_last`, nothing is put off."""
@@ -46,12 +45,14 @@ class RunWatch:
         is_quiet = self._measure_quiet_seconds(services, now) >= STALL_SECONDS
         is_due = is_quiet and not self._is_stalled and now >= self._read_at + STALL_SECONDS and self._may_send(services)
         self._is_stalled &= is_quiet
+        self.is_awaiting_cause = False
         ended = {_identify(each) for each in services if has_ended(each) and not has_finished(each)}
         known = {_identify(failure.service) for failure in self._failures}
         if not is_due and ended == {_identify(each.service) for each in self._failures if has_ended(each.service)}:
             return []
         failures = (await_cause if is_last else read_failures)(self._engine, self._project, services)
-        if not is_last and may_lack_cause(failures, now):
+        self.is_awaiting_cause = not is_last and may_lack_cause(failures, now)
+        if self.is_awaiting_cause:
             return []
         self._failures = failures
         news = list(describe_failures([each for each in failures if _identify(each.service) not in known]))
@@ -79,14 +80,17 @@ class RunWatch:
 
     def _describe_stall(self, services: Sequence[ServiceState], now: float) -> list[Statement]:
         project = self._project
-        histories = read_histories(files_in(project.shared_dir / HISTORY_DIR, "*.jsonl"))
-        stalled = list_stalled(find_unanswered(histories, now))
+        since = min((each.started_at or 0.0 for each in services), default=0.0)
+        try:
+            stalled = list_stalled(find_open_messages(project.shared_dir / HISTORY_DIR, since, now))
+        except OSError as error:
+            return [Statement(f"The file does not grow, and {error.filename} cannot be read: {error.strerror}.")]
         statements = list(describe_unanswered(stalled))
         if project.node_kind.keeps_journals:
             return statements
         read_lines = partial(read_output, self._engine, project)
         seconds = self._measure_quiet_seconds(services, now)
-        if stalled and all(failure.service.role == "client" for failure in self._failures):
+        if stalled and not self._failures:
             statements += describe_waiting_nodes(services, read_lines)
         elif not stalled and seconds >= IDLE_SECONDS and any(map(_is_running_client, services)):
             quote = [(each.service, line) for each in services if not has_ended(each) for line in read_lines(each)[-1:]]

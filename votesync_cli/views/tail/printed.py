@@ -11,7 +11,6 @@ from bisect import bisect
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
-from itertools import chain
 from operator import attrgetter
 from pathlib import Path, PurePath
 
@@ -42,6 +41,7 @@ MERGE_SECONDS = 0.3  # for which a new line waits for earlier ones from logs tha
 
 Batches = Iterable[list[LogLine]]
 Item = LogLine | WrittenRound
+NewsSource = Callable[[bool], Iterable[str]]  # gives texts about the run, and is told whether the view ends after them
 
 
 def read_cluster_lines(global_options: GlobalOptions, engine: Engine, project: ComposeProject, *, follow: bool) -> Batches:
@@ -100,8 +100,10 @@ def read_recorded_lines(evidence: RunEvidence, services: Mapping[str, str]) -> B
     return [[replace(line, service=services.get(line.service, line.service)) for line in ordered]]
 
 
-def print_output(batches: Batches, nodes: Mapping[str, int], file: Path, display: DisplayOptions) -> None:
-    """Print the selected lines of the nodes, whose ids `nodes` has by service, and the rounds of their file."""
+def print_output(
+    batches: Batches, nodes: Mapping[str, int], file: Path, display: DisplayOptions, take_news: NewsSource
+) -> None:
+    """Print the selected lines of the nodes, whose ids `nodes` has by service, the rounds of their file, and the news."""
     selection = display.selection
     as_json = display.global_options.json
     hides_lines = selection.events == {ROUND}
@@ -124,7 +126,16 @@ def print_output(batches: Batches, nodes: Mapping[str, int], file: Path, display
     if hides_lines or (sys.stdout.isatty() and not as_json):
         items = _add_rounds(batches, nodes, RoundReader(file, selection, display.keep, follow=display.follow))
     last = None if hides_lines else display.last_lines
-    _print_items(_skip_to_last((list(select(batch)) for batch in items), last, follow=display.follow), display)
+    shown = _skip_to_last((list(select(batch)) for batch in items), last, follow=display.follow)
+    _print_items(_add_news(shown, take_news, follow=display.follow), display)
+
+
+def _add_news(batches: Iterable[list[Item]], take_news: NewsSource, *, follow: bool) -> Iterator[Item | str]:
+    for batch in batches:
+        yield from batch
+        if follow:
+            yield from take_news(False)
+    yield from take_news(True)
 
 
 def _add_rounds(batches: Batches, nodes: Mapping[str, int], reader: RoundReader) -> Iterator[Iterable[Item]]:
@@ -139,12 +150,16 @@ def _add_rounds(batches: Batches, nodes: Mapping[str, int], reader: RoundReader)
     yield reader.take_rounds(math.inf)
 
 
-def _print_items(items: Iterable[Item], display: DisplayOptions) -> None:
+def _print_items(items: Iterable[Item | str], display: DisplayOptions) -> None:
     options = display.global_options
     console = terminal.create_console(sys.stdout, color=options.color, plain=options.plain)
     table = MessageTable(console, VoterHistory(), lambda _: ())
     try:
         for item in items:
+            if isinstance(item, str):
+                terminal.print_lines(console, table.close())
+                print_progress(item)
+                continue
             if options.json:
                 row = pick_attributes(item, "service", "line") if isinstance(item, LogLine) else item.to_json()
                 text = json.dumps(row, ensure_ascii=False)
@@ -164,8 +179,8 @@ def _print_items(items: Iterable[Item], display: DisplayOptions) -> None:
         terminal.print_lines(console, border)
 
 
-def _skip_to_last(batches: Iterable[list[Item]], last: int | None, *, follow: bool) -> Iterator[Item]:
-    """Yield the `last` lines that the logs have now and, with `follow`, all later ones."""
+def _skip_to_last(batches: Iterable[list[Item]], last: int | None, *, follow: bool) -> Iterator[list[Item]]:
+    """Yield the `last` lines that the logs have now and, with `follow`, all later ones, in batches."""
     remaining = iter(batches)
     if last is not None:
         started = time.time()
@@ -177,5 +192,5 @@ def _skip_to_last(batches: Iterable[list[Item]], last: int | None, *, follow: bo
             is_up_to_date = not 0 < batch[-1].ts <= started if batch else has_read or time.time() > started + RECORD_DELAY_S
             if follow and is_up_to_date:
                 break
-        yield from earlier
-    yield from chain.from_iterable(remaining)
+        yield list(earlier)
+    yield from remaining

@@ -189,10 +189,17 @@ def _add_current_voters(voters: VoterHistory, engine: Engine, project: ComposePr
 def _show_printed_lines(engine: Engine, project: ComposeProject, display: DisplayOptions) -> int:
     """Print the output of custom nodes that log no votes. Return the exit code."""
     from votesync_cli.views.tail.printed import print_output, read_cluster_lines  # imported late, as it needs rich
+    from votesync_cli.views.tail.run_news import RunNews
 
     batches = read_cluster_lines(display.global_options, engine, project, follow=display.follow)
     with contextlib.suppress(KeyboardInterrupt):
-        print_output(batches, {node.name: node.id for node in project.nodes}, project.output, display)
+        print_output(
+            batches,
+            {node.name: node.id for node in project.nodes},
+            project.output,
+            display,
+            RunNews(engine, project).take_texts,
+        )
         if display.follow and not display.global_options.json:
             _explain_end()
     return 0
@@ -200,13 +207,20 @@ def _show_printed_lines(engine: Engine, project: ComposeProject, display: Displa
 
 def show_recorded_lines(run_evidence: RunEvidence, nodes: Mapping[str, int], display: DisplayOptions) -> int:
     """Print the output of the custom nodes of a recorded run. `nodes` has their ids by log. Return the exit code."""
+    from votesync_cli.evidence.runs.stall import describe_run
     from votesync_cli.views.tail.printed import print_output, read_recorded_lines
 
     services = run_evidence.run.node_names if run_evidence.run else {}
     names = {log: services.get(node, log) for log, node in nodes.items()}
     batches = read_recorded_lines(run_evidence, names)
     with contextlib.suppress(KeyboardInterrupt):
-        print_output(batches, {names[log]: node for log, node in nodes.items()}, run_evidence.file, display)
+        print_output(
+            batches,
+            {names[log]: node for log, node in nodes.items()},
+            run_evidence.file,
+            display,
+            lambda _: map(str, describe_run(run_evidence, ())),
+        )
     return 0
 
 

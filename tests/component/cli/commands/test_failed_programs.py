@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 
 from tests.component.cli.commands.test_unfinished_runs import COMPOSE, ROUNDS, TRACEBACK, open_nodes
+from tests.support.cli import votesync
 from votesync_cli.cluster.deploy.exits import check_services, explain_timeout
 from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.errors import CommandFailed, TimedOut
@@ -62,9 +63,20 @@ def test_the_first_failure_comes_first_also_after_down(lab, ends, order):
     texts = [fail_up(lab), start_watch(lab)(200), lab.run("verify")]
     recorder.finish_run(lab, lab.project)
     lab.services.clear()
-    for said in (*texts, lab.run("verify"), lab.run("verify", "--run", "latest")):
+    for said in (*texts, lab.run("verify"), lab.run("verify", "--run", "latest"), lab.run("tail", "--event", "round")):
         places = {name: said.index(f"{name} | KeyError: {name}") for name in ends}
         assert sorted(places, key=places.get) == order
+
+
+@pytest.mark.parametrize("words", [(), ("--json",), ("--event", "round")])
+def test_tail_adds_nothing_to_a_pipe(lab, words):
+    lab.write(ROUNDS)
+    lab.printed["node0"] = ["working"]
+    before = votesync(lab.project.directory, "tail", "--no-follow", *words)
+    end(lab, "client0", 100, TRACEBACK)
+    after = votesync(lab.project.directory, "tail", "--no-follow", *words, quotes_errors=True)
+    assert after.stdout == before.stdout != ""
+    assert "client0 | NameError" in after.stderr
 
 
 def test_a_node_that_is_still_exiting_is_awaited(lab):

@@ -25,4 +25,4 @@ def test_what_python_ignores_while_it_exits_is_not_the_cause():
     ignored = "Exception ignored in: <coroutine object serve>", "KeyError: 1"
     chained = "During handling of the above exception, another exception occurred:", "RuntimeError: Event loop is closed"
     output = NodeOutput((*ignored, *TASK_GROUP.splitlines(), *ignored, *chained), exit_code=1)
-    assert output.find_error().message == "AssertionError: my bug"
+    assert output.find_error().message == output.find_error().lines[-1] == "AssertionError: my bug"
