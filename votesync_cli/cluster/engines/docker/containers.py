@@ -121,6 +121,12 @@ class ContainerFinder:
             raise no_such_service_error(project, name)
         return labels.choose_replica(replicas)
 
+    def inspect(self, summary: Summary) -> Mapping[str, Any]:
+        """Return `docker inspect` of a container that was just found. Raises: EnvironmentFault."""
+        with translate_sdk_errors(f"inspect {labels.labelled_service(summary)}"):
+            inspected: Mapping[str, Any] = summary.get("Inspected") or self._api.inspect_container(summary["Id"])
+        return inspected
+
     def _is_ours(self, project: ComposeProject, summary: Summary) -> bool:
         """Return whether a container is one of the cluster's, which includes a custom node that the file no longer names."""
         if labels.is_ours(project, summary):
@@ -142,9 +148,10 @@ class ContainerFinder:
 
 
 def _summarize(inspected: Mapping[str, Any]) -> dict[str, Any]:
-    """Return an inspected container as a list would show it."""
+    """Return an inspected container as a list would show it. The inspection itself is added, to save another one."""
     return {
         "Id": inspected["Id"],
+        "Inspected": inspected,
         "Names": [inspected.get("Name", "")],
         "ImageID": inspected.get("Image", ""),
         "Command": " ".join([inspected.get("Path", ""), *(inspected.get("Args") or ())]),

@@ -378,8 +378,7 @@ class DockerEngine(Engine):
             raise error_from_text("is paused", f"query {name}")
         container = str(summary["Id"])
         if self._shares_kernel and summary.get("State") == "running":
-            with translate_sdk_errors(f"inspect {name}"):
-                inspected = self._api.inspect_container(container)
+            inspected = self._containers.inspect(summary)
             environment = container_environment(inspected)
             answer = ask_directly(inspected["State"]["Pid"], environment.get("DATA_DIR", "/data"), name, request, timeout)
             if answer is not None:

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from typing import Any
 
 from docker.api.client import APIClient
 
 from votesync_cli.cluster.engines.docker.composed_images import EqualImages
 from votesync_cli.cluster.engines.docker.containers import Summary
 from votesync_cli.cluster.engines.docker.image_builder import ImageBuilder, ensure_present, list_declared_builds
-from votesync_cli.cluster.engines.docker.image_identity import find_image, identify_image
+from votesync_cli.cluster.engines.docker.image_identity import find_image, find_images, identify_image
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.progress import print_progress
@@ -30,7 +31,9 @@ def ensure_images(api: APIClient, project: ComposeProject, containers: Sequence[
         builder.build_all(groups)
         images.inspect_results()
         images.restore()
-    return {name: _identify_service_image(api, project, name) for name in _list_image_names(project)}
+    names = _list_image_names(project)
+    present = find_images(api, names)
+    return {name: identify_image(api, present.get(name) or _pull_missing_image(api, project, name)) for name in names}
 
 
 def pull_own_images(api: APIClient, project: ComposeProject) -> None:
@@ -70,12 +73,12 @@ def _try_to_pull(api: APIClient, name: str) -> None:
         print_progress(f"note: {error.message} {error.hint}")
 
 
-def _identify_service_image(api: APIClient, project: ComposeProject, name: str) -> str:
-    """Return the identity of an image of the project. A missing one is pulled, unless the compose file forbids that.
+def _pull_missing_image(api: APIClient, project: ComposeProject, name: str) -> Mapping[str, Any]:
+    """Pull an image of the project, unless the compose file forbids that, and return it.
 
     Raises: EnvironmentFault.
     """
     hint = f"Build it or pull it first: docker pull {name}."
-    if name in project.never_pulled and find_image(api, name) is None:
+    if name in project.never_pulled:
         raise EnvironmentFault(f"The image {name} is not on this machine, and its `pull_policy` is `never`.", hint)
-    return identify_image(api, ensure_present(api, name, hint))
+    return ensure_present(api, name, hint)

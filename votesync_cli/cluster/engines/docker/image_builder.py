@@ -40,7 +40,7 @@ from votesync_cli.cluster.engines.docker.image_content import (
     read_label,
     read_last_step,
 )
-from votesync_cli.cluster.engines.docker.image_identity import find_image
+from votesync_cli.cluster.engines.docker.image_identity import find_image, find_images
 from votesync_cli.cluster.engines.docker.image_record import RecordedTag, read_image_record, write_image_record
 from votesync_cli.cluster.engines.docker.image_tags import move_tag, starting_from_base
 from votesync_cli.cluster.engines.docker.pull import pull_image
@@ -103,9 +103,9 @@ class ImageBuilder:
         """Return the name of an image that is known to be up to date, or "", and those of `names` that are not."""
         if not recipe.content:
             return "", list(names)
-        base = find_image(self._api, recipe.build.args["BASE_IMAGE"])
-        outdated = [name for name in names if not self._is_current(name, recipe, base)]
-        if recipe.shared_name and self._is_current(recipe.shared_name, recipe, base):
+        images = find_images(self._api, filter(None, [recipe.build.args["BASE_IMAGE"], recipe.shared_name, *names]))
+        outdated = [name for name in names if not self._is_current(name, recipe, images)]
+        if self._is_current(recipe.shared_name, recipe, images):
             return recipe.shared_name, outdated
         return next((name for name in names if name not in outdated), ""), outdated
 
@@ -233,11 +233,12 @@ class ImageBuilder:
                 raise explain_buildkit_failure(output, name, build)
             return [] if with_buildkit else build_image(self._api, self._project, name, build, {})
 
-    def _is_current(self, name: str, recipe: _Recipe, base: Mapping[str, Any] | None) -> bool:
+    def _is_current(self, name: str, recipe: _Recipe, images: Mapping[str, Mapping[str, Any]]) -> bool:
         """Return whether an image is known to have the source and the base of a recipe. A missing base has not changed."""
-        image = find_image(self._api, name)
+        image = images.get(name)
         if image is None:
             return False
+        base = images.get(recipe.build.args["BASE_IMAGE"])
         base_layers = list_layers(base)
         if list_layers(image)[: len(base_layers)] != base_layers:
             return False
@@ -249,7 +250,7 @@ class ImageBuilder:
         if not label:
             return self._reader.read(image).compute_hash(with_modes=not recipe.shared_name) == recipe.content
         # An image on top of the shared one has its label too.
-        labelled = find_image(self._api, recipe.shared_name) if recipe.shared_name else image
+        labelled = images.get(recipe.shared_name) if recipe.shared_name else image
         return label == recipe.content and labelled is not None and labelled["Id"] == image["Id"]
 
 

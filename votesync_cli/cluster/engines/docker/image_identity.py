@@ -7,7 +7,7 @@ build. The manifest for the engine's platform stays the same. Engines report it 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, cast
 
 from docker.api.client import APIClient
@@ -25,6 +25,16 @@ def find_image(api: APIClient, name: str) -> Mapping[str, Any] | None:
     with translate_sdk_errors(f"inspect the image {name}", ignore=[404]):
         image = api.inspect_image(name)  # type: ignore[no-untyped-call]  # the stubs give it none
     return cast("Mapping[str, Any] | None", image)
+
+
+def find_images(api: APIClient, names: Iterable[str]) -> dict[str, Mapping[str, Any]]:
+    """Return what `find_image` does for those of these names that exist. An image with several of them is inspected once."""
+    images: dict[str, Mapping[str, Any]] = {}
+    for name in names:
+        inspected = (image for image in images.values() if name in (image.get("RepoTags") or ()))
+        if image := next(inspected, None) or find_image(api, name):
+            images[name] = image
+    return images
 
 
 def identify_image(api: APIClient, image: Mapping[str, Any]) -> str:

@@ -19,6 +19,7 @@ from votesync_cli.cluster.engines.docker.contexts import find_endpoint
 from votesync_cli.cluster.engines.docker.create import Isolation, create_request
 from votesync_cli.cluster.engines.docker.engine import DockerEngine
 from votesync_cli.cluster.engines.docker.image import ensure_images
+from votesync_cli.cluster.engines.docker.image_identity import find_images
 from votesync_cli.cluster.engines.docker.preflight import check_mounts
 from votesync_cli.cluster.engines.docker.sdk_errors import error_from_text, translate_sdk_errors
 from votesync_cli.cluster.engines.swarm.manager import SwarmManager
@@ -100,6 +101,19 @@ def test_the_classic_builder_takes_over_from_buildkit(fake, tmp_path, progress, 
     note = f"note: BuildKit could not build {name}: {reason}. Trying the classic builder."
     assert progress[1:] == ["Step 2/5: WORKDIR /opt", note]
     assert "/build" in fake.sent
+
+
+def test_an_image_is_inspected_once_for_all_of_its_tags(fake, tmp_path):
+    fake.on("GET", "/images/img:[ab]/json", {"Id": "sha256:1", "RepoTags": ["img:a", "img:b"]})
+    fake.on("GET", "/images/img:c/json", {"Id": "sha256:2", "RepoTags": ["img:c"]})
+    with connected(tmp_path, {}) as api:
+        images = find_images(api, ["img:a", "img:missing", "img:c", "img:b"])
+    assert {name: image["Id"] for name, image in images.items()} == {
+        "img:a": "sha256:1",
+        "img:b": "sha256:1",
+        "img:c": "sha256:2",
+    }
+    assert "GET /images/img:b/json" not in fake.asked
 
 
 # --- credential helpers ---
