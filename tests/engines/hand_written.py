@@ -138,6 +138,7 @@ def test_up_builds_what_has_changed_since_compose_has_built(project):
 def test_a_new_image_with_the_same_layers_and_settings_recreates_nothing(project):
     write_project(project, "nothing special")
     project.cli(*UP)
+    assert "Recreate" not in project.compose("up", "--build", "--detach") or "version 2." in project.compose("version")
     project.edit("Dockerfile", COPY_NODE, f"{COPY_NODE}ARG UNUSED\n")  # this changes only the history, and so the ID
     for _ in range(2):
         assert "Everything is up to date" in project.cli(*UP).stdout

@@ -50,12 +50,13 @@ def ensure_composed_images(
     """
     pull_own_images(api, project)
     targets = _list_targets(api, project, compose)
-    with EqualImages(api, project, {each.image: each.build for each in targets}, containers) as images:
+    images = EqualImages(api, project, {each.image: each.build for each in targets}, containers)
+    with images.hold():
         built = _build(api, project, compose, targets)
         _record_images(project, built, images.inspect_results())
-        changed = images.restore()
+        images.restore()
     for title in dict.fromkeys(each.title for each in built):
-        has_changed = any(each.image in changed for each in built if each.title == title)
+        has_changed = any(images.has_changed(each.image) for each in built if each.title == title)
         report_step(Step("image", title, "built" if has_changed else "up to date", "done"))
     others = {service.image: service.name for service in project.services if service.image not in images.current}
     _pull(api, compose, others)

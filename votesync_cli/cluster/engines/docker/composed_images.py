@@ -22,8 +22,9 @@ from node_runtime.file_system import find_relative_path
 from votesync_cli.cluster.engines.docker.containers import Summary
 from votesync_cli.cluster.engines.docker.context_archive import list_data_patterns
 from votesync_cli.cluster.engines.docker.image_content import list_layers, open_image
-from votesync_cli.cluster.engines.docker.image_identity import find_image
+from votesync_cli.cluster.engines.docker.image_identity import find_image, find_image_with_manifests, identify_image
 from votesync_cli.cluster.engines.docker.image_record import read_image_record, write_image_record
+from votesync_cli.cluster.engines.docker.labels import labelled_service
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
 from votesync_cli.cluster.project.services import Build, ComposeProject
 from votesync_cli.progress import report_activity
@@ -37,8 +38,8 @@ Image = Mapping[str, Any]  # as `docker image inspect` shows it
 ImageFiles = Mapping[PurePosixPath, object]  # for each path, what has to be equal: its type, mode, owner and content
 
 
-class EqualImages(contextlib.ExitStack):
-    """A context for the `builds` of images, by their names, that can keep the images from which the `containers` were created.
+class EqualImages:
+    """Compares the results of `builds`, which are by the names of their images, with the images that the `containers` have.
 
     `current` has the inspected images that have these names. Methods raise EnvironmentFault.
     """
@@ -46,39 +47,63 @@ class EqualImages(contextlib.ExitStack):
     def __init__(
         self, api: APIClient, project: ComposeProject, builds: Mapping[str, Build | None], containers: Sequence[Summary]
     ) -> None:
-        super().__init__()
         self._api: Any = api  # the stubs have no types for the history
         self._project = project
         self._builds = builds
-        self._old = self.inspect_results()
         self._old_record = read_image_record(project.state_dir)
-        used_ids = {container.get("ImageID") for container in containers}
-        self._used = {name: image for name, image in self._old.items() if image["Id"] in used_ids}
         self._files: dict[tuple[str, ...], ImageFiles] = {}  # by the layers, which the images of several services share
-        # The containerd image store, whose images have a descriptor, forgets an image when a build takes its last name.
-        for image_id in {image["Id"] for image in self._used.values() if image.get("Descriptor")}:
-            self.enter_context(_hold_image(api, image_id))
+        names = {service.name: service.image for service in project.services if service.image in builds}
+        oldest_first = sorted(containers, key=lambda container: container.get("Created", 0))
+        # For each name, its newest container. Without one, its image only shows whether the build changes anything.
+        self._users = {name: each for each in oldest_first if (name := names.get(labelled_service(each)))}
+        self._unused = {name: find_image(api, name) or {} for name in builds if name not in self._users}
+        self.current: dict[str, Image] = {}
+
+    @contextlib.contextmanager
+    def hold(self) -> Iterator[None]:
+        """Return a context in which the images of the containers exist even if they lose their names."""
+        with contextlib.ExitStack() as held:
+            # The containerd image store, which has manifests, forgets an image when a build takes its last name.
+            for image_id in {each["ImageID"] for each in self._users.values() if _read_manifest(each)}:
+                held.enter_context(_hold_image(self._api, image_id))
+            yield
 
     def inspect_results(self) -> dict[str, Image]:
-        """Look up the images that have the names now, and return them."""
-        self.current = {name: image for name in self._builds if (image := find_image(self._api, name))}
+        """Look up the images that have the names after the builds, and return them."""
+        self.current = {name: image for name in self._builds if (image := find_image_with_manifests(self._api, name))}
         return self.current
 
-    def restore(self) -> set[str]:
-        """Give each name its old image back if a container has that and the result is equal. Return the names that changed."""
-        record = read_image_record(self._project.state_dir)
-        replaced = {name: old for name, old in self._used.items() if self.current.get(name, old)["Id"] != old["Id"]}
-        for name, old in replaced.items():
+    def restore(self) -> None:
+        """Give each name the image of its container back, if the result is another image but equal."""
+        for name, container in self._users.items():
+            new = self.current.get(name)
+            if new is None or new["Id"] == container["ImageID"]:
+                continue
             with translate_sdk_errors(f"compare the image {name} with the one that its container has", ignore=[404]):
-                if self._is_equal(name, old, self.current[name]):
-                    self._api.tag(old["Id"], *parse_repository_tag(name))
+                if self.has_changed(name):
+                    old = find_image_with_manifests(self._api, container["ImageID"])
+                    if old is None or not self._is_equal(name, old, new):
+                        continue
                     self.current[name] = old
-                    if recorded := self._old_record.find_tag(name, old["Id"]):
-                        record.tags[name] = recorded
-        if replaced:
+                # Also if only the attestation is new, because Compose before 5.4 compares the IDs.
+                self._api.tag(container["ImageID"], *parse_repository_tag(name))
+                self._restore_record(name, container["ImageID"])
+
+    def has_changed(self, name: str) -> bool:
+        """Return whether a name has another image to run than its container, or without one, than before the build."""
+        new = self.current.get(name)
+        if new is None:
+            return True
+        if container := self._users.get(name):
+            return identify_image(self._api, new) != (_read_manifest(container) or container["ImageID"])
+        old = self._unused[name]
+        return list_layers(old) != list_layers(new) or _read_settings(old) != _read_settings(new)
+
+    def _restore_record(self, name: str, image_id: str) -> None:
+        if recorded := self._old_record.find_tag(name, image_id):
+            record = read_image_record(self._project.state_dir)
+            record.tags[name] = recorded
             write_image_record(self._project.state_dir, record)
-        differing = {name for name, image in self.current.items() if _describe(image) != _describe(self._old.get(name, {}))}
-        return differing.union(name for name, old in replaced.items() if self.current[name] is not old)
 
     def _is_equal(self, name: str, old: Image, new: Image) -> bool:
         build = self._builds[name]
@@ -102,6 +127,10 @@ class EqualImages(contextlib.ExitStack):
         return self._files[layers]
 
 
+def _read_manifest(container: Summary) -> str:
+    return str((container.get("ImageManifestDescriptor") or {}).get("digest", ""))
+
+
 def list_commands(history: Sequence[Mapping[str, Any]]) -> set[str]:
     """Return the commands, arguments and variables in an image's history, in a form that is the same for all builders."""
     commands = set()
@@ -112,14 +141,10 @@ def list_commands(history: Sequence[Mapping[str, Any]]) -> set[str]:
     return commands
 
 
-def _describe(image: Image) -> tuple[object, ...]:
-    return list_layers(image), _read_settings(image)
-
-
 @contextlib.contextmanager
 def _hold_image(api: APIClient, image_id: str) -> Iterator[None]:
     tag = image_id.rpartition(":")[2]
-    with translate_sdk_errors("tag an image"):
+    with translate_sdk_errors("tag an image", ignore=[404]):
         api.tag(image_id, _HOLDING_REPOSITORY, tag)
     try:
         yield

@@ -74,7 +74,9 @@ class ContainerFinder:
         recorded = _read_recorded_labels(project)
         for summary in summaries:
             summary["Labels"] = {**(summary.get("Labels") or {}), **recorded.get(summary["Id"], {})}
-        return [summary for summary in summaries if labels.has_own_labels(summary, self._read_image_labels(summary))]
+        return [
+            each for each in summaries if each["Id"] in recorded or labels.has_own_labels(each, self._read_image_labels(each))
+        ]
 
     def record_started(self, project: ComposeProject, names: Sequence[str]) -> None:
         """Record the containers that Compose has created for votesync, so that they are found without the compose file too.

@@ -44,10 +44,16 @@ def identify_image(api: APIClient, image: Mapping[str, Any]) -> str:
     """
     if (image.get("Descriptor") or {}).get("mediaType") not in _INDEX_TYPES:
         return str(image["Id"])
+    return choose_manifest(image if image.get("Manifests") else find_image_with_manifests(api, image["Id"]) or image)
+
+
+def find_image_with_manifests(api: APIClient, name: str) -> Mapping[str, Any] | None:
+    """Return what `find_image` does, in a form that `identify_image` needs no further request for."""
     client: Any = api  # the SDK has no public way to pass this parameter
-    with translate_sdk_errors("inspect an image"):
-        response = client._get(client._url("/images/{0}/json", image["Id"]), params={"manifests": 1})
-        return choose_manifest(client._result(response, json=True))
+    image = None
+    with translate_sdk_errors(f"inspect the image {name}", ignore=[404]):
+        image = client._result(client._get(client._url("/images/{0}/json", name), params={"manifests": 1}), json=True)
+    return cast("Mapping[str, Any] | None", image)
 
 
 def choose_manifest(image: Mapping[str, Any]) -> str:

@@ -35,8 +35,10 @@ def remove_replaced_images(api: APIClient, project: ComposeProject) -> None:
     if not unneeded:
         return
     with translate_sdk_errors("list the images"):
-        parents = {image["Id"]: image.get("ParentId") for image in api.images(all=True)}
-    removed = {image_id for image_id in unneeded if _remove_unless_needed(api, image_id, parents)}
+        images = api.images(all=True)
+    parents = {image["Id"]: image.get("ParentId") for image in images}
+    named = {image["Id"] for image in images if set(image.get("RepoTags") or ()) - {"<none>:<none>"}}
+    removed = {image_id for image_id in unneeded if image_id not in named and _remove_unless_needed(api, image_id, parents)}
     if removed:
         record.created = [image_id for image_id in record.created if image_id not in removed]
         write_image_record(project.state_dir, record)
@@ -44,7 +46,8 @@ def remove_replaced_images(api: APIClient, project: ComposeProject) -> None:
 
 def _remove_unless_needed(api: APIClient, image_id: str, parents: dict[str, str | None]) -> bool:
     """Remove an image unless it has a name, is in use, or is in the `parents` of all images. Return whether it is gone."""
-    image = find_image(api, image_id)
+    # The caller has seen that a listed image has no name. The classic builder's IDs are shortened, and so not in the list.
+    image = {"Id": image_id} if image_id in parents else find_image(api, image_id)
     if image is None:
         return True
     if not image.get("RepoTags") and image["Id"] not in parents.values():
