@@ -289,7 +289,7 @@ def test_what_compose_cannot_apply_leaves_the_nodes_running(project):
 @on_docker
 def test_compose_gets_the_users_env_file_and_a_removed_argument_leaves_the_history(project):
     keys = {"build": {"args": {"TOKEN": "${TOKEN}"}}, "environment": {"TEXT": "${TEXT}${NOT_SET}"}}
-    write_listeners(project, a=keys)
+    write_listeners(project, a=keys, b={"depends_on": {"a": {"condition": "service_started", "restart": True}}})
     project.edit("Dockerfile", COPY_NODE, f"{COPY_NODE}ARG TOKEN\n")
     project.directory = project.directory.parent
     variables = "COMPOSE_FILE=lab/compose.yml:lab/compose.override.yml\nTEXT=hi\nTOKEN=password\n"
@@ -298,7 +298,10 @@ def test_compose_gets_the_users_env_file_and_a_removed_argument_leaves_the_histo
     assert "TEXT=hi" in project.inspect("a")["Config"]["Env"]
     assert "password" in docker("history", "--no-trunc", "lab-a")
     project.edit(".env", "password", "")
-    assert list_steps(project.rows(*UP)[0]["operations"]) == [("recreate", "a", "its image has changed")]
+    assert list_steps(project.rows(*UP)[0]["operations"]) == [
+        ("recreate", "a", "its image has changed"),
+        ("recreate", "b", "Compose would create it differently now"),
+    ]
     assert "password" not in docker("history", "--no-trunc", "lab-a")
 
 

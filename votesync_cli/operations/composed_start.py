@@ -58,8 +58,8 @@ class ComposedStart(Startup):
                 if not dry_run:
                     raise
                 print_progress(f"note: `up` would refuse. {error.message} {error.hint}")
-            # A container that is stopped while its network is replaced would keep the ID of the old one.
-            self._left_to_compose = frozenset() if forecast.networks else forecast.services
+            # The others are recreated too: their logs belong to the run that ends, and their network may be gone.
+            self._left_to_compose = frozenset() if forecast.networks else forecast.recreated
         self.steps = expect_steps(self.project, self.before, None if forecast is None else forecast.services, image_ids)
         return self.steps
 

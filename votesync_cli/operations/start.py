@@ -108,7 +108,7 @@ def start_cluster(
         warn_of_other_version(engine, project)
         image_ids = _prepare_images(rollout, rollback=rollback) if before else None
         steps = plan(project, before, image_ids=image_ids)
-        _refuse_takeover(project, steps, before)
+        refuse_takeover(project, steps, before)
         rollout.is_upgrade = _changes_version(previous, project, steps) and previous.is_secured == project.is_secured
         heal_before_update(engine, previous, steps, before)
         recording = _record_run(rollout, previous, steps, before, recorded_options, draft.old_text)
@@ -185,7 +185,7 @@ def plan_start(engine: Engine, global_options: GlobalOptions, draft: ComposeDraf
     return plan(project, observed, engine.describe_placement(project), image_ids)
 
 
-def _refuse_takeover(project: ComposeProject, steps: Sequence[Operation], before: Sequence[ServiceState]) -> None:
+def refuse_takeover(project: ComposeProject, steps: Sequence[Operation], before: Sequence[ServiceState]) -> None:
     """Refuse to replace a hand-written project's container from Compose by one that lacks some of its keys, such as secrets."""
     composed = {each.service for each in before if each.container_facts.is_from_compose}
     replaced = [step.service for step in steps if step.kind == "recreate" and step.service in composed]
@@ -276,7 +276,7 @@ def prepare_start(engine: Engine, project: ComposeProject, names: Collection[str
     if compose := find_compose(engine, project):
         _recreate_with_compose(ComposedStart(engine, project, math.inf, compose=compose, before=before, steps=steps))
         return recreated
-    _refuse_takeover(project, steps, before)
+    refuse_takeover(project, steps, before)
     rollout = Rollout(engine, project, math.inf)
     with selection.project_lock(project, _LOCK_WAIT), _record_run(rollout, project, steps, before, {}):
         create_service_files(project)

@@ -29,15 +29,20 @@ _VARIABLES = {
 }
 _UP = "up", "--no-deps", "--no-build"
 _REPLACED_CONTAINER = re.compile(r"\bContainer (\S+) +(?:Recreate|Stopping|Removing)\b")
+_RECREATED_CONTAINER = re.compile(r"\bContainer (\S+) +Recreate\b")
 _REPLACED_NETWORK = re.compile(r"\bNetwork (\S+) +Remov")
 _JSON_OBJECT = re.compile(r"^\{$.*^\}", re.MULTILINE | re.DOTALL)  # between the warnings
 
 
 class Forecast(NamedTuple):
-    """The `services` and the `networks` that `compose up` would replace."""
+    """The `services` that `compose up` would interrupt, the `networks` that it would replace, and the `recreated` services.
+
+    It only restarts the others, for example for `restart: true` in `depends_on`.
+    """
 
     services: frozenset[str] = frozenset()
     networks: frozenset[str] = frozenset()
+    recreated: frozenset[str] = frozenset()
 
 
 def find_compose_tool(project: ComposeProject, containers: ContainerFinder) -> ComposeTool | None:
@@ -107,7 +112,8 @@ class ComposeTool:
             return None
         containers = _REPLACED_CONTAINER.findall(output.text)
         containers += [get_container_name(each) for name in networks for each in self._containers.list_on_network(name)]
-        return Forecast(frozenset(services[name] for name in containers if name in services), networks)
+        recreated = frozenset(services[name] for name in _RECREATED_CONTAINER.findall(output.text) if name in services)
+        return Forecast(frozenset(services[name] for name in containers if name in services), networks, recreated)
 
     @cached_property
     def first_forecast(self) -> Forecast | None:

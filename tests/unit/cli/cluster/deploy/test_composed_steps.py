@@ -6,8 +6,12 @@ from pathlib import Path
 import pytest
 
 from votesync_cli.cluster.deploy.composed_steps import expect_steps, list_changes
+from votesync_cli.cluster.deploy.plan import plan
 from votesync_cli.cluster.engines.base import ContainerFacts, ServiceState
+from votesync_cli.cluster.project.node_kinds import HAND_WRITTEN
 from votesync_cli.cluster.project.services import ComposeProject, Service
+from votesync_cli.errors import EnvironmentFault
+from votesync_cli.operations.start import refuse_takeover
 
 NODE = Service("a", "node", 0, "image", (), {}, runs_votesync=False)
 CLIENT = replace(NODE, name="c", role="client")
@@ -65,3 +69,14 @@ def test_the_changes_are_those_that_the_containers_show_whatever_was_expected(ol
 def test_a_node_without_a_declared_port_may_listen_on_any_but_that_for_its_peers(variables, ports, is_ready):
     node = replace(NODE, environment={"PEERS": "0=a:6000", **variables})
     assert node.has_client_port(ports, node.environment) is is_ready
+
+
+def test_the_sdk_replaces_a_container_of_compose_only_if_no_key_would_be_lost():
+    known = replace(PROJECT, node_kind=HAND_WRITTEN)
+    unknown = replace(known, services=(replace(NODE, has_ignored_keys=True),))
+    edited = observe(NODE, config_hash="other")
+    stopped = observe(NODE, state="exited")
+    for project, state in (known, edited), (unknown, stopped), (unknown, replace(edited, container_facts=ContainerFacts())):
+        refuse_takeover(project, plan(project, [state]), [state])
+    with pytest.raises(EnvironmentFault, match="Compose has created a with keys"):
+        refuse_takeover(unknown, plan(unknown, [edited]), [edited])
