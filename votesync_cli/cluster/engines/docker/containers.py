@@ -74,9 +74,10 @@ class ContainerFinder:
         recorded = _read_recorded_labels(project)
         for summary in summaries:
             summary["Labels"] = {**(summary.get("Labels") or {}), **recorded.get(summary["Id"], {})}
-        return [
-            each for each in summaries if each["Id"] in recorded or labels.has_own_labels(each, self._read_image_labels(each))
-        ]
+        return [summary for summary in summaries if summary["Id"] in recorded or self._has_own_labels(summary)]
+
+    def _has_own_labels(self, summary: Summary) -> bool:
+        return labels.names_own_image(summary) or labels.has_own_labels(summary, self._read_image_labels(summary))
 
     def record_started(self, project: ComposeProject, names: Sequence[str]) -> None:
         """Record the containers that Compose has created for votesync, so that they are found without the compose file too.
@@ -156,6 +157,7 @@ def _summarize(inspected: Mapping[str, Any]) -> dict[str, Any]:
         "Inspected": inspected,
         "Names": [inspected.get("Name", "")],
         "ImageID": inspected.get("Image", ""),
+        "ImageManifestDescriptor": inspected.get("ImageManifestDescriptor"),
         "Command": " ".join([inspected.get("Path", ""), *(inspected.get("Args") or ())]),
         "State": inspected["State"].get("Status"),
         "Labels": inspected["Config"].get("Labels"),

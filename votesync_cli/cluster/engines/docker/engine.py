@@ -319,10 +319,14 @@ class DockerEngine(Engine):
         line_filter: LineFilter | None = None,
     ) -> Iterator[LogLine]:
         def list_containers() -> Mapping[LogSource, bool]:
+            if len(names) == 1 and not follow:  # a recording reads the services one by one
+                summaries = self._containers.find_replicas(project, names[0])
+            else:
+                summaries = self._containers.list_ours(project, names)
             return {
                 LogSource(labelled_service(summary), str(summary["Id"])): summary.get("State")
                 in {"running", "paused", "restarting"}
-                for summary in self._containers.list_ours(project, names)
+                for summary in summaries
             }
 
         logs = ContainerLogs(self._api, list_containers, self._find_kept_logs(project, names), line_filter)

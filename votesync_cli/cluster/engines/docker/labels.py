@@ -138,6 +138,12 @@ def has_own_labels(summary: Mapping[str, Any], image_labels: Mapping[str, str]) 
     return any(labels.get(name) != image_labels.get(name) for name in (COMPOSE_HASH, NUMBER, ONEOFF, ROLE))
 
 
+def names_own_image(summary: Mapping[str, Any]) -> bool:
+    """Return whether a container's label has the digest of its image. No image contains its own, so that was not inherited."""
+    digest = (summary.get("Labels") or {}).get(IMAGE)
+    return bool(digest) and digest in {summary.get("ImageID"), (summary.get("ImageManifestDescriptor") or {}).get("digest")}
+
+
 def choose_replica(summaries: Iterable[Mapping[str, Any]]) -> Mapping[str, Any]:
     """Return the container that stands for a service: one that runs, then the one with the lowest number, then the newest."""
 

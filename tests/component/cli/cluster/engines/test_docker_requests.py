@@ -13,8 +13,10 @@ import pytest
 
 from tests.support.docker_api import FakeDocker
 from tests.support.projects import generated, parse
+from votesync_cli.cluster.engines.docker import labels
 from votesync_cli.cluster.engines.docker.build_context import image_name, write_context
 from votesync_cli.cluster.engines.docker.connection import open_api
+from votesync_cli.cluster.engines.docker.containers import ContainerFinder
 from votesync_cli.cluster.engines.docker.contexts import find_endpoint
 from votesync_cli.cluster.engines.docker.create import Isolation, create_request
 from votesync_cli.cluster.engines.docker.engine import DockerEngine
@@ -77,7 +79,7 @@ def connected(directory, config):
         yield api
 
 
-# --- the builder of the node image ---
+# --- building and inspecting images ---
 
 
 @pytest.mark.parametrize(
@@ -114,6 +116,21 @@ def test_an_image_is_inspected_once_for_all_of_its_tags(fake, tmp_path):
         "img:c": "sha256:2",
     }
     assert "GET /images/img:b/json" not in fake.asked
+
+
+def test_only_an_image_from_which_the_labels_may_be_inherited_is_inspected(fake, tmp_path):
+    composed = {labels.SERVICE: "a", labels.NUMBER: "1", labels.IMAGE: "built"}
+    summaries = [
+        {"Id": "by-id", "ImageID": "built", "Labels": composed},
+        {"Id": "by-manifest", "ImageID": "index", "ImageManifestDescriptor": {"digest": "built"}, "Labels": composed},
+        {"Id": "by-hand", "ImageID": "committed", "Labels": composed},
+    ]
+    fake.on("GET", "/containers/json", summaries)
+    fake.on("GET", "/images/committed/json", {"Config": {"Labels": composed}})
+    with connected(tmp_path, {}) as api:
+        found = ContainerFinder(api).list_ours(project_with(tmp_path))
+    assert [summary["Id"] for summary in found] == ["by-id", "by-manifest"]
+    assert [request for request in fake.asked if "/images/" in request] == ["GET /images/committed/json"]
 
 
 # --- credential helpers ---
