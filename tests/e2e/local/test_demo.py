@@ -117,6 +117,14 @@ def test_a_step_that_fails_says_so_and_takes_the_cluster_with_it(tmp_path):
     assert cluster.processes() == []
 
 
+def test_the_demo_gets_the_base_image_from_the_env_file_where_it_is_started(tmp_path, engine):
+    (tmp_path / ".env").write_text("VOTESYNC_BASE_IMAGE=localhost:1/none:1\n", "utf-8")
+    environment = {name: value for name, value in ENVIRONMENT.items() if name != "VOTESYNC_BASE_IMAGE"}
+    command = [*COMMAND, "vote", "--engine", engine.name, "--directory", f"vst{os.getpid()}-demo"]
+    done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=LIMIT, check=False)
+    assert "The image localhost:1/none:1 is not on this machine" in done.stdout
+
+
 @pytest.mark.long
 def test_make_demo_keeps_its_result_and_what_was_there(tmp_path):
     directory = tmp_path / "a demo"
