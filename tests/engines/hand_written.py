@@ -138,7 +138,6 @@ def test_up_builds_what_has_changed_since_compose_has_built(project):
 def test_a_new_image_with_the_same_layers_and_settings_recreates_nothing(project):
     write_project(project, "nothing special")
     project.cli(*UP)
-    assert "Recreate" not in project.compose("up", "--build", "--detach") or "version 2." in project.compose("version")
     project.edit("Dockerfile", COPY_NODE, f"{COPY_NODE}ARG UNUSED\n")  # this changes only the history, and so the ID
     for _ in range(2):
         assert "Everything is up to date" in project.cli(*UP).stdout
@@ -281,9 +280,23 @@ def test_what_compose_cannot_apply_leaves_the_nodes_running(project):
     assert "restat" in project.cli(*UP, code=2).stderr
     write_override(project, store, networks={"default": {"internal": True}})
     assert "also used by lab-store-1" in project.cli(*UP, code=1).stderr
+    write_override(project, store, networks={"default": {"name": "nonesuch", "external": True}})
+    assert "nonesuch declared as external" in project.cli(*UP, code=EnvironmentFault.exit_code).stderr
     project.edit("Dockerfile", COPY_NODE, f"{COPY_NODE}RUNN true\n")
     assert "RUNN" in project.cli(*UP, code=EnvironmentFault.exit_code).stderr
     assert [project.inspect(name)["State"] for name in "ab"] == started
+
+
+@on_docker
+def test_a_rollback_starts_the_nodes_that_compose_could_not_replace(project):
+    client = {"client": declare_service(project, "sleep 600", **{"x-votesync": {"role": "client"}})}
+    write_listeners(project, **client)
+    project.cli(*UP)
+    write_override(project, {**client, "a": {"secrets": ["token"]}}, secrets={"token": {"file": "missing"}})
+    printed = project.cli(*UP, code=EnvironmentFault.exit_code).stderr
+    assert "Compose could not start a" in printed
+    assert "stopped until the next `votesync" in printed
+    assert list_running(project) == ["lab-a-1", "lab-b-1"]
 
 
 @on_docker

@@ -13,6 +13,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, cast
 
+from votesync_cli.advice import format_command
 from votesync_cli.cluster.deploy.client_groups import announce_client_group
 from votesync_cli.cluster.deploy.composed_steps import expect_steps, list_changes
 from votesync_cli.cluster.deploy.exits import check_services, explain_timeout
@@ -46,11 +47,15 @@ class ComposedStart(Startup):
     steps: Sequence[Operation] = ()
     _left_to_compose: frozenset[str] = frozenset()  # the services that it recreates without being told to
     _stopped: frozenset[str] = frozenset()
+    _is_guess: bool = False  # the dry run has failed, so only `compose up` can tell whether the nodes are up to date
 
     def ask_for_steps(self, *, dry_run: bool = False) -> Sequence[Operation]:
         """Find out what is going to happen, and return it. Unless this is a `dry_run`, the images are built first."""
         image_ids = self.engine.prepare_images(self.project, dry_run=dry_run) if self.before else {}
         forecast = self.compose.forecast() if self.before else None
+        self._is_guess = bool(self.before) and forecast is None
+        if self._is_guess and dry_run:
+            print_progress("note: Compose's own dry run has failed, so this plan only compares settings and images.")
         if forecast is not None:
             try:
                 self.compose.check_networks(forecast)
@@ -96,7 +101,8 @@ class ComposedStart(Startup):
                 self.report_end(step)
         # Compose is asked only about services with a step. It would start a finished client again, which would send again.
         remaining = [step for step in effective_operations(self.steps) if step.kind != "remove"]
-        self._run_compose([step for step in remaining if step.role != "client"])
+        unconfirmed = [step.service for step in self.steps if self._is_guess and (step.role, step.kind) == ("node", "nothing")]
+        self._run_compose([step for step in remaining if step.role != "client"], unconfirmed)
         nodes = self.wait_until_ready() if wait else None
         clients = [step for step in remaining if step.role == "client"]
         starting = [step.service for step in clients if step.kind != "unpause"]
@@ -106,13 +112,13 @@ class ComposedStart(Startup):
         self._run_compose(clients)
         return nodes
 
-    def _run_compose(self, steps: Sequence[Operation]) -> None:
+    def _run_compose(self, steps: Sequence[Operation], unconfirmed: Sequence[str] = ()) -> None:
         for step in steps:
             self.check_deadline(step)
             self.report(step, step.activity, "busy", step.progress_line)
             if step.kind == "unpause":  # `compose up` fails for a paused container
                 self.change_state(step)
-        names = [step.service for step in steps if step.kind != "unpause"]
+        names = [*(step.service for step in steps if step.kind != "unpause"), *unconfirmed]
         forced = [step.service for step in steps if step.kind == "recreate" and step.service not in self._left_to_compose]
         timeout = self.deadline - time.monotonic() + _OVERTIME if self.patience is None else None
         try:
@@ -123,7 +129,8 @@ class ComposedStart(Startup):
         except VotesyncError:  # Compose only says that a dependency has failed, and that service says why
             old_starts = {each.service: each.started_at for each in self.before}
             started = [each for each in self.engine.observe(self.project) if each.started_at != old_starts.get(each.service)]
-            check_services(self.engine, self.project, with_clients=steps[0].role == "client", observed=started)
+            has_clients = any(step.role == "client" for step in steps)
+            check_services(self.engine, self.project, with_clients=has_clients, observed=started)
             raise
         for step in steps:
             recorder.record_step(self.project, step)
@@ -131,12 +138,18 @@ class ComposedStart(Startup):
 
     def finish(self, *, wait: bool) -> Sequence[Operation]:
         """Return what has changed. With `wait`, make sure that no client has failed."""
-        if not effective_operations(self.steps):
+        if not effective_operations(self.steps) and not self._is_guess:
             return ()
         after = self.engine.observe(self.project)
         if wait:
             check_services(self.engine, self.project, with_clients=True, observed=after)
         return list_changes(self.steps, self.before, after)
+
+    def roll_back(self, *, is_new_project: bool) -> None:
+        """Undo this run. Clients that it has stopped are only named, since they would send their messages again."""
+        Startup.roll_back(self, is_new_project=is_new_project)
+        if clients := [client.name for client in self.project.clients if client.name in self._stopped]:
+            print_progress(f"note: These clients stay stopped until the next {format_command('up')}: {', '.join(clients)}.")
 
     def list_done(self) -> Sequence[Operation]:
         """Return what has changed so far, including the nodes that were stopped and then not replaced."""

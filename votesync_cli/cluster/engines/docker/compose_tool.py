@@ -164,6 +164,8 @@ class ComposeTool:
             print_last_lines("compose", "\n".join(output.list_messages()[:-1]))
             hint = f"Fix the cause; {format_compose_command('config')} shows how Compose reads the project."
             unknown = EnvironmentFault(f"Compose could not {action}: {output.last_line}.", hint)
+            if "bind source path" in output.last_line:  # `check_mounts` has shown that the engine sees this machine's files
+                raise unknown
             raise known_error(output.last_line, action) or unknown
 
     def _print_warnings(self, output: ToolOutput) -> ToolOutput:
