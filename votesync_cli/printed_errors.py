@@ -18,6 +18,7 @@ _ERROR = re.compile(
     r'(?:Exception in thread ".*?" )?(?P<error>(?:[\w.]*(?:Error|Exception|\.timeout|\.gaierror)(?::.*|$))'
     r"|panic: .*|thread '.*' .*panicked at .*)"
 )
+_EXCEPTION = re.compile(r"(?P<error>[\w.<>]+(?:: .*|$))")  # the line that ends a Python traceback, whatever its class is called
 # What a runtime prints with an error that has ended a thread or a task. Other errors were handled, or have ended the node.
 _UNCAUGHT = re.compile(
     "Exception (?:in thread|in callback|occurred during|happened during)"
@@ -66,11 +67,13 @@ def find_error(lines: Sequence[str], *, has_exited: bool) -> PrintedError | None
     lines = [_GROUP_MARGIN.sub("", line) for line in lines]
     errors: dict[int, PrintedError] = {}  # by line index
     is_uncaught = False
+    is_in_traceback = False
     for index, line in enumerate(lines):
         is_uncaught = is_uncaught or _UNCAUGHT.search(line) is not None
-        if match := _ERROR.match(line):
+        if match := _ERROR.match(line) or (is_in_traceback and _EXCEPTION.match(line)):
             errors[index] = PrintedError(match["error"], _list_lines_around(lines, index), is_uncaught)
             is_uncaught = False
+        is_in_traceback = line.endswith(TRACEBACK) or (is_in_traceback and line.startswith(" "))
     if errors and has_exited:
         return errors[_find_fatal_error(lines, errors)]
     uncaught = [error for error in errors.values() if error.is_uncaught]

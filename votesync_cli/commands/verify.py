@@ -14,6 +14,7 @@ from typing import Annotated
 import typer
 
 from votesync_cli.advice import advise_for
+from votesync_cli.cluster.deploy.failures import format_quote
 from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption
 from votesync_cli.errors import UsageError
 from votesync_cli.evidence.runs.checking import check_with_own_votes, read_for_checker
@@ -26,6 +27,7 @@ from votesync_cli.evidence.runs.evidence import (
 from votesync_cli.evidence.runs.locate import find_evidence_source, find_other_project
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.verification import verify_run
+from votesync_cli.progress import print_progress
 from votesync_cli.result import CommandResult
 from votesync_cli.verify import self_test as selftest
 from votesync_cli.verify.promises import rules_help
@@ -93,6 +95,9 @@ def verify(
             is_about_run=run is not None,
             show_progress=show_progress,
         )
+    if report.last_lines and not sys.stdout.isatty():  # a program that reads the report does not get the services' lines
+        print_progress(f"The services printed:{format_quote(report.last_lines)}")
+        report = replace(report, last_lines=())
     return replace(report, is_strict=strict)
 
 

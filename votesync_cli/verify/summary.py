@@ -40,8 +40,6 @@ def describe_report(rows: Sequence[Row], file: str) -> str:
     text = _describe_rules([row for row in rows if "rule" in row], total, file)
     if unanswered := total.get("unanswered"):
         text += f"; {plural(unanswered, 'message')} {'has' if unanswered == 1 else 'have'} no answer"
-    if failed := total.get("failed_clients"):
-        text += f"; {plural(failed, 'client')} {'has' if failed == 1 else 'have'} failed"
     return f"{text}."
 
 

@@ -111,6 +111,19 @@ def test_tail_and_who_follow_the_critical_sections_and_the_records_outlast_a_res
     assert "ENTER" not in student.read_records()
 
 
+def test_an_error_from_before_a_restart_is_not_named(student):
+    student.write_node('print("Exception in thread 1\\nKeyError: old", flush=True)')
+    student.up("--clients", "0")
+    student.cli("send", "--node", "0", "first")
+    student.write_node('print("Exception in thread 1\\nKeyError: new", flush=True)')
+    student.cli("restart", "all")
+    student.cli("send", "--node", "0", "second")
+    student.cli("kill", "1")
+    running = student.cli("verify").stdout
+    student.cli("down")
+    assert re.findall(r"KeyError: (\w+)", running + student.cli("verify").stdout) == ["new", "new"]
+
+
 def test_wait_names_a_node_that_has_crashed(student):
     student.write_node('print("KeyError: 7", flush=True); os._exit(3)')
     student.up("--clients", "1", "--no-wait")

@@ -13,6 +13,7 @@ from votesync_cli.advice import add_project_flags, format_command
 from votesync_cli.cluster.deploy.failures import (
     QUOTED_LINES,
     Failure,
+    excerpt_from_offset,
     excerpt_last_start,
     find_failures,
     format_quote,
@@ -82,8 +83,10 @@ def read_output(engine: Engine, project: ComposeProject, service: ServiceState) 
         lines = [add_project_flags(line) for line in last_lines(engine, project, name, QUOTED_LINES)]
     else:
         try:
-            logged = engine.logs(project, [name], follow=False, since=None)
-            lines = excerpt_last_start(logged, service)
+            if service.log_offset:
+                lines = excerpt_from_offset(read_log_lines(engine, project, name), service.log_offset)
+            else:
+                lines = excerpt_last_start(engine.logs(project, [name], follow=False, since=None), service)
         except VotesyncError:
             return ()
     return [line for line in lines if votelog.decode(line) is None] or lines  # events would bury the reason

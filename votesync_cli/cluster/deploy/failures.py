@@ -63,13 +63,32 @@ def excerpt_last_start(logged: Iterable[LogLine], service: ServiceState) -> Sequ
     return excerpt
 
 
-def find_failures(services: Iterable[ServiceState], read_output: Callable[[ServiceState], Sequence[str]]) -> list[Failure]:
-    """Return the failures among these services, the earliest first."""
+def excerpt_from_offset(lines: Iterable[bytes], offset: int) -> Sequence[str]:
+    """Return an excerpt of the lines after `offset` bytes. A log that is shorter has lost its beginning, and counts whole."""
+    size = 0
+
+    def is_earlier(line: bytes) -> bool:
+        nonlocal size
+        start = size
+        size += len(line) + 1
+        return start < offset
+
+    excerpts = {
+        key: excerpt_output(line.decode(errors="replace") for line in group)
+        for key, group in groupby((line.removesuffix(b"\n") for line in lines), is_earlier)
+    }
+    return excerpts.get(size < offset, ())
+
+
+def find_failures(
+    services: Iterable[ServiceState], read_output: Callable[[ServiceState], Sequence[str]], *, with_harmless: bool = False
+) -> list[Failure]:
+    """Return the failures among these services, the earliest first. `with_harmless` counts every uncaught error."""
     failures = []
     for service in services:
         lines = read_output(service)
         error = find_error(lines, has_exited=has_crashed(service))
-        if error is not None and not (has_crashed(service) or error.is_unusual):
+        if error is not None and not (has_crashed(service) or error.is_unusual or (with_harmless and error.is_uncaught)):
             error = None
         if error is not None or (has_ended(service) and not has_finished(service)):
             failures.append(Failure(service, error, lines[-QUOTED_LINES:]))

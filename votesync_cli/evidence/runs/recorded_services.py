@@ -7,14 +7,15 @@ from dataclasses import replace
 from pathlib import Path
 
 from node_runtime.protocol import votelog
-from votesync_cli.cluster.deploy.failures import has_crashed
+from votesync_cli.cluster.deploy.failures import excerpt_from_offset, has_crashed
 from votesync_cli.cluster.engines.base import EXITED_STATES, ServiceState
-from votesync_cli.cluster.engines.log_files import read_last_lines, read_logs
+from votesync_cli.cluster.engines.log_files import read_last_lines
 from votesync_cli.cluster.project.services import NodeKind
 from votesync_cli.cluster.project.spec import node_service_name, parse_node_service_name
 from votesync_cli.evidence.runs import store
+from votesync_cli.evidence.runs.logs import read_file_lines
 from votesync_cli.jsonlines import pick_attributes
-from votesync_cli.printed_errors import LAST_LINES, excerpt_output
+from votesync_cli.printed_errors import LAST_LINES
 
 
 def add_services(run: store.Run, services: Iterable[ServiceState]) -> store.Run:
@@ -51,5 +52,5 @@ def read_recorded_output(run: store.Run, node_kind: NodeKind, service: ServiceSt
     if node_kind.keeps_journals:
         lines = read_last_lines(path, LAST_LINES) if has_crashed(service) else ()
     else:
-        lines = excerpt_output(each.line for each in read_logs({service.service: path}, None, None))
+        lines = excerpt_from_offset(read_file_lines(path), service.log_offset) if path.is_file() else ()
     return [line for line in lines if votelog.decode(line) is None]

@@ -153,10 +153,12 @@ def describe_failures(failures: Sequence[Failure]) -> Iterator[Statement]:
 
 
 def describe_waiting_nodes(services: Sequence[ServiceState], read_output: OutputReader) -> Iterator[Statement]:
-    """Yield why the user's nodes may not answer although none has failed, with the last line of each."""
+    """Yield why the user's nodes may not answer although none has ended: a pause, an error, or else a deadlock."""
     nodes = sorted((each for each in services if each.role == "node"), key=attrgetter("id"))
     if reasons := list(filter(None, map(not_working_reason, nodes))):
         yield from map(Statement, reasons)
+    elif failures := find_failures(nodes, read_output, with_harmless=True):  # no fault explains a lost connection
+        yield from describe_failures(failures)
     elif nodes:
         quote = [(node.service, escape_for_terminal(line)) for node in nodes for line in read_output(node)[-1:]]
         yield Statement("No node has exited, so they may be waiting for each other (a deadlock).", quote)

@@ -124,7 +124,11 @@ def test_verify_says_whether_the_clients_run_or_have_failed(lab):
     end(lab, "client0", 100, code=0)
     assert "The run is not over: 1 client is still running." in lab.run("verify")
     end(lab, "client1", 100, TRACEBACK)
-    assert lab.run("verify").endswith("; 1 client has failed.")
+    piped = votesync(lab.project.directory, "verify", quotes_errors=True)
+    assert "client1 printed NameError" in piped.stdout
+    assert piped.stdout.endswith("(6 blocks in 3 rounds).\n")
+    assert ("Traceback" in piped.stdout, "Traceback" in piped.stderr) == (False, True)
+    assert '"failed_clients":1' in lab.run("verify", "--json").replace(" ", "")
     assert "client0" not in lab.run("verify")
 
 
@@ -140,6 +144,15 @@ def test_a_deadlock_is_named_once_and_again_after_progress(lab):
     assert take_news(now + 21) == ""
     change(lab, "node0", state="paused")
     assert "node0 does not run: it is paused" in take_news(now + 26)
+
+
+@pytest.mark.parametrize("error", ["_queue.Empty", "struct.error: too short", "ConnectionRefusedError: [Errno 111]"])
+def test_a_dead_thread_is_no_deadlock(lab, error):
+    lab.write(ROUNDS[:2], answered=2)
+    lab.printed["node1"] = ["Exception in thread Thread-1:", *TRACEBACK[:-1], error]
+    said = start_watch(lab)(time.time() + 6)
+    assert f"Node 1 printed {error}\n  node1 | Traceback" in said
+    assert "deadlock" not in said
 
 
 def test_without_histories_a_file_that_does_not_grow_is_named(lab):

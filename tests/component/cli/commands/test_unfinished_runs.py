@@ -61,7 +61,7 @@ class Nodes(MemoryEngine):
         self.services.clear()
 
     def run(self, *words, code=0):
-        done = votesync(self.project.directory, *words, code=code)
+        done = votesync(self.project.directory, *words, code=code, quotes_errors=True)
         return " ".join((done.stdout + done.stderr).split())
 
 

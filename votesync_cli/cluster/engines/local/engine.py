@@ -173,7 +173,12 @@ class LocalEngine(Engine):
                 save_state(directory, lifecycle.state)
                 if data_dir := record.environment.get("DATA_DIR"):  # a node that was killed has left its socket
                     shutil.rmtree(admin_client.socket_directory(data_dir), ignore_errors=True)
-            for path in (directory / f"{name}.log", directory / f"{name}.times", *directory.glob(f"{name}.*.exit")):
+            for path in (
+                directory / f"{name}.log",
+                directory / f"{name}.times",
+                directory / f"{name}.offset",
+                *directory.glob(f"{name}.*.exit"),
+            ):
                 path.unlink(missing_ok=True)
 
     def teardown(self, project: ComposeProject) -> Sequence[str]:
@@ -387,6 +392,7 @@ def _observe_service(project: ComposeProject, lifecycle: Lifecycle, name: str) -
         is_misplaced=_is_misplaced(project, record),
         cluster_id=record.environment.get("CLUSTER_ID"),
         started_at=record.started_at,
+        log_offset=lifecycle.read_log_offset(name),
         ended_at=lifecycle.find_exit_time(record) if current.state == "exited" else None,
     )
 

@@ -44,6 +44,7 @@ from votesync_cli.cluster.engines.local.state import LocalState, ServiceRecord, 
 from votesync_cli.cluster.engines.local.strays import list_session
 from votesync_cli.cluster.engines.polling import poll_for, wait_until
 from votesync_cli.cluster.project.node_kinds import is_runtime_command, names_runtime
+from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 
 _GRACE = 5.0  # seconds between SIGTERM and SIGKILL, by default
@@ -120,7 +121,7 @@ class Lifecycle:
             supervisor = next((process for process in processes if not process.is_main), None)
         if main is not None:
             return ProcessState("paused" if main.is_stopped else "running", main, supervisor)
-        code = _read_exit_code(self._exit_file(record)) if record is not None else None
+        code = _read_number(self._exit_file(record)) if record is not None else None
         never_ran = record is not None and record.own is None and supervisor is None and code is None
         return ProcessState("created" if never_ran else "exited", None, supervisor, code)
 
@@ -140,6 +141,10 @@ class Lifecycle:
             return self._exit_file(record).stat().st_mtime
         except FileNotFoundError:
             return None
+
+    def read_log_offset(self, name: str) -> int:
+        """Return the size that the log of a user's program had when that was last restarted."""
+        return _read_number(self._log_directory / f"{name}.offset") or 0
 
     def require_state(self, name: str, state: str) -> None:
         """Check that a service is in this state: running or paused.
@@ -174,6 +179,9 @@ class Lifecycle:
         _wait_until(lambda: self.inspect(record.service).supervisor is None, _KILL_TIMEOUT)
         self._kill_children(record.service)  # of a script that has exited by itself
         self._exit_file(record).unlink(missing_ok=True)
+        log = self._log_directory / f"{record.service}.log"
+        if not is_runtime_command(record.command):
+            write_file(log.with_suffix(".offset"), f"{log.stat().st_size if log.exists() else 0}\n")
         self.start(
             dataclasses.replace(record, spawn=os.urandom(8).hex(), started_at=time.time(), own=None, supervisor=None), pass_fds
         )
@@ -312,8 +320,8 @@ def _process_with_marker(pid: int | None, marker: str) -> MarkedProcess | None:
     return process if process is not None and process.marker == marker else None
 
 
-def _read_exit_code(file: Path) -> int | None:
-    """Return the exit code that the supervisor wrote, or None if it has not done so yet."""
+def _read_number(file: Path) -> int | None:
+    """Return the number in a file, such as an exit code, or None if it has not been written yet."""
     try:
         text = file.read_text("ascii")
     except FileNotFoundError:
