@@ -13,6 +13,7 @@ from votesync_cli.advice import add_project_flags, format_command
 from votesync_cli.cluster.deploy.failures import (
     QUOTED_LINES,
     Failure,
+    describe_doubt,
     excerpt_from_offset,
     excerpt_last_start,
     find_failures,
@@ -168,7 +169,7 @@ def _describe_failures(failures: Sequence[Failure]) -> str:
             parts.append(f"{service.service} printed an error, and kept running:{quote}")
         if group[1:]:
             parts.append(f"So did {name_services(group[1:])}.")
-    return "\n".join(parts)
+    return "\n".join(filter(None, [*parts, describe_doubt(failures)]))
 
 
 def save_output(engine: Engine, project: ComposeProject, names: Collection[str]) -> None:

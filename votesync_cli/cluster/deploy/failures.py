@@ -117,6 +117,18 @@ def may_lack_cause(failures: Sequence[Failure], now: float) -> bool:
     return first.role == "client" and has_crashed(first) and abs(now - (first.ended_at or inf)) < EXIT_SECONDS
 
 
+def describe_doubt(failures: Sequence[Failure]) -> str:
+    """Return a sentence if a node is named first, although a client with an error of its own may have failed before it."""
+    if not failures or failures[0].service.role != "node" or failures[0].error is None:
+        return ""
+    node = failures[0].service
+    for client, error, _ in failures:
+        is_close = (client.ended_at or 0) < (node.ended_at or inf) + EXIT_SECONDS
+        if client.role == "client" and error is not None and not error.is_harmless and is_close:
+            return f"It is not known whether {node.service} or {client.service} failed first, so read both errors."
+    return ""
+
+
 def group_failures(failures: Iterable[Failure]) -> list[list[Failure]]:
     """Put together the services that have failed in the same way, as copies of one program do. The order is kept."""
     groups: dict[object, list[Failure]] = {}

@@ -16,6 +16,7 @@ from typing import NamedTuple, Protocol
 from votesync_cli.cluster.deploy.failures import (
     SIGNAL_EXIT_CODES,
     Failure,
+    describe_doubt,
     find_failures,
     format_quote,
     group_failures,
@@ -150,6 +151,8 @@ def describe_failures(failures: Sequence[Failure]) -> Iterator[Statement]:
         quote = quote_group(group, is_first=index == 0) if error or has_crashed(service) else []
         yield from map(Statement, sentences[:-1])
         yield Statement(sentences[-1], [(name, escape_for_terminal(line)) for name, line in quote])
+    if doubt := describe_doubt(failures):
+        yield Statement(doubt)
 
 
 def describe_waiting_nodes(services: Sequence[ServiceState], read_output: OutputReader) -> Iterator[Statement]:
@@ -161,4 +164,4 @@ def describe_waiting_nodes(services: Sequence[ServiceState], read_output: Output
         yield from describe_failures(failures)
     elif nodes:
         quote = [(node.service, escape_for_terminal(line)) for node in nodes for line in read_output(node)[-1:]]
-        yield Statement("No node has exited, so they may be waiting for each other (a deadlock).", quote)
+        yield Statement("No node has exited, so they are either slow or waiting for each other (a deadlock).", quote)

@@ -25,6 +25,7 @@ from votesync_cli.evidence.votelog.text import format_duration
 
 # Without a history that shows a waiting message, a client may only be making a pause. So that takes longer to be mentioned.
 IDLE_SECONDS = 3 * STALL_SECONDS
+_MAX_PATIENCE = 60.0  # seconds
 
 
 class RunWatch:
@@ -36,13 +37,19 @@ class RunWatch:
         self._failures: Sequence[Failure] = ()  # those that were reported
         self._is_stalled = False
         self._read_at = -math.inf
+        self._quiet_seconds = 0.0
+        self._patience = STALL_SECONDS
         self.is_awaiting_cause = False  # a client's failure is put off, because its node may be about to exit
 
     def take_news(self, observed: Sequence[ServiceState], now: float, *, is_last: bool = False) -> list[Statement]:
         """Return what has changed since the last call. `now` is in Unix seconds. With `is_last`, nothing is put off."""
         names = {service.name for service in self._project.services}
         services = [each for each in observed if each.service in names]
-        is_quiet = self._measure_quiet_seconds(services, now) >= STALL_SECONDS
+        quiet_seconds = self._measure_quiet_seconds(services, now)
+        is_quiet = quiet_seconds >= self._patience
+        if self._is_stalled and not is_quiet:  # the nodes were only slow, so a pause like that one is no news
+            self._patience = min(2 * self._quiet_seconds, _MAX_PATIENCE)
+        self._quiet_seconds = quiet_seconds
         is_due = is_quiet and not self._is_stalled and now >= self._read_at + STALL_SECONDS and self._may_send(services)
         self._is_stalled &= is_quiet
         self.is_awaiting_cause = False

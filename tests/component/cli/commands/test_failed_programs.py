@@ -66,6 +66,7 @@ def test_the_first_failure_comes_first_also_after_down(lab, ends, order):
     for said in (*texts, lab.run("verify"), lab.run("verify", "--run", "latest"), lab.run("tail", "--event", "round")):
         places = {name: said.index(f"{name} | KeyError: {name}") for name in ends}
         assert sorted(places, key=places.get) == order
+        assert ("not known whether node1 or client0 failed first" in said) == (order[0] == "node1")
 
 
 @pytest.mark.parametrize("words", [(), ("--json",), ("--event", "round")])
@@ -143,7 +144,8 @@ def test_a_deadlock_is_named_once_and_again_after_progress(lab):
     os.utime(lab.project.output, (now + 20, now + 20))
     assert take_news(now + 21) == ""
     change(lab, "node0", state="paused")
-    assert "node0 does not run: it is paused" in take_news(now + 26)
+    assert take_news(now + 40) == "", "the nodes have been that slow before"
+    assert "node0 does not run: it is paused" in take_news(now + 61)
 
 
 @pytest.mark.parametrize("error", ["_queue.Empty", "struct.error: too short", "ConnectionRefusedError: [Errno 111]"])
