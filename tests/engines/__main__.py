@@ -6,7 +6,6 @@ import subprocess
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 from pathlib import Path
 
 from tests.run_all import add_note
@@ -17,8 +16,8 @@ TOUR = ["tests/engines/tour.py", "tests/engines/hand_written.py"]
 SUITE = "tests/e2e/docker", "-m", "", "--numprocesses", "2", "--dist", "loadgroup", "-vv"  # a line for each test
 # The arguments of pytest, and the seconds after which the machine is switched off. test_podman.py starts its own engine.
 TESTS = {
-    "tour": (TOUR, 1500),
-    "whole-tour": ([*TOUR, "-m", ""], 3000),
+    "tour": ([], 1500),
+    "whole-tour": (["-m", ""], 3000),
     "suite": ([*SUITE, "--ignore", "tests/e2e/docker/test_podman.py"], 7200),
 }
 FETCH_SECONDS = 400
@@ -52,14 +51,29 @@ def fetch_engines(engines):
     return [engine for engine in engines if not problems[engine]]
 
 
-def run_tests(kind, engine, *, is_alone):
+def list_machines(kind, engines):
+    """Return the engine and the test files of each machine. Docker's tour is the longest, so it gets one for each file."""
+    machines = []
+    for engine in engines:
+        if kind == "suite":
+            machines.append((engine, []))
+        elif engine == "docker":
+            machines += [(engine, [file]) for file in TOUR]
+        else:
+            machines.append((engine, TOUR))
+    return machines
+
+
+def run_tests(kind, engine, files, *, is_alone):
     """Run the tests on a new machine with this engine, print their output, and return whether they passed."""
     arguments, seconds = TESTS[kind]
     began = time.monotonic()
     pytest = "python", "-m", "pytest", "-p", "no:cacheprovider"  # the user cannot write to the checkout
     if kind != "suite":  # a tour is one process, so the checkout's bytecode serves it better than an empty cache of its own
         pytest = "env", "--unset", "PYTHONPYCACHEPREFIX", *pytest, "--durations", "5"
-    has_passed, output = run_script(seconds, "tests/engines/machine.sh", engine, *pytest, *arguments, capture=not is_alone)
+    has_passed, output = run_script(
+        seconds, "tests/engines/machine.sh", engine, *pytest, *files, *arguments, capture=not is_alone
+    )
     print(f"-- {engine}, {time.monotonic() - began:.0f} seconds\n{output}", flush=True)
     if not has_passed:
         add_note(f"FAILED on {engine}; to run only this engine, add ON={engine}")
@@ -77,10 +91,10 @@ def main():
     if sys.platform != "linux" or os.geteuid() != 0:
         add_note(f"SKIPPED {', '.join(engines)}: only root on Linux can start these engines")
         return int(os.environ.get("VOTESYNC_REQUIRE_DOCKER") == "1")
-    run = partial(run_tests, options.kind, is_alone=len(engines) == 1)
-    with ThreadPoolExecutor(len(engines)) as pool:
-        results = list(pool.map(run, fetch_engines(engines)))
-    return int(not all(results))
+    machines = list_machines(options.kind, fetch_engines(engines))
+    with ThreadPoolExecutor(len(machines) or 1) as pool:
+        runs = [pool.submit(run_tests, options.kind, *machine, is_alone=len(machines) == 1) for machine in machines]
+    return int(not all(run.result() for run in runs))
 
 
 if __name__ == "__main__":
