@@ -73,5 +73,16 @@ def test_a_failure_leaves_no_backup_and_no_paused_node(lab, trouble):
 def test_cron_resumes_the_nodes_if_the_script_is_killed_and_the_next_night_succeeds(lab):
     (table,) = read_blocks("backup.md", "crontab").values()
     command = table.partition("* * * ")[2].replace("/srv/lab", ".")
-    assert back_up(lab, command, on_pause="kill -KILL $PPID")[1:] == (["ps", "pause", "unpause"], [])
+    assert back_up(lab, command, on_pause="kill -KILL $PPID") == (1, ["ps", "pause", "unpause"], [])
     assert len(back_up(lab, command)[2]) == 1
+
+
+@pytest.mark.parametrize("heading", ["Try a backup", "Restore a backup"])
+def test_without_a_backup_of_this_project_nothing_is_touched(lab, heading):
+    lab = lab.rename(lab.with_name("lab"))
+    (lab.parent / "backup-lab-test-20270131-030000").mkdir()
+    (lab.parent / "calls").touch()
+    (lab / "pasted").write_text(read_blocks("backup.md")[heading].replace("/srv/lab", "."))
+    before = set(lab.parent.rglob("*"))
+    assert back_up(lab, "bash pasted")[1] == []
+    assert set(lab.parent.rglob("*")) == before
