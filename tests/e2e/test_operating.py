@@ -13,6 +13,7 @@ import pytest
 import yaml
 
 import votesync
+from tests.e2e.docker.docker_cluster import docker, project_tags
 from tests.e2e.workspace import Workspace
 from tests.support.cli import ROOT, install_script
 from tests.support.guides import read_blocks
@@ -151,3 +152,16 @@ def test_the_unit_for_a_reboot_starts_nodes_that_were_added_later(operator):
         operator.run(re.search("ExecStart=(.*)", unit)[1])
         until(lambda: [row.get("healthy") for row in operator.rows("status")] == [True] * 3, "all nodes are back")
         assert operator.follow("With TLS") == "healthy\n"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("operator", ["docker"], indirect=True)
+def test_a_trial_leaves_the_original_its_tags_and_replace_restores_a_missing_one(operator):
+    (operator.directory / ".env").write_text(f"COMPOSE_PROJECT_NAME={operator.name}\n")
+    operator.run("votesync up --engine docker --nodes 3 --clients 0; votesync send hello")
+    tags = set(project_tags(operator.name))
+    operator.follow("Copy a running cluster")
+    operator.follow("Try a backup")
+    assert set(project_tags(operator.name)) == tags
+    docker("rmi", operator.project.nodes[1].image)
+    operator.cli("replace", "1")

@@ -68,6 +68,7 @@ def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutO
             engine.create(project, service)
 
         with selection.project_lock(project):
+            engine.restore_image(project, service)
             begun = recorder.prepare_run_start(
                 engine, project, [Operation("recreate", service.name, "node")], is_new_cluster=False
             )

@@ -185,6 +185,10 @@ class Engine(Protocol):
         """
         return {}
 
+    def restore_image(self, project: ComposeProject, service: Service) -> None:
+        """Prepare the images if that of this service is missing. An existing one stays, even if it is outdated."""
+        return
+
     def remove_replaced_images(self, project: ComposeProject) -> None:
         """Remove the images that a newer build for this project has replaced, unless a container uses them."""
         return

@@ -186,6 +186,10 @@ class DockerEngine(Engine):
                 self._compose_hashes = None  # the compose file or an image may have changed
         return self._prepared_images[1]
 
+    def restore_image(self, project: ComposeProject, service: Service) -> None:
+        if find_image(self._api, service.image) is None:
+            self.prepare_images(project)
+
     def create(self, project: ComposeProject, service: Service) -> None:
         """Create and start a service; if it cannot be started, its container is removed again.
 

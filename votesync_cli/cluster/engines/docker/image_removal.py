@@ -13,15 +13,28 @@ from votesync_cli.cluster.project.services import IMAGE_REPOSITORY, ComposeProje
 
 
 def remove_project_tags(api: APIClient, project: ComposeProject) -> None:
-    """Remove the generated tags of a project that are only other names for a shared image, also those of former services."""
+    """Remove the generated tags of a project that are only other names for a shared image, also those of former services.
+
+    A tag stays while a container has it, because a copy of a project has the same tags as its original.
+    """
     with translate_sdk_errors("list the images"):
         images = api.images(name=IMAGE_REPOSITORY)
+    own_tags = []
     for image in images:
-        tags = [tag.removeprefix("localhost/").removeprefix("docker.io/library/") for tag in image.get("RepoTags") or ()]
-        for tag in tags:
-            if is_generated_name(project, tag) and find_shared_name(tag) in tags:
-                with translate_sdk_errors(f"remove the tag {tag}", ignore=[404, 409]):
-                    api.remove_image(tag, noprune=True)
+        tags = [_shorten_name(tag) for tag in image.get("RepoTags") or ()]
+        own_tags += [tag for tag in tags if is_generated_name(project, tag) and find_shared_name(tag) in tags]
+    if not own_tags:
+        return
+    with translate_sdk_errors("list the containers"):
+        used = {_shorten_name(container["Image"]) for container in api.containers(all=True)}
+    for tag in own_tags:
+        if tag not in used:
+            with translate_sdk_errors(f"remove the tag {tag}", ignore=[404, 409]):
+                api.remove_image(tag, noprune=True)
+
+
+def _shorten_name(name: str) -> str:
+    return name.removeprefix("localhost/").removeprefix("docker.io/library/")
 
 
 def remove_replaced_images(api: APIClient, project: ComposeProject) -> None:
