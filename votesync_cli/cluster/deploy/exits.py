@@ -93,10 +93,13 @@ def read_output(engine: Engine, project: ComposeProject, service: ServiceState) 
     return [line for line in lines if votelog.decode(line) is None] or lines  # events would bury the reason
 
 
-def read_failures(engine: Engine, project: ComposeProject, observed: Sequence[ServiceState]) -> list[Failure]:
+def read_failures(
+    engine: Engine, project: ComposeProject, observed: Sequence[ServiceState], *, is_hanging: bool = False
+) -> list[Failure]:
     """Return the failures of those services that the compose file names, the earliest first."""
     names = {service.name for service in project.services}
-    return find_failures((each for each in observed if each.service in names), partial(read_output, engine, project))
+    services = [each for each in observed if each.service in names]
+    return find_failures(services, partial(read_output, engine, project), is_hanging=is_hanging)
 
 
 def await_cause(engine: Engine, project: ComposeProject, observed: Sequence[ServiceState]) -> list[Failure]:
@@ -129,7 +132,9 @@ def check_services(
 def explain_timeout(engine: Engine, project: ComposeProject, error: TimedOut) -> TimedOut:
     """Return the error of a wait for the nodes, with the errors that they have printed without ending for good."""
     try:
-        failures = read_failures(engine, project, [each for each in engine.observe(project) if each.role != "client"])
+        failures = read_failures(
+            engine, project, [each for each in engine.observe(project) if each.role != "client"], is_hanging=True
+        )
     except VotesyncError:  # the first error matters more
         return error
     return TimedOut(f"{error.message}\n{_describe_failures(failures)}", error.hint) if failures else error
@@ -166,7 +171,8 @@ def _describe_failures(failures: Sequence[Failure]) -> str:
             code = "" if service.exit_code is None else f" with exit code {service.exit_code}"
             parts.append(f"{service.service} exited{code}. Its last lines:{quote}")
         else:
-            parts.append(f"{service.service} printed an error, and kept running:{quote}")
+            outcome = "was restarted" if service.restarts else "kept running"
+            parts.append(f"{service.service} printed an error, and {outcome}:{quote}")
         if group[1:]:
             parts.append(f"So did {name_services(group[1:])}.")
     return "\n".join(filter(None, [*parts, describe_doubt(failures)]))

@@ -8,7 +8,7 @@ from math import inf
 from typing import NamedTuple
 
 from votesync_cli.cluster.engines.base import EXITED_STATES, LogLine, ServiceState
-from votesync_cli.printed_errors import PrintedError, excerpt_output, find_error
+from votesync_cli.printed_errors import TRACEBACK, PrintedError, excerpt_output, find_error
 
 SIGNAL_EXIT_CODES = {130: "interrupted", 137: "killed", 143: "stopped"}  # these say nothing about the program itself
 # A node closes its connections first, then prints its error, and then exits. So its clients may end that much before it does.
@@ -58,7 +58,8 @@ def has_crashed(service: ServiceState) -> bool:
 def excerpt_last_start(logged: Iterable[LogLine], service: ServiceState) -> Sequence[str]:
     """Return an excerpt of what follows the last line that is known to be from an earlier start of the service."""
     excerpt: Sequence[str] = ()
-    for is_earlier, lines in groupby(logged, lambda line: 0 < line.ts < (service.started_at or 0)):
+    since = None if service.restarts else service.started_at  # a `restart` policy runs the same program again
+    for is_earlier, lines in groupby(logged, lambda line: 0 < line.ts < (since or 0)):
         excerpt = () if is_earlier else excerpt_output(line.line for line in lines)
     return excerpt
 
@@ -81,18 +82,27 @@ def excerpt_from_offset(lines: Iterable[bytes], offset: int) -> Sequence[str]:
 
 
 def find_failures(
-    services: Iterable[ServiceState], read_output: Callable[[ServiceState], Sequence[str]], *, with_harmless: bool = False
+    services: Iterable[ServiceState], read_output: Callable[[ServiceState], Sequence[str]], *, is_hanging: bool = False
 ) -> list[Failure]:
-    """Return the failures among these services, the earliest first. `with_harmless` counts every uncaught error."""
+    """Return the failures among these services, the earliest first. If the run `is_hanging`, every traceback counts."""
     failures = []
     for service in services:
         lines = read_output(service)
-        error = find_error(lines, has_exited=has_crashed(service))
-        if error is not None and not (has_crashed(service) or error.is_unusual or (with_harmless and error.is_uncaught)):
-            error = None
+        error = _choose_error(service, lines, is_hanging=is_hanging)
         if error is not None or (has_ended(service) and not has_finished(service)):
             failures.append(Failure(service, error, lines[-QUOTED_LINES:]))
     return _sort_failures(failures)
+
+
+def _choose_error(service: ServiceState, lines: Sequence[str], *, is_hanging: bool) -> PrintedError | None:
+    if has_crashed(service) or service.restarts:
+        return find_error(lines, has_exited=True)
+    error = find_error(lines, has_exited=False)
+    if error is not None and (error.is_unusual or (is_hanging and error.is_uncaught)):
+        return error
+    # If other threads outlive the main one, its traceback looks like that of an error which was handled.
+    error = find_error(lines, has_exited=True) if is_hanging else None
+    return error if error is not None and TRACEBACK in error.lines else None
 
 
 def _sort_failures(failures: Sequence[Failure]) -> list[Failure]:
@@ -135,7 +145,7 @@ def group_failures(failures: Iterable[Failure]) -> list[list[Failure]]:
     for failure in failures:
         service = failure.service
         message = failure.error.message if failure.error else ""
-        key = service.role, has_ended(service), service.exit_code, service.oom_killed, message
+        key = service.role, has_ended(service), service.exit_code, service.oom_killed, bool(service.restarts), message
         groups.setdefault(key, []).append(failure)
     return list(groups.values())
 
@@ -157,5 +167,5 @@ def format_quote(quoted: Iterable[tuple[str, str]]) -> str:
 
 def name_services(group: Sequence[Failure]) -> str:
     """Return the names of a group's services, for a sentence."""
-    *others, last = (failure.service.service for failure in group)
+    *others, last = (failure.service.service for failure in sorted(group, key=lambda failure: failure.service.id))
     return f"{', '.join(others)} and {last}" if others else last

@@ -66,7 +66,8 @@ class ServiceState:
     `has_other_files` is True if these are known to be other files, not the project's under an old path.
     `cluster_id` is the identity that a node was started with. `started_at` is when it was last started, and `ended_at` when it
     exited after that, both in Unix seconds, if the engine knows them. An engine whose lines may have no times gives in
-    `log_offset` how many bytes of the log are from earlier starts.
+    `log_offset` how many bytes of the log are from earlier starts. `restarts` is how often its `restart` policy has started
+    it since a command did.
     """
 
     service: str
@@ -91,6 +92,7 @@ class ServiceState:
     started_at: float | None = None
     ended_at: float | None = None
     log_offset: int = 0
+    restarts: int = 0
 
     @property
     def may_use_other_files(self) -> bool:

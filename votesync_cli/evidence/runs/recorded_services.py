@@ -20,7 +20,7 @@ from votesync_cli.printed_errors import LAST_LINES
 
 def add_services(run: store.Run, services: Iterable[ServiceState]) -> store.Run:
     """Return the run with the states of its nodes, and of the other services that have ended."""
-    kept = [each for each in services if each.role == "node" or each.state in EXITED_STATES]
+    kept = [each for each in services if each.role == "node" or each.restarts or each.state in EXITED_STATES]
     exit_codes = {each.id: each.exit_code for each in kept if each.role == "node" and each.state in EXITED_STATES}
     return replace(run, exit_codes=exit_codes, services=tuple(pick_attributes(each, *store.SERVICE_FIELDS) for each in kept))
 

@@ -79,9 +79,8 @@ def describe_run(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessa
     are_ours = run_evidence.node_kind.keeps_journals
     read_output = cache(run_evidence.read_output)
     yield from describe_unanswered(unanswered)
-    failures = []
-    if unanswered or any(has_ended(each) and not has_finished(each) for each in services):
-        failures = find_failures(services, read_output)
+    has_trouble = unanswered or any(each.restarts or (has_ended(each) and not has_finished(each)) for each in services)
+    failures = find_failures(services if has_trouble else filter(has_finished, services), read_output)
     # To stop the clients is the usual way to end a load on votesync's nodes.
     failures = [each for each in failures if not are_ours or each.service.role != "client" or has_crashed(each.service)]
     yield from describe_failures(failures)
@@ -101,7 +100,7 @@ def describe_stall(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMes
 
 def measure_quiet_seconds(file: Path, services: Iterable[ServiceState], now: float) -> float:
     """Return for how long the file has not been written, and no service has been started."""
-    changes = [each.started_at for each in services if each.started_at]
+    changes = [each.started_at for each in services if each.started_at and not each.restarts]
     with contextlib.suppress(FileNotFoundError, PermissionError):  # it appears late, and a container may keep it private
         changes.append(file.stat().st_mtime)
     return now - max(changes, default=now)
@@ -133,19 +132,24 @@ def _describe_messages(messages: Sequence[UnansweredMessage]) -> str:
     return f"{text}."
 
 
-def describe_failures(failures: Sequence[Failure]) -> Iterator[Statement]:
-    """Yield how these services have ended and what they printed, in their order."""
+def describe_failures(failures: Sequence[Failure], *, is_news: bool = False) -> Iterator[Statement]:
+    """Yield how these services have ended and what they printed, in their order. As news, a stop gets no exit code."""
     for index, group in enumerate(group_failures(failures)):
         service, error, _ = group[0]
         subject = name_services(group)
         if service.role == "node":
             subject = format_nodes(sorted(failure.service.id for failure in group)).capitalize()
         has, was = ("have", "were") if group[1:] else ("has", "was")
+        if is_news and error is None and SIGNAL_EXIT_CODES.get(service.exit_code or 0) == "stopped":
+            yield Statement(f"{name_services(group)} {was} stopped.")
+            continue
         code = "" if service.exit_code is None else f" with exit code {service.exit_code}"
         sentences = [f"{subject} {has} ended{code}."] if has_ended(service) else []
         if cause := SIGNAL_EXIT_CODES.get(service.exit_code or 0):
             reason = " for lack of memory" if service.oom_killed else ""
             sentences.append(f"That means that {name_services(group)} {was} {cause}{reason}.")
+        if service.restarts:
+            sentences.append(f"{subject} {was} started again by the `restart` policy.")
         if error is not None:
             sentences.append(f"{subject} printed {escape_for_terminal(error.message)}")
         quote = quote_group(group, is_first=index == 0) if error or has_crashed(service) else []
@@ -160,8 +164,10 @@ def describe_waiting_nodes(services: Sequence[ServiceState], read_output: Output
     nodes = sorted((each for each in services if each.role == "node"), key=attrgetter("id"))
     if reasons := list(filter(None, map(not_working_reason, nodes))):
         yield from map(Statement, reasons)
-    elif failures := find_failures(nodes, read_output, with_harmless=True):  # no fault explains a lost connection
-        yield from describe_failures(failures)
-    elif nodes:
+        return
+    failures = find_failures(services, read_output, is_hanging=True)
+    yield from describe_failures(failures)
+    if nodes and not any(each.error and each.error.is_uncaught for each in failures):  # other errors may have been handled
         quote = [(node.service, escape_for_terminal(line)) for node in nodes for line in read_output(node)[-1:]]
-        yield Statement("No node has exited, so they are either slow or waiting for each other (a deadlock).", quote)
+        premise = "If that error was handled, the nodes" if failures else "No node has exited, so they"
+        yield Statement(f"{premise} are either slow or waiting for each other (a deadlock).", quote)

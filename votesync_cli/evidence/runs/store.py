@@ -61,6 +61,7 @@ SERVICE_FIELDS: dict[str, Callable[[Any], object]] = {
     "oom_killed": bool,
     "started_at": float,
     "ended_at": float,
+    "restarts": lambda count: int(count or 0),
     "log_offset": lambda size: int(size or 0),
 }
 _PARSERS: dict[str, Callable[[Any], object]] = {  # for `run.json`; importing msgspec would slow down `up` and `kill`

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 
 from votesync_cli.cluster.deploy.exits import await_cause, read_failures, read_output
@@ -27,6 +27,8 @@ from votesync_cli.evidence.votelog.text import format_duration
 IDLE_SECONDS = 3 * STALL_SECONDS
 _MAX_PATIENCE = 60.0  # seconds
 
+_Identity = tuple[str, float | None, bool]
+
 
 class RunWatch:
     """How the run of a project stands. Logs and histories are read only if a service ends, or while the file does not grow."""
@@ -35,6 +37,7 @@ class RunWatch:
         self._engine = engine
         self._project = project
         self._failures: Sequence[Failure] = ()  # those that were reported
+        self._ended: set[_Identity] = set()  # those whose output was read
         self._is_stalled = False
         self._read_at = -math.inf
         self._quiet_seconds = 0.0
@@ -53,16 +56,18 @@ class RunWatch:
         is_due = is_quiet and not self._is_stalled and now >= self._read_at + STALL_SECONDS and self._may_send(services)
         self._is_stalled &= is_quiet
         self.is_awaiting_cause = False
-        ended = {_identify(each) for each in services if has_ended(each) and not has_finished(each)}
-        known = {_identify(failure.service) for failure in self._failures}
-        if not is_due and ended == {_identify(each.service) for each in self._failures if has_ended(each.service)}:
+        ended = {_identify(each): each for each in services if has_ended(each) or each.restarts}
+        if not is_due and not self._has_changed(ended):
+            self._ended = set(ended)
             return []
+        known = {_identify(failure.service) for failure in self._failures}
         failures = (await_cause if is_last else read_failures)(self._engine, self._project, services)
         self.is_awaiting_cause = not is_last and may_lack_cause(failures, now)
         if self.is_awaiting_cause:
             return []
         self._failures = failures
-        news = list(describe_failures([each for each in failures if _identify(each.service) not in known]))
+        self._ended = set(ended)
+        news = list(describe_failures([each for each in failures if _identify(each.service) not in known], is_news=True))
         if is_due:
             self._read_at = now
             stall = self._describe_stall(services, now)
@@ -74,6 +79,13 @@ class RunWatch:
         """Return the sentences about the failures that were reported, and the first one about a stall."""
         stall = self._describe_stall(services, now)[:1] if self._is_stalled else []
         return [statement.sentence for statement in (*describe_failures(self._failures), *stall)]
+
+    def _has_changed(self, ended: Mapping[_Identity, ServiceState]) -> bool:
+        """Return whether a service runs again, or has ended in another way than a client that finishes without an error."""
+        new = [service for key, service in ended.items() if key not in self._ended]
+        if not self._ended.issubset(ended) or not all(map(has_finished, new)):
+            return True
+        return bool(read_failures(self._engine, self._project, new))
 
     def _may_send(self, services: Sequence[ServiceState]) -> bool:
         """Return whether a client runs, or the messages come from somebody who is not declared as a client."""
@@ -100,6 +112,8 @@ class RunWatch:
         if stalled and not self._failures:
             statements += describe_waiting_nodes(services, read_lines)
         elif not stalled and seconds >= IDLE_SECONDS and any(map(_is_running_client, services)):
+            if not self._failures:
+                statements += describe_failures(read_failures(self._engine, project, services, is_hanging=True))
             quote = [(each.service, line) for each in services if not has_ended(each) for line in read_lines(each)[-1:]]
             duration = format_duration(round(seconds * 1e6))
             statements.append(Statement(f"{project.output.name} has not grown for {duration}, although clients run.", quote))
@@ -110,6 +124,8 @@ def _is_running_client(service: ServiceState) -> bool:
     return service.role == "client" and not has_ended(service)
 
 
-def _identify(service: ServiceState) -> tuple[str, float | None, bool]:
-    """Return what tells one failure of a service from the next."""
+def _identify(service: ServiceState) -> _Identity:
+    """Return what tells one failure of a service from the next. A series of crashes and restarts counts as one."""
+    if service.restarts:
+        return service.service, None, True
     return service.service, service.started_at, has_ended(service)

@@ -157,6 +157,39 @@ def test_a_dead_thread_is_no_deadlock(lab, error):
     assert "deadlock" not in said
 
 
+def test_a_hanging_run_shows_the_error_of_a_main_thread_that_others_outlive(lab):
+    lab.write(ROUNDS[:2], answered=2)
+    lab.printed["node1"] = [*TRACEBACK, *["heartbeat"] * 20]
+    assert start_watch(lab)(0) == ""
+    assert "node1 | NameError" in start_watch(lab)(time.time() + 6)
+    assert "node1 | NameError" in explain_timeout(lab, lab.project, TimedOut("Late.", "")).message
+
+
+def test_a_client_that_exits_with_0_after_its_thread_has_died_is_named(lab):
+    lab.write(ROUNDS)
+    end(lab, "client0", 100, UNCAUGHT, code=0)
+    assert "client0 | NameError" in start_watch(lab)(200)
+    assert "client0 | NameError" in lab.run("verify")
+
+
+@pytest.mark.parametrize("name", ["node1", "client1"])
+def test_a_restart_policy_neither_hides_an_error_nor_repeats_it(lab, name):
+    lab.write(ROUNDS)
+    lab.logs = lambda _, names, **__: [LogLine(name, line, 50) for line in TRACEBACK if name in names]
+    take_news = start_watch(lab)
+    change(lab, name, restarts=1, started_at=60)
+    assert f"{name} | NameError" in take_news(61)
+    assert f"{name} | NameError" in lab.run("verify")
+    change(lab, name, restarts=2, started_at=62, state="restarting")
+    assert take_news(63) == ""
+
+
+def test_a_stop_does_not_read_like_a_failure(lab):
+    end(lab, "node1", 100, code=143)
+    end(lab, "node0", 101, code=143)
+    assert start_watch(lab)(102) == "node0 and node1 were stopped."
+
+
 def test_without_histories_a_file_that_does_not_grow_is_named(lab):
     change(lab, "client0", started_at=100)
     take_news = start_watch(lab)

@@ -239,6 +239,7 @@ def parse_container_state(
         has_other_files=has_other_files,
         cluster_id=environment.get("CLUSTER_ID"),
         container_facts=facts,
+        restarts=inspected.get("RestartCount") or 0,
         started_at=_parse_time(state.get("StartedAt")),
         ended_at=_parse_time(state.get("FinishedAt")) if status in EXITED_STATES else None,
     )
