@@ -86,11 +86,19 @@ class ComposedStart(Startup):
     def _stop(self, steps: Sequence[Operation]) -> None:
         self._stopped = frozenset(step.service for step in steps)
         for step in steps:
-            self.report(step, "stopping", "busy")
-        if names := [step.service for step in steps if step.kind == "recreate"]:
-            self.compose.stop(names)
-        orphans = [step.service for step in steps if step.kind == "remove"]  # Compose does not know them any more
-        change_in_parallel(orphans, lambda name: self.engine.stop(self.project, name, 5.0), self.engine.parallel_limit)
+            self.report(step, "stopping", "busy", f"Stopping {step.service}")
+        try:
+            if names := [step.service for step in steps if step.kind == "recreate"]:
+                self.compose.stop(names)
+        except KeyboardInterrupt:  # the engine goes on with a stop, and would end a node after the rollback has started it
+            print_progress("Waiting for the services that are being stopped")
+            self._stop_directly([step.service for step in steps])
+            raise
+        self._stop_directly([step.service for step in steps if step.kind == "remove"])  # Compose does not know them any more
+
+    def _stop_directly(self, names: Sequence[str]) -> None:
+        grace = {service.name: service.stop_grace_period for service in self.project.services}
+        change_in_parallel(names, lambda name: self.engine.stop(self.project, name, grace.get(name, 5.0)), len(names) or 1)
 
     def start_services(self, *, wait: bool) -> Sequence[NodeStatus] | None:
         """Start the nodes and then the clients. With `wait`, wait for the nodes in between, and return their status."""
