@@ -4,6 +4,7 @@ Compose is the oracle: both have to give the same containers, and neither may ch
 """
 
 import json
+import os
 import shutil
 import signal
 
@@ -282,7 +283,11 @@ def test_what_compose_cannot_apply_leaves_the_nodes_running(project):
     assert "also used by lab-store-1" in project.cli(*UP, code=1).stderr
     write_override(project, store, networks={"default": {"name": "nonesuch", "external": True}})
     assert "nonesuch declared as external" in project.cli(*UP, code=EnvironmentFault.exit_code).stderr
-    project.edit("Dockerfile", COPY_NODE, f"{COPY_NODE}RUNN true\n")
+    base = f"{os.environ['MACHINE_REGISTRY']}/missing"  # a base is pulled first, so that later builds need no network
+    write_override(project, {**store, "a": {"build": {"args": {"BASE_IMAGE": base}}}})
+    assert f"Pulling the image {base}" in project.cli(*UP, code=EnvironmentFault.exit_code).stderr
+    write_override(project, store)
+    project.edit("Dockerfile", COPY_NODE, f"{BUILDKIT_STEPS}RUNN true\n")
     assert "RUNN" in project.cli(*UP, code=EnvironmentFault.exit_code).stderr
     assert [project.inspect(name)["State"] for name in "ab"] == started
 
@@ -325,3 +330,18 @@ def test_ctrl_c_ends_compose_and_says_what_runs(project):
         until(lambda: list_running(project) == ["lab-a-1"], "Compose waits for the health check")
         process.send_signal(signal.SIGINT)
         assert "All services are running except b." in process.communicate(timeout=LIMIT)[1]
+
+
+@on_docker
+def test_ctrl_c_during_a_stop_leaves_the_node_running(project):
+    write_listeners(project)
+    project.edit("node.py", 'sys.exit("last words")', 'print("ignored", flush=True)')
+    project.edit("node.py", "signal.pause()", "while True: signal.pause()")
+    project.cli(*UP)
+    first_start = project.inspect("a")["State"]["StartedAt"]
+    write_override(project, {"a": {"healthcheck": NEVER_HEALTHY}})
+    with project.begin(*UP) as process:
+        until(lambda: "ignored" in docker("logs", "lab-a-1"), "Compose stops the node")
+        process.send_signal(signal.SIGINT)
+        assert "All services are running." in process.communicate(timeout=LIMIT)[1]
+    assert project.inspect("a")["State"]["StartedAt"] != first_start

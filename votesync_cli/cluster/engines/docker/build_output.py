@@ -83,6 +83,10 @@ class BuildKitUnusable(EnvironmentFault):
     """BuildKit has failed before the first instruction, for example because it cannot fetch the image in `# syntax=`."""
 
 
+class InvalidDockerfile(BuildKitUnusable):
+    """BuildKit cannot parse the Dockerfile."""
+
+
 def read_buildkit_reason(output: ToolOutput) -> str:
     """Return why BuildKit has failed, without the instruction that it quotes."""
     return _BUILDKIT_PREFIX.sub("", output.last_line)
@@ -93,7 +97,8 @@ def explain_buildkit_failure(output: ToolOutput, name: str, build: Build) -> Vot
     reason = read_buildkit_reason(output)
     match = _FAILED_BUILDKIT_STEP.search(output.text)
     if match is None:
-        return BuildKitUnusable(f"BuildKit could not build {name}: {reason}.", f"Check {build.dockerfile_path}.")
+        error_class = InvalidDockerfile if _PARSE_ERROR.search(reason) else BuildKitUnusable
+        return error_class(f"BuildKit could not build {name}: {reason}.", f"Check {build.dockerfile_path}.")
     step_output = output.text[match.start() :].partition("\n------")[0]
     print_last_lines("build", step_output)
     step = BuildStep(int(match[1]), int(match[2]), match[3], step_output)

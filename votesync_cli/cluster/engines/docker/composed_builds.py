@@ -18,7 +18,7 @@ from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool
 from votesync_cli.cluster.engines.docker.composed_images import EqualImages
 from votesync_cli.cluster.engines.docker.context_archive import warn_of_private_keys
 from votesync_cli.cluster.engines.docker.image import pull_own_images
-from votesync_cli.cluster.engines.docker.image_builder import ImageBuilder, list_declared_builds, note_own_image
+from votesync_cli.cluster.engines.docker.image_builder import ImageBuilder, fetch_base, list_declared_builds, note_own_image
 from votesync_cli.cluster.engines.docker.image_identity import find_image, identify_image
 from votesync_cli.cluster.engines.docker.image_record import RecordedTag, read_image_record, write_image_record
 from votesync_cli.cluster.engines.docker.image_tags import starting_from_base
@@ -99,6 +99,7 @@ def _build(api: APIClient, project: ComposeProject, compose: ComposeTool, target
         return []
     failure = None
     if has_buildkit(api):
+        targets = _fetch_bases(api, project, targets)
         try:
             _build_with_compose(api, project, compose, targets)
         except BuildKitUnusable as error:
@@ -111,12 +112,23 @@ def _build(api: APIClient, project: ComposeProject, compose: ComposeTool, target
         raise failure
     builder = ImageBuilder(api, project)
     builder.build_without_buildkit(builder.group_by_recipe(), failure)
-    if rest:
-        _build_with_compose(api, project, compose, rest)
+    _build_with_compose(api, project, compose, rest)
     return rest
 
 
+def _fetch_bases(api: APIClient, project: ComposeProject, targets: Sequence[_Target]) -> list[_Target]:
+    """Pull each BASE_IMAGE, for which BuildKit would need the network at every build. Return the targets that can be built."""
+    record = read_image_record(project.state_dir)
+    without_base = set()
+    for title, build in {target.title: target.build for target in targets if target.build is not None}.items():
+        if not fetch_base(api, record, build, [each.image for each in targets if each.title == title], is_ours=False):
+            without_base.add(title)
+    return [target for target in targets if target.title not in without_base]
+
+
 def _build_with_compose(api: APIClient, project: ComposeProject, compose: ComposeTool, targets: Sequence[_Target]) -> None:
+    if not targets:
+        return
     titles = list(dict.fromkeys(target.title for target in targets))
     for title in titles:
         report_step(Step("image", title, "building"), f"Building the image {title}")
@@ -131,6 +143,10 @@ def _build_with_compose(api: APIClient, project: ComposeProject, compose: Compos
     with open_build_directory(project) as directory, contextlib.ExitStack() as bases:
         copies = {title: copy_dockerfile(project, build, directory) for title, build in builds.items()}
         dockerfiles = {target.service: copies[target.title] for target in targets if target.title in copies}
+        for name in compose.services.keys() - dockerfiles.keys():  # Compose also builds those in `additional_contexts`
+            section = compose.services[name].get("build")
+            if section and (build := _read_build(section, project.directory)):
+                dockerfiles[name] = copy_dockerfile(project, build, directory)
         for target in targets:
             if target.build is not None:
                 bases.enter_context(starting_from_base(api, record, target.image, target.build))

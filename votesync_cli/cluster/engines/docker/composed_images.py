@@ -108,7 +108,8 @@ class EqualImages:
     def _is_equal(self, name: str, old: Image, new: Image) -> bool:
         build = self._builds[name]
         has_same_layers = list_layers(old) == list_layers(new)
-        may_have_data = self._old_record.find_tag(name, old["Id"]) is None  # it was not built through votesync
+        # Only an image that was not built through votesync may have the cluster's data.
+        may_have_data = old["Id"] not in self._old_record.created and self._old_record.find_tag(name, old["Id"]) is None
         if _read_settings(old) != _read_settings(new) or not (has_same_layers or may_have_data):
             return False
         # An argument or a command that is gone may have had a password.

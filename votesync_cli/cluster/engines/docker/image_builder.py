@@ -18,6 +18,7 @@ from votesync_cli.cluster.engines.docker.build_context import context_files, ima
 from votesync_cli.cluster.engines.docker.build_output import (
     BuildKitUnusable,
     BuildStep,
+    InvalidDockerfile,
     explain_buildkit_failure,
     read_buildkit_reason,
 )
@@ -41,7 +42,7 @@ from votesync_cli.cluster.engines.docker.image_content import (
     read_last_step,
 )
 from votesync_cli.cluster.engines.docker.image_identity import find_image, find_images
-from votesync_cli.cluster.engines.docker.image_record import RecordedTag, read_image_record, write_image_record
+from votesync_cli.cluster.engines.docker.image_record import ImageRecord, RecordedTag, read_image_record, write_image_record
 from votesync_cli.cluster.engines.docker.image_tags import move_tag, starting_from_base
 from votesync_cli.cluster.engines.docker.pull import pull_image
 from votesync_cli.cluster.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT
@@ -130,8 +131,7 @@ class ImageBuilder:
         """Bring these images up to date with the classic builder, because BuildKit is missing or has ended with a `failure`."""
         if failure is not None:
             print_progress(f"note: {failure.message} Trying the classic builder.")
-        # The failure may be a mistake in the file, which an older image would hide.
-        self._accepts_prebuilt = failure is None or not self._project.node_kind.is_hand_written
+        self._accepts_prebuilt = not isinstance(failure, InvalidDockerfile)  # an older image would hide the mistake
         try:
             for recipe, names in groups:
                 self._ensure_built(recipe, names, with_buildkit=False)
@@ -144,7 +144,7 @@ class ImageBuilder:
         is_removable = False
         if current:
             report_step(Step("image", recipe.shared_name or names[0], "up to date", "done"))
-        elif self._fetch_base(recipe, names):
+        elif fetch_base(self._api, self._record, recipe.build, names, is_ours=bool(recipe.content)):
             current = recipe.shared_name or names[0]
             try:
                 steps = self._build(current, recipe, with_buildkit=with_buildkit)
@@ -178,22 +178,6 @@ class ImageBuilder:
         if not self._accepts_prebuilt or not all(image and is_from_buildkit(self._api, image) for image in images):
             raise NeedsBuildKit(build, names, error.reason) from None
         print_progress(f"note: {error.message} So {names[0]} is used as BuildKit has built it, without any edit since.")
-
-    def _fetch_base(self, recipe: _Recipe, names: Sequence[str]) -> bool:
-        """Pull the base image unless it is here. Return False if that fails, but a Dockerfile of the user was built on it."""
-        base = recipe.build.args.get("BASE_IMAGE", "")
-        hint = f"{BASE_IMAGE_HINT}, run `docker pull {base}` with network access, {WITHOUT_DOCKER_HINT}."
-        try:
-            if base:
-                ensure_present(self._api, base, hint)
-        except EnvironmentFault as error:
-            recorded = self._record.tags.get(names[0])
-            is_new_base = recorded is not None and recorded.base != base
-            if recipe.content or is_new_base or not all(find_image(self._api, name) for name in names):
-                raise
-            print_progress(f"warning: {error.message} So {names[0]} is used as it is, without any edit since its last build.")
-            return False
-        return True
 
     def _build(self, name: str, recipe: _Recipe, *, with_buildkit: bool) -> list[BuildStep]:
         base = recipe.build.args.get("BASE_IMAGE", "")
@@ -252,6 +236,23 @@ class ImageBuilder:
         # An image on top of the shared one has its label too.
         labelled = images.get(recipe.shared_name) if recipe.shared_name else image
         return label == recipe.content and labelled is not None and labelled["Id"] == image["Id"]
+
+
+def fetch_base(api: APIClient, record: ImageRecord, build: Build, names: Sequence[str], *, is_ours: bool) -> bool:
+    """Pull the base image unless it is here. Return False if that fails, but a Dockerfile of the user was built on it."""
+    base = build.args.get("BASE_IMAGE", "")
+    hint = f"{BASE_IMAGE_HINT}, run `docker pull {base}` with network access, {WITHOUT_DOCKER_HINT}."
+    try:
+        if base:
+            ensure_present(api, base, hint)
+    except EnvironmentFault as error:
+        recorded = record.tags.get(names[0])
+        is_new_base = recorded is not None and recorded.base != base
+        if is_ours or is_new_base or not all(find_image(api, name) for name in names):
+            raise
+        print_progress(f"warning: {error.message} So {names[0]} is used as it is, without any edit since its last build.")
+        return False
+    return True
 
 
 def note_own_image(name: str) -> None:
