@@ -32,6 +32,7 @@ from votesync_cli.errors import CheckFailed, EnvironmentFault
 from votesync_cli.progress import print_progress
 
 Move = tuple[Path, Path]  # a source and its target
+_NODE_FILE_STEMS = {"state", "promised", "journal", "lock", "faults", "votes", "admin"}  # in a data directory
 
 
 def choose_target(project: ComposeProject, source: Path, usual: Path, folder: str) -> Path:
@@ -47,8 +48,9 @@ def choose_target(project: ComposeProject, source: Path, usual: Path, folder: st
     if os.path.isdir(source) and not _has_other_data(project, source):
         targets.append(source / folder)
     with translate_os_errors(source):
-        # A link to another disk is moved only if that disk cannot be written, since the new data would not go there.
-        targets.sort(key=lambda target: not is_on_same_mount(source, target))
+        # A link to another disk stays if it can, so that the new data goes there too.
+        if not _links_to_unknown_files(project, source):
+            targets.sort(key=lambda target: not is_on_same_mount(source, target))
         for target in targets:
             if can_move(source, target):
                 return target
@@ -66,6 +68,14 @@ def list_folders(project: ComposeProject, folder: str) -> list[Path]:
 
 def _list_roots(project: ComposeProject) -> list[Path]:
     return [project.state_dir / "data", project.shared_dir, project.shared_dir / HISTORY_DIR]
+
+
+def _links_to_unknown_files(project: ComposeProject, path: Path) -> bool:
+    """Return whether a data directory of votesync's node is a link to one that has more than such a node writes."""
+    is_journal = project.node_kind.keeps_journals and path in journals.list_data_dirs(project).values()
+    if not is_journal or not path.is_symlink() or not os.access(path, os.R_OK):
+        return False
+    return any(name.partition(".")[0] not in _NODE_FILE_STEMS for name in list_entries(path))
 
 
 def _has_other_data(project: ComposeProject, directory: Path) -> bool:

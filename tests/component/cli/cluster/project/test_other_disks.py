@@ -199,3 +199,11 @@ def test_no_member_leaves_if_its_journal_cannot_be_moved(lab, monkeypatch):
     lab.cleanup.enter_context(mount_again(lab.project.nodes[2].data_dir, "ro"))
     assert "cluster_sync_3 aside" in lab.run("up --nodes 2", code=4).stderr
     assert engine.calls == engine.asked == []
+
+
+def test_other_files_behind_the_link_of_a_journal_stay_where_they_are(lab):
+    lab.arrange("link", JOURNAL)
+    (lab.disk / "postgres").mkdir()
+    removal.start_fresh(lab.project, removal.plan_fresh_start(lab.project))
+    assert (lab.disk / "postgres").is_dir()
+    assert lab.find_state() is ProjectState.NEW
