@@ -6,7 +6,7 @@ import time
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 from functools import partial
-from itertools import chain
+from itertools import chain, islice
 
 from node_runtime.protocol import votelog
 from votesync_cli.advice import add_project_flags, format_command
@@ -33,6 +33,7 @@ from votesync_cli.cluster.engines.polling import poll_for, query_in_parallel
 from votesync_cli.cluster.project.project_files import relative_to_cwd, write_chunks
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut, VotesyncError
+from votesync_cli.printed_errors import excerpt_output
 from votesync_cli.progress import print_progress
 
 _ENVIRONMENT_EXIT_CODE = EnvironmentFault.exit_code  # a node exits with this code too: a full disk, a port in use
@@ -42,6 +43,7 @@ _CUSTOM_ANSWER_SECONDS = 5.0
 _WATCH_SECONDS = 0.5  # how long services are watched that cannot say that they have started
 _POLL_SECONDS = 0.1
 _CAUSE_POLL_SECONDS = 0.5
+_READ_LINES = 5000  # at each end of a log
 
 
 class ServiceExited(CommandFailed):
@@ -84,13 +86,22 @@ def read_output(engine: Engine, project: ComposeProject, service: ServiceState) 
         lines = [add_project_flags(line) for line in last_lines(engine, project, name, QUOTED_LINES)]
     else:
         try:
-            if service.log_offset:
-                lines = excerpt_from_offset(read_log_lines(engine, project, name), service.log_offset)
-            else:
-                lines = excerpt_last_start(engine.logs(project, [name], follow=False, since=None), service)
+            lines = _read_excerpt(engine, project, service)
         except VotesyncError:
             return ()
     return [line for line in lines if votelog.decode(line) is None] or lines  # events would bury the reason
+
+
+def _read_excerpt(engine: Engine, project: ComposeProject, service: ServiceState) -> Sequence[str]:
+    """Return an excerpt of a program's log. A busy wait prints millions of lines, so the middle of a long one is skipped."""
+    name = service.service
+    end = engine.last_lines(project, name, _READ_LINES)
+    is_long = len(end) >= _READ_LINES
+    if service.log_offset:
+        start = () if is_long else excerpt_from_offset(read_log_lines(engine, project, name), service.log_offset)
+    else:
+        start = excerpt_last_start(islice(engine.logs(project, [name], follow=False, since=None), _READ_LINES), service)
+    return excerpt_output([*start, *end]) if is_long else start
 
 
 def read_failures(

@@ -190,6 +190,14 @@ def test_a_stop_does_not_read_like_a_failure(lab):
     assert start_watch(lab)(102) == "node0 and node1 were stopped."
 
 
+def test_only_the_ends_of_a_long_log_are_read(lab):
+    log = iter([*UNCAUGHT, *["waiting"] * 100_000])
+    lab.printed["node1"] = log
+    lab.last_lines = lambda _, name, count: ["waiting"] * count
+    assert "node1 | NameError" in explain_timeout(lab, lab.project, TimedOut("Late.", "")).message
+    assert len(list(log)) > 90_000
+
+
 def test_without_histories_a_file_that_does_not_grow_is_named(lab):
     change(lab, "client0", started_at=100)
     take_news = start_watch(lab)
