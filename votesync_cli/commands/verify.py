@@ -95,9 +95,8 @@ def verify(
             is_about_run=run is not None,
             show_progress=show_progress,
         )
-    if report.last_lines and not sys.stdout.isatty():  # a program that reads the report does not get the services' lines
-        print_progress(f"The services printed:{format_quote(report.last_lines)}")
-        report = replace(report, last_lines=())
+    if not sys.stdout.isatty():
+        report = _move_details_to_stderr(report)
     return replace(report, is_strict=strict)
 
 
@@ -105,6 +104,17 @@ def verify(
 verify.__doc__ = "\n".join(
     [inspect.cleandoc(verify.__doc__ or ""), "", "\b", "Promises, and the rules that check them:", *rules_help()]
 )
+
+
+def _move_details_to_stderr(report: Report) -> Report:
+    """Print what only explains the run to a person, and return the rest, which a program may read."""
+    for sentence in report.details:
+        print_progress(sentence)
+    if report.last_lines:
+        print_progress(f"The services printed:{format_quote(report.last_lines)}")
+    notes = tuple(note for note in report.notes if note not in report.details)
+    stall = tuple(sentence for sentence in report.stall if sentence not in report.details)
+    return replace(report, notes=notes, stall=stall, details=(), last_lines=())
 
 
 def _run_self_test(

@@ -101,7 +101,8 @@ def _check_run(
     if report.failed:
         source_dir = subject.source_dir if isinstance(subject, ComposeProject) else None
         report = explain_failure(report, run_evidence.file, evidence, find_source_edits(source_dir), can_restore=can_restore)
-        report = replace(report, notes=(*describe_earlier_violations(report, run_evidence, evidence), *report.notes))
+        earlier = describe_earlier_violations(report, run_evidence, evidence)
+        report = replace(report, notes=(*earlier, *report.notes), details=(*earlier, *report.details))
     if report.failed and not can_advise:
         report = replace(report, notes=(*report.notes, "For advice on a repair, repeat this in the project's directory."))
     return run_evidence, report

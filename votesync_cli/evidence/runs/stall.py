@@ -64,10 +64,14 @@ class UnansweredMessage(Protocol):
 
 
 class Statement(NamedTuple):
-    """A sentence about a run, and the printed lines that show it, each with its service."""
+    """A sentence about a run, and the printed lines that show it, each with its service.
+
+    Programs that read the output of `verify` know the sentences on messages and on failed nodes. Any other one `is_detail`.
+    """
 
     sentence: str
     quote: Sequence[tuple[str, str]] = ()
+    is_detail: bool = True
 
     def __str__(self) -> str:
         return self.sentence + format_quote(self.quote)
@@ -114,9 +118,11 @@ def list_stalled(unanswered: Iterable[UnansweredMessage]) -> list[UnansweredMess
 def describe_unanswered(unanswered: Sequence[UnansweredMessage]) -> Iterator[Statement]:
     """Yield a sentence for each session that has any of these messages."""
     by_session = [list(messages) for _, messages in groupby(unanswered, attrgetter("session"))]
-    yield from (Statement(_describe_messages(messages)) for messages in by_session[:MAX_SESSIONS])
+    yield from (Statement(_describe_messages(messages), is_detail=False) for messages in by_session[:MAX_SESSIONS])
     if len(by_session) > MAX_SESSIONS:
-        yield Statement(f"Not shown: the messages of {plural(len(by_session) - MAX_SESSIONS, 'more session')}.")
+        yield Statement(
+            f"Not shown: the messages of {plural(len(by_session) - MAX_SESSIONS, 'more session')}.", is_detail=False
+        )
 
 
 def _describe_messages(messages: Sequence[UnansweredMessage]) -> str:
@@ -144,17 +150,18 @@ def describe_failures(failures: Sequence[Failure], *, is_news: bool = False) -> 
             yield Statement(f"{name_services(group)} {was} stopped.")
             continue
         code = "" if service.exit_code is None else f" with exit code {service.exit_code}"
-        sentences = [f"{subject} {has} ended{code}."] if has_ended(service) else []
+        is_detail = service.role != "node"
+        statements = [Statement(f"{subject} {has} ended{code}.", is_detail=is_detail)] if has_ended(service) else []
         if cause := SIGNAL_EXIT_CODES.get(service.exit_code or 0):
             reason = " for lack of memory" if service.oom_killed else ""
-            sentences.append(f"That means that {name_services(group)} {was} {cause}{reason}.")
+            statements.append(Statement(f"That means that {name_services(group)} {was} {cause}{reason}."))
         if service.restarts:
-            sentences.append(f"{subject} {was} started again by the `restart` policy.")
+            statements.append(Statement(f"{subject} {was} started again by the `restart` policy."))
         if error is not None:
-            sentences.append(f"{subject} printed {escape_for_terminal(error.message)}")
+            statements.append(Statement(f"{subject} printed {escape_for_terminal(error.message)}", is_detail=is_detail))
         quote = quote_group(group, is_first=index == 0) if error or has_crashed(service) else []
-        yield from map(Statement, sentences[:-1])
-        yield Statement(sentences[-1], [(name, escape_for_terminal(line)) for name, line in quote])
+        yield from statements[:-1]
+        yield statements[-1]._replace(quote=[(name, escape_for_terminal(line)) for name, line in quote])
     if doubt := describe_doubt(failures):
         yield Statement(doubt)
 

@@ -126,7 +126,8 @@ def test_verify_says_whether_the_clients_run_or_have_failed(lab):
     assert "The run is not over: 1 client is still running." in lab.run("verify")
     end(lab, "client1", 100, TRACEBACK)
     piped = votesync(lab.project.directory, "verify", quotes_errors=True)
-    assert "client1 printed NameError" in piped.stdout
+    assert "client1" not in piped.stdout
+    assert "client1 printed NameError" in piped.stderr
     assert piped.stdout.endswith("(6 blocks in 3 rounds).\n")
     assert ("Traceback" in piped.stdout, "Traceback" in piped.stderr) == (False, True)
     assert '"failed_clients":1' in lab.run("verify", "--json").replace(" ", "")
