@@ -76,10 +76,10 @@ $(TESTS): $(RUNS) requirements-dev.txt
 
 ##@ For every change
 
-test: $(TESTS) ## Run the checks, the quick suites and the smoke tests, with real clusters; about a minute on two cores
+test: $(TESTS) ## Run the checks, the quick suites and the smoke tests, with real clusters; about four minutes on two slow cores
 	@$(BIN)/python -m tests.run_all check $(QUICK_SUITES) smoke
 
-test-rest: $(TESTS) ## Run what else a change has to pass before it lands: scripts, the slow suites and tours; about 25 minutes
+test-rest: $(TESTS) ## Run what else a change has to pass before it lands: scripts, the slow suites and tours; about an hour
 	@MARKS="not long and not smoke" $(BIN)/python -m tests.run_all scripts $(SLOW_SUITES) tours
 
 check: $(TESTS) ## Lint, types, directions of imports, form of the code (alone: make lint, types, imports, form)
