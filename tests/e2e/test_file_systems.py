@@ -158,5 +158,5 @@ def test_a_folder_with_two_spellings_has_one_cluster(machine, engine):
 
 def test_under_another_spelling_down_finds_processes_whose_record_is_lost(machine):
     machine.mount("mount", "--bind")
-    machine.run(machine.disk, "votesync up --nodes 1 --clients 0 --engine local; rm -r .votesync/local")
+    machine.run(machine.disk, "votesync up --nodes 1 --clients 0 --engine local; until rm -rf .votesync/local; do :; done")
     assert "removed 1 service" in machine.run(machine.folder, "votesync down").stdout

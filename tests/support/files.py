@@ -1,4 +1,9 @@
-"""Finding the files that a test checks."""
+"""Finding and removing the files of a test."""
+
+import errno
+import shutil
+
+from tests.support.waiting import until
 
 
 def find_files(directory, pattern):
@@ -6,3 +11,18 @@ def find_files(directory, pattern):
     paths = sorted(directory.glob(pattern))
     assert paths, f"nothing in {directory} matches {pattern}"
     return paths
+
+
+def remove_directory_in_use(directory):
+    """Remove a directory in which running processes may create or rename files meanwhile."""
+
+    def try_to_remove():
+        try:
+            shutil.rmtree(directory)
+        except OSError as error:
+            if error.errno not in {errno.ENOTEMPTY, errno.ENOENT} or not directory.exists():
+                raise
+            return False
+        return True
+
+    until(try_to_remove, f"{directory} is removed")

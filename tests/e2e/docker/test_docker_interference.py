@@ -44,7 +44,7 @@ INTERFERENCES = {
     "create without starting": "docker rm -f $NODE && $COMPOSE up --no-start --no-build --no-deps cluster_sync_2",
     "run a one-off container": "$COMPOSE run -d --no-deps --name $GUEST cluster_sync_2 sleep 900",
     "down": "$COMPOSE down",
-    "delete shared_data": "rm -r shared_data",
+    "delete shared_data": "until rm -rf shared_data; do :; done",  # it fails if a node puts a file back meanwhile
     "replace shared_data": "mv shared_data old && cp -a old shared_data",
 }
 # After these, no majority works with the project's files. After any other, two of the three nodes run during all of `up`.

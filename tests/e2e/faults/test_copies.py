@@ -1,7 +1,6 @@
 """Copies of the file on real disks: lost, cut, changed, continued, on a full disk, while their node runs or is stopped."""
 
 import os
-import shutil
 import signal
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -11,6 +10,7 @@ import pytest
 
 from node_runtime.client.history import read_events
 from tests.e2e.faults.trio import MESSAGES, VICTIM, Trio
+from tests.support.files import remove_directory_in_use
 from tests.support.waiting import until
 
 
@@ -50,7 +50,7 @@ HARM: dict[str, Callable[[Path], None]] = {
     "flipped": flip,
     "cut": lambda output: os.truncate(output, 100),
     "appended": append,
-    "removed with its directory": lambda output: shutil.rmtree(output.parent),
+    "removed with its directory": lambda output: remove_directory_in_use(output.parent),
 }
 
 
@@ -67,8 +67,8 @@ def test_invariant_73_a_damaged_copy_becomes_equal_to_the_others(trio, harm, sto
     if stopped:
         trio.end(VICTIM, signal.SIGKILL)
     HARM[harm](trio.outputs[VICTIM])
-    assert not equal(trio)
     if stopped:
+        assert not equal(trio)  # a running node may have repaired its copy by now
         trio.start(VICTIM)
     until(lambda: equal(trio), "the copy is repaired")
     assert trio.outputs[VICTIM].read_bytes().startswith(before)

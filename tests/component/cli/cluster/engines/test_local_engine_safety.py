@@ -13,6 +13,7 @@ from pathlib import Path
 import psutil
 import pytest
 
+from tests.support.files import remove_directory_in_use
 from tests.support.local_projects import (
     WAITER,
     file_of,
@@ -168,7 +169,7 @@ def test_down_works_on_a_full_disk(local, launch, tmp_path):
 def test_down_needs_neither_the_compose_file_nor_its_own_files(local, waiter, is_recorded):
     pid = pid_of(local, waiter)
     if not is_recorded:
-        shutil.rmtree(waiter.state_dir)
+        remove_directory_in_use(waiter.state_dir)
     remove_all(local, project(waiter.directory))
     assert not is_alive(pid)
     assert local.observe(waiter) == []
@@ -176,7 +177,7 @@ def test_down_needs_neither_the_compose_file_nor_its_own_files(local, waiter, is
 
 def test_up_recreates_running_services_after_their_files_were_removed(local, waiter):
     pid = pid_of(local, waiter)
-    shutil.rmtree(waiter.state_dir)
+    remove_directory_in_use(waiter.state_dir)
     (step,) = plan(waiter, local.observe(waiter))
     assert step.kind == "recreate"
     local.remove(waiter, "cluster_sync_1")
@@ -318,7 +319,7 @@ def test_what_runs_is_found_on_its_engine_though_all_notes_are_gone(local, progr
     monkeypatch.setattr(selection, "AUTOMATIC", ("memory", "local"))
     assert selection.select("auto", made).name == "memory"
     start_all(local, made)
-    shutil.rmtree(made.state_dir)  # `git clean -fdx`
+    remove_directory_in_use(made.state_dir)  # `git clean -fdx`
     engine = selection.select("auto", made)
     assert engine.name == "local"
     assert progress == ["Using the memory engine.", "Using the local engine, where toy exists."]
