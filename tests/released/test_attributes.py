@@ -10,13 +10,10 @@ import pytest
 
 from tests.released.offered import list_attributes
 from tests.released.replay import HERE
-from tests.released.versions import COMMITS, code_of
+from tests.released.versions import code_of
 from tests.support.files import find_files
 
 RELEASES = [path.parent.name for path in find_files(HERE, "*/python-names.json")]
-NEWEST = list(COMMITS.values())[-2:]
-# Only 0.2.0 had this method. It returned an internal object of a design that 0.3.0 has replaced.
-KNOWN_LOSSES = {"229abfe": {"AsyncLog.writer"}}
 # The recorded lists leave some attributes out, so the classes are taken from the code of the release.
 PROGRAM = """
 import importlib, inspect, json, sys
@@ -31,7 +28,7 @@ print(json.dumps([importlib.import_module("node_runtime").__file__, found]))
 """
 
 
-@pytest.mark.parametrize("release", [pytest.param(each, marks=() if each in NEWEST else pytest.mark.long) for each in RELEASES])
+@pytest.mark.parametrize("release", RELEASES)
 def test_every_attribute_of_a_public_class_is_still_there(release):
     lists = [json.loads(path.read_bytes()) for path in (HERE / release).glob("*python-names.json")]
     names = {name for names in lists for name in names if name.partition(":")[2].isidentifier()}
@@ -45,4 +42,4 @@ def test_every_attribute_of_a_public_class_is_still_there(release):
         module, _, class_name = name.partition(":")
         present = list_attributes(getattr(importlib.import_module(module), class_name))
         gone |= {f"{class_name}.{attribute}" for attribute in attributes if attribute not in present}
-    assert gone == KNOWN_LOSSES.get(release, set())
+    assert not gone
