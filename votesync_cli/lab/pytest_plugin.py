@@ -88,11 +88,11 @@ def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
 def _verify_once(item: pytest.Item, outcome: Any) -> None:
     """Verify the cluster of a test that has passed, unless that was done already."""
     cluster = getattr(item, _CLUSTER, None)
-    if cluster is None or hasattr(item, _VERIFIED) or not _marker_options(item).get("verify", True):
+    if cluster is None or getattr(item, _VERIFIED, None) is cluster or not _marker_options(item).get("verify", True):
         return
     if outcome.excinfo is not None or getattr(item, "_excinfo", None):  # a `TestCase` stores its failure instead of raising it
         return
-    setattr(item, _VERIFIED, True)
+    setattr(item, _VERIFIED, cluster)  # a plugin may run the same item again, with a new cluster
     from votesync_cli.errors import Inconclusive, VotesyncError
 
     try:

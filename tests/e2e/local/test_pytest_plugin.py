@@ -119,6 +119,23 @@ def test_the_methods_of_a_test_case_are_verified(tmp_path):
     assert report.count(PASSES_ALL) == 1
 
 
+RUN_TWICE = """
+from _pytest.runner import runtestprotocol
+
+def pytest_runtest_protocol(item, nextitem):
+    runtestprotocol(item, nextitem=nextitem, log=False)
+"""
+
+
+def test_a_test_that_a_plugin_runs_again_is_verified_again(tmp_path):
+    (tmp_path / "conftest.py").write_text(RUN_TWICE)
+    file = tmp_path / "test_case.py"
+    file.write_text(TEST_CASE.replace("(unittest.TestCase)", "").replace("Payments", "TestPayments"))
+    report = run(file, tmp_path, "-k", "test_changed").stdout
+    assert "1 failed" in report, report
+    assert "no-loss: message 1 of session send-" in report
+
+
 def test_an_edited_node_is_tested_by_the_recipe_of_the_guide_and_otherwise_named_as_untested(tmp_path):
     votesync(tmp_path, "generate", "--standalone")
     blocks = tmp_path / "node_runtime/protocol/blocks.py"
