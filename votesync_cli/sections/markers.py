@@ -5,8 +5,9 @@ There are two exceptions, for longer words (docs/reference/node-contract.md):
 
 1. A longer word for ENTER that is not one of a pair has to be followed by a LEAVE most of the time. `TRYENTER`, which
    only announces an ENTER, is not.
-2. A word may have a name, as `CS_ENTER` has. Of a node's words, a pair goes before a single word, and then a word without a
-   name before one with a name. So `REQUEST_ENTER` counts neither beside ENTER and LEAVE, nor beside `CS_ENTER` and `CS_LEAVE`.
+2. A word may have a name, as `CS_ENTER` has. Of all nodes' words, a pair goes before a single word, and then a word without
+   a name before one with a name. So `REQUEST_ENTER` counts neither beside ENTER and LEAVE, nor beside `CS_ENTER` and
+   `CS_LEAVE`.
 """
 
 from __future__ import annotations
@@ -113,19 +114,19 @@ def _is_name(prefix: str) -> bool:
 
 def select_by_name(markers: Sequence[Marker]) -> list[Marker]:
     """Return the markers that the second exception leaves. A node that has printed no LEAVE follows the other nodes."""
-    selected = []
-    unfinished = []
-    rejected = set[str]()
-    for own in split_by_node(markers):
-        pair_names = find_pair_names(own)
-        ranks = {(each.word, each.prefix): (each.prefix not in pair_names, _is_name(each.prefix)) for each in own}
-        best = {word: rank for (word, _), rank in sorted(ranks.items(), key=lambda item: item[1], reverse=True)}
-        if "LEAVE" in best:
-            selected += [each for each in own if ranks[each.word, each.prefix] == best[each.word]]
-            rejected |= {prefix + word for (word, prefix), rank in ranks.items() if rank != best[word]}
-        else:
-            unfinished += own
-    return selected + [marker for marker in unfinished if marker.spelling not in rejected]
+    finished_nodes = {marker.node for marker in markers if marker.word == "LEAVE"}
+    finished = [marker for marker in markers if marker.node in finished_nodes]
+    pair_names = find_pair_names(finished)
+    ranks = {(each.word, each.prefix): (each.prefix not in pair_names, _is_name(each.prefix)) for each in finished}
+    best = {word: rank for (word, _), rank in sorted(ranks.items(), key=lambda item: item[1], reverse=True)}
+    rejected = {prefix + word for (word, prefix), rank in ranks.items() if rank != best[word]}
+    return [marker for marker in markers if marker.spelling not in rejected]
+
+
+def find_names_beside_plain_words(markers: Sequence[Marker]) -> list[Marker]:
+    """Return the markers with a name, if others have none. `REQUEST_ENTER` before `LEAVE` looks just like `CS_ENTER`."""
+    named = [marker for marker in markers if _is_name(marker.prefix)]
+    return named if any(not marker.prefix for marker in markers) else []
 
 
 def find_words_out_of_turn(markers: Sequence[Marker]) -> Collection[str]:

@@ -17,6 +17,7 @@ from votesync_cli.result import escape_text
 from votesync_cli.sections.markers import (
     Marker,
     find_markers,
+    find_names_beside_plain_words,
     find_pair_names,
     find_words_out_of_turn,
     measure_common_precision,
@@ -99,6 +100,10 @@ def _interpret_markers(found: Sequence[Marker], shift: int) -> PrintedSections:
     ambiguous_nodes = {marker.node for marker in ambiguous}
     markers = sorted(marker for marker in markers if marker.node not in ambiguous_nodes)
     sections = _pair_markers(markers)
+    if (doubtful := find_names_beside_plain_words(markers)) and find_overlaps(sections):
+        ambiguous += doubtful
+        markers = sorted((Counter(markers) - Counter(doubtful)).elements())
+        sections = _pair_markers(markers)
     # A word that was printed only once may also be out of turn because its node died in the section.
     counts = Counter(marker.spelling for marker in found)
     single = [marker for marker in select_by_name(found) if marker.spelling in out_of_turn and counts[marker.spelling] == 1]

@@ -168,6 +168,19 @@ def test_two_streams_and_another_word_do_not_fail_a_correct_lock(tmp_path):
     assert (row["status"], row["detail"]) == ("PASS", "4 critical sections")
 
 
+@pytest.mark.parametrize("words", [("GRANT_ENTER", "GOT_LEAVE"), ("SEEN_ENTER", "SEEN_LEAVE")])
+def test_a_coordinator_that_logs_the_sections_of_others_is_in_none(words):
+    holder = [f"ENTER {NOW + 1}", f"LEAVE {NOW + 2}"]
+    assert read(holder, [f"{words[0]} {NOW}", f"{words[1]} {NOW + 3}"]) == [CriticalSection(10**6, 2 * 10**6, 0)]
+
+
+@pytest.mark.parametrize("words", [("REQUEST_ENTER", "LEAVE"), ("ENTER", "SENT_LEAVE")])
+def test_an_overlap_of_a_word_with_a_name_and_a_plain_one_is_only_quoted(words):
+    printed = read_sections((node, [f"{words[0]} {NOW + node}", f"{words[1]} {NOW + node + 2}"]) for node in range(2))
+    assert not find_overlaps(printed.sections)
+    assert f"it cannot be told whether {max(words, key=len)} marks" in printed.obstacle
+
+
 def print_named(name, sections):
     return print_sections(sections).replace("ENTER", f"{name}ENTER").replace("LEAVE", f"{name}LEAVE")
 

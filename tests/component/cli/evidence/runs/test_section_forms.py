@@ -34,7 +34,7 @@ WORDS = {
 }
 UNITS = {"s": lambda us: f"{us // 10**6}.{us % 10**6:06}", "ms": lambda us: us // 1000, "ns": lambda us: us * 1000}
 TIMES = ("s", "s"), ("ms", "ms"), ("s", "ms"), ("ns", "s")
-HABITS = "none", "two streams", "shared lines", "REQUEST_ENTER", "TRYENTER", "traced function", "crash"
+HABITS = "none", "two streams", "shared lines", "REQUEST_ENTER", "TRYENTER", "traced function", "crash", "only the request"
 JUDGE = """
 import json, pathlib, sys
 from votesync_cli.evidence.runs.checking import check_file, read_for_checker
@@ -76,7 +76,8 @@ def print_output(chance, node, sections, words, units, habit):
             stdout += [f"ASK_ENTER {enter_time(asked_at)}", f"ASK_LEAVE {leave_time(start - 1)}"]
         elif habit == "crash" and index < NODES:
             stdout.append(f"{enter} {enter_time(NOW + 9000 * node)}")
-        for line in f"{enter} {enter_time(start)}", f"{leave} {leave_time(end)}":
+        printed_start = asked_at if habit == "only the request" else start
+        for line in f"{enter} {enter_time(printed_start)}", f"{leave} {leave_time(end)}":
             if habit == "shared lines" and chance.random() < 0.25:
                 stdout += [chance.choice(["sent REPLY", "got OK", "-----", "waiting"]) + line, ""]
             else:
@@ -100,6 +101,8 @@ def runs(tmp_path_factory):
     for form, units, habit, seed, truth in product(WORDS, TIMES, HABITS, SEEDS, ("PASS", "FAIL")):
         if habit == "traced function" and form in ("two names", "a name for one word"):
             continue  # the contract takes a node's only pair for its lock
+        if habit == "only the request" and (form, truth) != ("a name for one word", "PASS"):
+            continue  # such a word may be `REQUEST_ENTER`
         run = directory / f"{form}, {' and '.join(units)}, {habit}, {seed}, {truth}"
         chance = random.Random(run.name)
         sections = plan_sections(chance, truth == "FAIL")
@@ -123,10 +126,16 @@ def test_no_verdict_is_wrong(today):
     assert {name: status for name, status in today.items() if status != "NOT CHECKED" and not name.endswith(status)} == {}
 
 
+def is_lucky_failure(name, statuses):
+    """A release that also fails a correct lock which prints the same words has not found the overlap of the broken one."""
+    form, units, habit, seed, truth = name.split(", ")
+    correct = [f"{form}, {units}, {each}, {seed}, PASS" for each in (habit, "only the request")]
+    return truth == "FAIL" and "FAIL" in map(statuses.get, correct)
+
+
 @pytest.mark.parametrize("release", ["adc70a99", "41934949"], ids=["0.9.0", "0.10.0"])
 def test_what_a_release_got_right_stays_right(runs, today, release):
     then = judge(code_of(release), runs)
-    # A release that fails the correct lock too has not found the overlap of the broken one.
-    right = [name for name, status in then.items() if name.endswith(status) and then[f"{name[:-4]}PASS"] != "FAIL"]
+    right = [name for name, status in then.items() if name.endswith(status) and not is_lucky_failure(name, then)]
     assert len(then) / 3 < len(right) < len(then)
     assert {name: today[name] for name in right if today[name] != then[name]} == {}
