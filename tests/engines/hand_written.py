@@ -136,9 +136,10 @@ def test_up_builds_what_has_changed_since_compose_has_built(project):
 
 
 @pytest.mark.skipif(ENGINE != "docker", reason="the comparison of two images is the same on the others")
-def test_a_new_image_with_the_same_layers_and_settings_recreates_nothing(project):
+def test_an_equal_image_and_another_service_without_its_env_file_recreate_nothing(project):
     write_project(project, "nothing special")
     project.cli(*UP)
+    project.edit("compose.yml", '"a": {"build"', '"other": {"image": "none", "env_file": "missing.env"}, "a": {"build"')
     project.edit("Dockerfile", COPY_NODE, f"{COPY_NODE}ARG UNUSED\n")  # this changes only the history, and so the ID
     for _ in range(2):
         assert "Everything is up to date" in project.cli(*UP).stdout

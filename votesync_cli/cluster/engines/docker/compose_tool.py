@@ -62,7 +62,12 @@ class ComposeTool:
 
     @cached_property
     def _config(self) -> ToolOutput:
-        return self._print_warnings(self._run("config", "--format", "json", timeout=QUERY_TIMEOUT))
+        """The whole project, or else as much as Compose can read: `up` needs no `env_file` of a service that it leaves out."""
+        for words in (), ("--no-env-resolution",), [service.name for service in self._project.services]:
+            output = self._run("config", "--format", "json", *words, timeout=QUERY_TIMEOUT)
+            if output.has_timed_out or not output.has_failed:
+                break
+        return self._print_warnings(output)
 
     @property
     def refusal(self) -> UsageError | None:
