@@ -95,7 +95,7 @@ def verify(
             is_about_run=run is not None,
             show_progress=show_progress,
         )
-    if not sys.stdout.isatty():
+    if global_options.json or not sys.stdout.isatty():
         report = _move_details_to_stderr(report)
     return replace(report, is_strict=strict)
 

@@ -217,7 +217,7 @@ class Report:
         stall: Sentences about those messages, and about the nodes and clients that have failed.
         last_lines: The printed lines that show why, each after the name of its service.
         failed_clients: How many clients have exited with an error. That breaks no rule either.
-        details: Those sentences of `notes` and `stall` that `verify` prints on stderr if its stdout is no terminal.
+        details: Those sentences of `notes` and `stall` that `verify` prints on stderr in a pipe and with `--json`.
     """
 
     file: str

@@ -34,7 +34,7 @@ def _describe_rules(report: Report, run_evidence: RunEvidence, evidence: Evidenc
             recent = sum(overlap.intruder.start >= started_at * 1e6 for overlap in overlaps)
             if recent < min(len(overlaps), verdict.violations):
                 since = f"Since the nodes were started at {datetime.fromtimestamp(started_at).astimezone():%H:%M:%S}"
-                yield f"The overlap above is from an earlier start. {since}, they have had {recent or 'none'}."
+                yield f"The first overlap is from an earlier start. {since}, they have had {recent or 'none'}."
         elif run and verdict.rule != "complete" and 0 < _find_end_of_violation(verdict, run_evidence) <= run.begins_at:
             yield f"The first violation of {verdict.rule} is in lines from an earlier start."
 

@@ -77,7 +77,9 @@ class Statement(NamedTuple):
         return self.sentence + format_quote(self.quote)
 
 
-def describe_run(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessage]) -> Iterator[Statement]:
+def describe_run(
+    run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessage], *, only_problems: bool = False
+) -> Iterator[Statement]:
     """Yield what keeps a run from being finished; nothing if it has finished without a failure. Raises: OSError."""
     services = run_evidence.services
     are_ours = run_evidence.node_kind.keeps_journals
@@ -93,13 +95,13 @@ def describe_run(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessa
     is_quiet = measure_quiet_seconds(run_evidence.file, services, run_evidence.observed_at or 0.0) >= STALL_SECONDS
     if is_quiet and list_stalled(unanswered):
         yield from describe_waiting_nodes(services, read_output)
-    elif running := sum(each.role == "client" and not has_ended(each) for each in services):
+    elif not only_problems and (running := sum(each.role == "client" and not has_ended(each) for each in services)):
         yield Statement(f"The run is not over: {plural(running, 'client')} {'is' if running == 1 else 'are'} still running.")
 
 
 def describe_stall(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessage]) -> list[str]:
-    """Return only the sentences of `describe_run`. Raises: OSError."""
-    return [statement.sentence for statement in describe_run(run_evidence, unanswered)]
+    """Return the sentences of `describe_run` on problems, without quotes. Raises: OSError."""
+    return [statement.sentence for statement in describe_run(run_evidence, unanswered, only_problems=True)]
 
 
 def measure_quiet_seconds(file: Path, services: Iterable[ServiceState], now: float) -> float:
@@ -142,28 +144,43 @@ def describe_failures(failures: Sequence[Failure], *, is_news: bool = False) -> 
     """Yield how these services have ended and what they printed, in their order. As news, a stop gets no exit code."""
     for index, group in enumerate(group_failures(failures)):
         service, error, _ = group[0]
-        subject = name_services(group)
-        if service.role == "node":
-            subject = format_nodes(sorted(failure.service.id for failure in group)).capitalize()
-        has, was = ("have", "were") if group[1:] else ("has", "was")
+        subject = _name_subject(group)
+        was = "were" if group[1:] else "was"
         if is_news and error is None and SIGNAL_EXIT_CODES.get(service.exit_code or 0) == "stopped":
             yield Statement(f"{name_services(group)} {was} stopped.")
             continue
-        code = "" if service.exit_code is None else f" with exit code {service.exit_code}"
         is_detail = service.role != "node"
-        statements = [Statement(f"{subject} {has} ended{code}.", is_detail=is_detail)] if has_ended(service) else []
+        statements = list(_describe_end(group, group if is_detail or is_news else failures))
         if cause := SIGNAL_EXIT_CODES.get(service.exit_code or 0):
             reason = " for lack of memory" if service.oom_killed else ""
-            statements.append(Statement(f"That means that {name_services(group)} {was} {cause}{reason}."))
+            statements.append(Statement(f"{name_services(group)} {was} {cause}{reason}."))
         if service.restarts:
             statements.append(Statement(f"{subject} {was} started again by the `restart` policy."))
         if error is not None:
             statements.append(Statement(f"{subject} printed {escape_for_terminal(error.message)}", is_detail=is_detail))
+        elif not statements:
+            statements.append(Statement(f"No error was recognized in the output of {name_services(group)}."))
         quote = quote_group(group, is_first=index == 0) if error or has_crashed(service) else []
         yield from statements[:-1]
         yield statements[-1]._replace(quote=[(name, escape_for_terminal(line)) for name, line in quote])
     if doubt := describe_doubt(failures):
         yield Statement(doubt)
+
+
+def _describe_end(group: Sequence[Failure], others: Sequence[Failure]) -> Iterator[Statement]:
+    """Yield one sentence for a group and the `others` that have ended with its exit code, if the group is the first of them."""
+    service = group[0].service
+    ended = [each for each in others if has_ended(each.service) and each.service.role == service.role]
+    same = [each for each in ended if each.service.exit_code == service.exit_code]
+    if same and same[0] is group[0]:
+        code = "" if service.exit_code is None else f" with exit code {service.exit_code}"
+        yield Statement(f"{_name_subject(same)} {'have' if same[1:] else 'has'} ended{code}.", is_detail=service.role != "node")
+
+
+def _name_subject(group: Sequence[Failure]) -> str:
+    if group[0].service.role != "node":
+        return name_services(group)
+    return format_nodes(sorted(failure.service.id for failure in group)).capitalize()
 
 
 def describe_waiting_nodes(services: Sequence[ServiceState], read_output: OutputReader) -> Iterator[Statement]:
@@ -176,5 +193,5 @@ def describe_waiting_nodes(services: Sequence[ServiceState], read_output: Output
     yield from describe_failures(failures)
     if nodes and not any(each.error and each.error.is_uncaught for each in failures):  # other errors may have been handled
         quote = [(node.service, escape_for_terminal(line)) for node in nodes for line in read_output(node)[-1:]]
-        premise = "If that error was handled, the nodes" if failures else "No node has exited, so they"
+        premise = "If the printed error was handled, the nodes" if failures else "No node has exited, so they"
         yield Statement(f"{premise} are either slow or waiting for each other (a deadlock).", quote)

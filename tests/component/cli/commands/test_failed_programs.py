@@ -120,10 +120,18 @@ def test_up_only_warns_of_a_node_whose_clients_go_on(lab, capfd):
     assert "node0 | NameError" in capfd.readouterr().err
 
 
+def test_nodes_with_the_same_exit_code_share_a_sentence_whatever_they_printed(lab):
+    lab.write(ROUNDS)
+    end(lab, "node1", 100, TRACEBACK)
+    end(lab, "node0", 101)
+    assert "Nodes 0 and 1 have ended with exit code 1. Node 1 printed NameError" in lab.run("verify")
+
+
 def test_verify_says_whether_the_clients_run_or_have_failed(lab):
     lab.write(ROUNDS)
     end(lab, "client0", 100, code=0)
     assert "The run is not over: 1 client is still running." in lab.run("verify")
+    assert "not over" not in lab.run("who")
     end(lab, "client1", 100, TRACEBACK)
     piped = votesync(lab.project.directory, "verify", quotes_errors=True)
     assert "client1" not in piped.stdout
