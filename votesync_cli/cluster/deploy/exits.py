@@ -76,8 +76,11 @@ def _has_failed(service: ServiceState) -> bool:
     return service.role != "client" or bool(service.exit_code)
 
 
-def read_output(engine: Engine, project: ComposeProject, service: ServiceState) -> Sequence[str]:
-    """Return the lines that may show why a service has failed since its last start; none if the engine cannot tell."""
+def read_output(engine: Engine, project: ComposeProject, service: ServiceState, *, is_urgent: bool = True) -> Sequence[str]:
+    """Return the lines that may show why a service has failed since its last start; none if the engine cannot tell.
+
+    A busy wait prints millions of lines. So the middle of a long log is skipped for a client, and if the answer `is_urgent`.
+    """
     name = service.service
     lines: Sequence[str]
     if all(each.runs_votesync for each in project.services if each.name == name):
@@ -86,21 +89,21 @@ def read_output(engine: Engine, project: ComposeProject, service: ServiceState) 
         lines = [add_project_flags(line) for line in last_lines(engine, project, name, QUOTED_LINES)]
     else:
         try:
-            lines = _read_excerpt(engine, project, service)
+            lines = _read_excerpt(engine, project, service, _READ_LINES if is_urgent or service.role != "node" else None)
         except VotesyncError:
             return ()
     return [line for line in lines if votelog.decode(line) is None] or lines  # events would bury the reason
 
 
-def _read_excerpt(engine: Engine, project: ComposeProject, service: ServiceState) -> Sequence[str]:
-    """Return an excerpt of a program's log. A busy wait prints millions of lines, so the middle of a long one is skipped."""
+def _read_excerpt(engine: Engine, project: ComposeProject, service: ServiceState, limit: int | None) -> Sequence[str]:
+    """Return an excerpt of a program's log, of which at most `limit` lines are read at each end."""
     name = service.service
-    end = engine.last_lines(project, name, _READ_LINES)
-    is_long = len(end) >= _READ_LINES
+    end = engine.last_lines(project, name, limit) if limit else ()
+    is_long = limit is not None and len(end) >= limit
     if service.log_offset:
         start = () if is_long else excerpt_from_offset(read_log_lines(engine, project, name), service.log_offset)
     else:
-        start = excerpt_last_start(islice(engine.logs(project, [name], follow=False, since=None), _READ_LINES), service)
+        start = excerpt_last_start(islice(engine.logs(project, [name], follow=False, since=None), limit), service)
     return excerpt_output([*start, *end]) if is_long else start
 
 

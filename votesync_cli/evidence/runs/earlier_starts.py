@@ -7,6 +7,7 @@ from datetime import datetime
 from itertools import islice
 
 from votesync_cli.advice import format_command
+from votesync_cli.evidence.runs.earlier_runs import has_inherited
 from votesync_cli.evidence.runs.evidence import RunEvidence
 from votesync_cli.sections.reader import find_overlaps
 from votesync_cli.verify.check import Evidence
@@ -35,8 +36,10 @@ def _describe_rules(report: Report, run_evidence: RunEvidence, evidence: Evidenc
             if recent < min(len(overlaps), verdict.violations):
                 since = f"Since the nodes were started at {datetime.fromtimestamp(started_at).astimezone():%H:%M:%S}"
                 yield f"The first overlap is from an earlier start. {since}, they have had {recent or 'none'}."
-        elif run and verdict.rule != "complete" and 0 < _find_end_of_violation(verdict, run_evidence) <= run.begins_at:
-            yield f"The first violation of {verdict.rule} is in lines from an earlier start."
+        elif run and verdict.rule != "complete":
+            end = _find_end_of_violation(verdict, run_evidence)
+            if has_inherited(run, run_evidence.file, end):
+                yield f"The first violation of {verdict.rule} is in lines from an earlier start."
 
 
 def _find_end_of_violation(verdict: Verdict, run_evidence: RunEvidence) -> int:

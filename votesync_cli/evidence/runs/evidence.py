@@ -238,7 +238,7 @@ class RunEvidence:
         cluster_exists = cluster is not None and bool(cluster.nodes)
         if engine is not None and cluster is not None:
             self.services = cluster.services
-            self.read_output = partial(read_output, engine, project)
+            self.read_output = partial(read_output, engine, project, is_urgent=False)
         kept_logs = [] if cluster_exists else list_kept_logs(project)
         self.logs = LogFiles(kept_logs) if kept_logs or cluster is None else cluster
         self.earlier_runs = find_project_history(project, self.file, cluster_exists=cluster_exists)

@@ -192,6 +192,7 @@ def describe_waiting_nodes(services: Sequence[ServiceState], read_output: Output
     failures = find_failures(services, read_output, is_hanging=True)
     yield from describe_failures(failures)
     if nodes and not any(each.error and each.error.is_uncaught for each in failures):  # other errors may have been handled
-        quote = [(node.service, escape_for_terminal(line)) for node in nodes for line in read_output(node)[-1:]]
+        last_lines = {node.service: line for node in nodes for line in read_output(node) if line.strip()}
+        quote = [(name, escape_for_terminal(line)) for name, line in last_lines.items()]
         premise = "If the printed error was handled, the nodes" if failures else "No node has exited, so they"
         yield Statement(f"{premise} are either slow or waiting for each other (a deadlock).", quote)

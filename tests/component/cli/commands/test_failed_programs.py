@@ -207,6 +207,12 @@ def test_only_the_ends_of_a_long_log_are_read(lab):
     assert len(list(log)) > 90_000
 
 
+def test_verify_finds_an_error_in_the_middle_of_a_long_log(lab):
+    lab.write(ROUNDS[:2], answered=2)
+    lab.printed["node1"] = [*["waiting"] * 6000, *UNCAUGHT, *["waiting"] * 6000]
+    assert "Node 1 printed NameError" in lab.run("verify")
+
+
 def test_without_histories_a_file_that_does_not_grow_is_named(lab):
     change(lab, "client0", started_at=100)
     take_news = start_watch(lab)
@@ -246,7 +252,9 @@ def test_an_overlap_from_an_earlier_start_is_called_so(lab, start, since):
 
 @pytest.mark.parametrize("is_earlier", [True, False])
 def test_so_is_a_wrong_order(lab, is_earlier):
-    lab.write([ROUNDS[0][::-1]])
-    size = lab.project.output.stat().st_size if is_earlier else 0
+    lab.write([ROUNDS[0][::-1] if is_earlier else ROUNDS[0]])
+    size = recorder.finish_run(lab, lab.project).size
     recorder.open_run(lab.project, lab.name, {}, recorder.RunStart(store.now(), size))
+    lab.project.output.unlink()  # as a node does that begins a new file at each start
+    lab.write([ROUNDS[0][::-1]])
     assert ("violation of order is in lines from an earlier start" in lab.run("verify", code=1)) == is_earlier
