@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -18,6 +18,7 @@ from votesync_cli.cluster.engines.docker.tool_output import ToolOutput, print_la
 from votesync_cli.cluster.project.compose_reading import QUERY_TIMEOUT, find_current_compose, list_compose_options
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut, UsageError
+from votesync_cli.programs import find_compose
 from votesync_cli.progress import print_progress
 
 # Compose is to print plain lines, and to leave alone the containers of services that it is not asked about.
@@ -28,6 +29,7 @@ _VARIABLES = {
     "COMPOSE_IGNORE_ORPHANS": "1",
 }
 _UP = "up", "--no-deps", "--no-build"
+_FIRST_WITH_STABLE_HASH = 2, 29, 7  # the oldest one that was tried; 2.26.1 has none
 _REPLACED_CONTAINER = re.compile(r"\bContainer (\S+) +(?:Recreate|Stopping|Removing)\b")
 _RECREATED_CONTAINER = re.compile(r"\bContainer (\S+) +Recreate\b")
 _REPLACED_NETWORK = re.compile(r"\bNetwork (\S+) +Remov")
@@ -49,6 +51,19 @@ def find_compose_tool(project: ComposeProject, containers: ContainerFinder) -> C
     """Return Compose for a hand-written project, if version 2 or newer is installed."""
     command = find_current_compose() if project.node_kind.is_hand_written else ()
     return ComposeTool(command, project, containers) if command else None
+
+
+def list_hashed_dependencies(version: str, depends_on: Mapping[str, Iterable[str]], names: Sequence[str]) -> list[str]:
+    """Return the other services of `depends_on` that have to be named when this version of Compose creates `names`.
+
+    An old one hashes a service's `depends_on` without the services that are not named. So it would later see a change.
+    """
+    if tuple(map(int, re.findall(r"\d+", version))) >= _FIRST_WITH_STABLE_HASH:
+        return []
+    needed = list(names)
+    for name in needed:
+        needed += [other for other in depends_on.get(name, ()) if other in depends_on and other not in needed]
+    return needed[len(names) :]
 
 
 class ComposeTool:
@@ -143,15 +158,22 @@ class ComposeTool:
     def up(self, names: Sequence[str], forced: Sequence[str], timeout: float | None) -> None:
         """Bring these services up to date, and start them. The `forced` ones are recreated in any case. Raises: TimedOut."""
         action = f"start {', '.join(names)}"
+        dependencies = self._list_hashed_dependencies(names)
         try:
-            if set(forced) == set(names):
+            if set(forced) == set(names) and not dependencies:
                 self._change(action, *_UP, "--detach", "--force-recreate", *names, timeout=timeout)
                 return
             if forced:
                 self._change(action, *_UP, "--no-start", "--force-recreate", *forced, timeout=timeout)
-            self._change(action, *_UP, "--detach", *names, timeout=timeout)
+            if dependencies:
+                self._change(action, *_UP, "--no-start", *names, *dependencies, timeout=timeout)
+            self._change(action, *_UP, "--detach", *(["--no-recreate"] if dependencies else []), *names, timeout=timeout)
         finally:
             self._containers.record_started(self._project, names)
+
+    def _list_hashed_dependencies(self, names: Sequence[str]) -> list[str]:
+        cluster = {each.name: self.services.get(each.name, {}).get("depends_on") or () for each in self._project.services}
+        return list_hashed_dependencies(find_compose()[1], cluster, names)
 
     def stop(self, names: Sequence[str]) -> None:
         """Stop these services, in the order and with the hooks that the file asks for."""
