@@ -27,10 +27,15 @@ class LogClient(Client):
 
     async def start(self) -> None:
         """Wait until the last number of the session is known. Raises: ClientError if the nodes refuse the session."""
-        while not self._session.knows_last_seq:
-            if error := self._session.error or self._session.refusal:
-                raise error
-            await sleep(JOB_POLL_S)
+        self._writer.starting_clients += 1
+        try:
+            self._wake_driver()
+            while not self._session.knows_last_seq:
+                if error := self._session.error or self._session.refusal:
+                    raise error
+                await sleep(JOB_POLL_S)
+        finally:
+            self._writer.starting_clients -= 1
 
     def follow_session(self) -> None:
         """Take the new name of a renamed session. If the session has ended, tell everybody who waits."""

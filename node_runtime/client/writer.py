@@ -97,6 +97,7 @@ class Writer:
         self._deadlines: list[tuple[float, int, Call]] = []  # a heap
         self._history: History | None = None
         self.name_lock = NameLock()
+        self.starting_clients = 0  # how many callers wait for a node without having a message
         self._acked_before_history = 0
         self._has_linked = False  # a node has accepted the current session
         self._flushed_acks = 0
@@ -119,7 +120,7 @@ class Writer:
             wake_at = min(wake_at, self._deadlines[0][0])
         if self._search is not None:
             return min(wake_at, now + JOB_POLL_S)
-        if self._settings.search_at < wake_at and self._has_messages():
+        if self._settings.search_at < wake_at and self._needs_node():
             return self._settings.search_at
         return wake_at
 
@@ -373,7 +374,7 @@ class Writer:
         """Look the cluster up while messages wait and no node answers: it may have other addresses now."""
         settings = self._settings
         if self._search is None:
-            if not self._has_messages():
+            if not self._needs_node():
                 return
             is_located = self._locator.cached_location is not None
             if settings.search_at == math.inf:
@@ -387,8 +388,8 @@ class Writer:
             self._search = None
             self._end_search(self.search_error, now)
 
-    def _has_messages(self) -> bool:
-        return bool(self.session.pending) or any(call.messages for call in self._waiting)
+    def _needs_node(self) -> bool:
+        return bool(self.session.pending or self.starting_clients) or any(call.messages for call in self._waiting)
 
     def _end_search(self, error: Exception | None, now: float) -> None:
         settings = self._settings
