@@ -123,10 +123,10 @@ def select_by_name(markers: Sequence[Marker]) -> list[Marker]:
     return [marker for marker in markers if marker.spelling not in rejected]
 
 
-def find_names_beside_plain_words(markers: Sequence[Marker]) -> list[Marker]:
-    """Return the markers with a name, if others have none. `REQUEST_ENTER` before `LEAVE` looks just like `CS_ENTER`."""
-    named = [marker for marker in markers if _is_name(marker.prefix)]
-    return named if any(not marker.prefix for marker in markers) else []
+def find_doubtful_words(markers: Sequence[Marker]) -> list[Marker]:
+    """Return the longer words that stand in for one of two plain ones. `REQUEST_ENTER` before `LEAVE` looks like `CS_ENTER`."""
+    plain_words = {marker.word for marker in markers if not marker.prefix}
+    return [marker for marker in markers if plain_words and (marker.word not in plain_words or _is_name(marker.prefix))]
 
 
 def find_words_out_of_turn(markers: Sequence[Marker]) -> Collection[str]:

@@ -16,8 +16,8 @@ from typing import NamedTuple
 from votesync_cli.result import escape_text
 from votesync_cli.sections.markers import (
     Marker,
+    find_doubtful_words,
     find_markers,
-    find_names_beside_plain_words,
     find_pair_names,
     find_words_out_of_turn,
     measure_common_precision,
@@ -100,7 +100,7 @@ def _interpret_markers(found: Sequence[Marker], shift: int) -> PrintedSections:
     ambiguous_nodes = {marker.node for marker in ambiguous}
     markers = sorted(marker for marker in markers if marker.node not in ambiguous_nodes)
     sections = _pair_markers(markers)
-    if (doubtful := find_names_beside_plain_words(markers)) and find_overlaps(sections):
+    if (doubtful := find_doubtful_words(markers)) and find_overlaps(sections):
         ambiguous += doubtful
         markers = sorted((Counter(markers) - Counter(doubtful)).elements())
         sections = _pair_markers(markers)
@@ -115,16 +115,15 @@ def _interpret_markers(found: Sequence[Marker], shift: int) -> PrintedSections:
 
 
 def _find_competing_pairs(markers: Sequence[Marker]) -> list[Marker]:
-    """Return the markers of the nodes that print several pairs with names, if the verdict depends on which one is the lock."""
+    """Return the markers of the named pairs of which a node prints several, if the verdict depends on which one is the lock."""
+    names = find_pair_names(markers)
+    names_by_node = [{names.get(marker.prefix, "") for marker in own} for own in split_by_node(markers)]
+    competing = {name for own in names_by_node if len(own - {""}) > 1 for name in own}
     by_name = defaultdict[str, list[Marker]](list)
-    others = []
-    for own in split_by_node(markers):
-        names = find_pair_names(own)
-        if len(set(names.values())) > 1:
-            for marker in own:
-                by_name[names.get(marker.prefix, "")].append(marker)
-        else:
-            others += own
+    others: list[Marker] = []
+    for marker in markers:
+        name = names.get(marker.prefix, "")
+        (by_name[name] if name in competing else others).append(marker)
     if all(find_overlaps(_pair_markers(pair + others)) for pair in by_name.values()):
         return []
     return [marker for pair in by_name.values() for marker in pair] if find_overlaps(_pair_markers(markers)) else []

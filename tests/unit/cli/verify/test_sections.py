@@ -174,11 +174,18 @@ def test_a_coordinator_that_logs_the_sections_of_others_is_in_none(words):
     assert read(holder, [f"{words[0]} {NOW}", f"{words[1]} {NOW + 3}"]) == [CriticalSection(10**6, 2 * 10**6, 0)]
 
 
-@pytest.mark.parametrize("words", [("REQUEST_ENTER", "LEAVE"), ("ENTER", "SENT_LEAVE")])
-def test_an_overlap_of_a_word_with_a_name_and_a_plain_one_is_only_quoted(words):
+@pytest.mark.parametrize("words", [("REQUEST_ENTER", "LEAVE"), ("TRYENTER", "LEAVE"), ("ENTER", "SENT_LEAVE")])
+def test_an_overlap_of_a_longer_word_and_a_plain_one_is_only_quoted(words):
     printed = read_sections((node, [f"{words[0]} {NOW + node}", f"{words[1]} {NOW + node + 2}"]) for node in range(2))
     assert not find_overlaps(printed.sections)
     assert f"it cannot be told whether {max(words, key=len)} marks" in printed.obstacle
+
+
+def test_a_pair_that_may_not_be_the_lock_is_as_doubtful_on_a_node_that_never_enters():
+    heard = [f"RECV_ENTER {NOW}", f"RECV_LEAVE {NOW + 3}"]
+    printed = read_sections(enumerate([[*heard, f"CS_ENTER {NOW + 1}", f"CS_LEAVE {NOW + 2}"], heard]))
+    assert not find_overlaps(printed.sections)
+    assert "it cannot be told" in printed.obstacle
 
 
 def print_named(name, sections):
