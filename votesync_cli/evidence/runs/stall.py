@@ -153,7 +153,9 @@ def describe_failures(failures: Sequence[Failure], *, is_news: bool = False) -> 
         statements = list(_describe_end(group, group if is_detail or is_news else failures))
         if cause := SIGNAL_EXIT_CODES.get(service.exit_code or 0):
             reason = " for lack of memory" if service.oom_killed else ""
-            statements.append(Statement(f"{name_services(group)} {was} {cause}{reason}."))
+            statements.append(
+                Statement(f"Exit code {service.exit_code} means that {name_services(group)} {was} {cause}{reason}.")
+            )
         if service.restarts:
             statements.append(Statement(f"{subject} {was} started again by the `restart` policy."))
         if error is not None:
