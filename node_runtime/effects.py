@@ -156,7 +156,7 @@ class Executor:
         outcome = self.sync_file(0)
         known_size = find_known_size(state)
         if isinstance(outcome, FileSynced) and known_size is not None:
-            self._file.mark_stop(marker_dir, state.log.last.term, known_size)
+            self._file.mark_stop(marker_dir, state.log.last.term, state.log.last.index, known_size)
         return outcome
 
     def _write_turn(self, write: WriteTurn) -> TurnDone:

@@ -48,7 +48,7 @@ def open_node(
         _check_prefix(config, prefix, log, log.round(synced).end)
     core = _make_core(config, log, journal, synced, copied, ticks)
     core.state.file.last_message = find_last_message(file.read, log.round(log.decided).end, prefix.size)
-    if not config.has_copy and is_as_stopped(storage, marker_dir, StopMark(log.last.term, prefix.size)):
+    if not config.has_copy and is_as_stopped(storage, marker_dir, StopMark(log.last.term, log.last.index, prefix.size)):
         core.state.size_at_stop = prefix.size
     damaged = tuple([file_range for file_range in prefix.bad_ranges if file_range.end <= log.base.end])
     core.state.compaction = Compaction(

@@ -16,19 +16,20 @@ from typing import NamedTuple
 
 from node_runtime.disk.storage import Storage, disk_errors
 
-_NAME = re.compile(r"stopped-(\d+)-(\d+)")
+_NAME = re.compile(r"stopped-(\d+)-(\d+)-(\d+)")
 
 
 class StopMark(NamedTuple):
-    """The term of the last round in the log, and the size of the file."""
+    """The term and the index of the last round in the log, and the size of the file."""
 
     term: int
+    round: int
     size: int
 
     @property
     def name(self) -> str:
         """The name of the mark's file."""
-        return f"stopped-{self.term}-{self.size}"
+        return f"stopped-{self.term}-{self.round}-{self.size}"
 
 
 def write_stop_mark(storage: Storage, marker_dir: str, mark: StopMark) -> None:
@@ -47,7 +48,7 @@ def write_stop_mark(storage: Storage, marker_dir: str, mark: StopMark) -> None:
 
 
 def is_as_stopped(storage: Storage, marker_dir: str, found: StopMark) -> bool:
-    """Return whether the file has the size with which its nodes left it, and no leader has been elected since.
+    """Return whether the file has the size with which its nodes left it, and the log has not grown since.
 
     Raises: DiskError.
     """
@@ -56,13 +57,13 @@ def is_as_stopped(storage: Storage, marker_dir: str, found: StopMark) -> bool:
     if not marks:
         return False
     highest = _merge_marks(marks)
-    return found.size == highest.size and found.term <= highest.term
+    return found.size == highest.size and found <= highest
 
 
 def _list_marks(storage: Storage, marker_dir: str) -> set[StopMark]:
     matches = [_NAME.fullmatch(name) for name in storage.listdir(marker_dir)]
-    return {StopMark(int(match[1]), int(match[2])) for match in matches if match}
+    return {StopMark(*map(int, match.groups())) for match in matches if match}
 
 
 def _merge_marks(marks: Collection[StopMark]) -> StopMark:
-    return StopMark(max(mark.term for mark in marks), max(mark.size for mark in marks))
+    return max(marks)._replace(size=max(mark.size for mark in marks))

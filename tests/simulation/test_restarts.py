@@ -2,6 +2,7 @@
 
 import pytest
 
+from node_runtime.core.state import Leader
 from tests.simulation.graphs import add_messages
 from tests.simulation.long_lived import CheckpointingWorld
 from tests.simulation.node_disk import OUTPUT
@@ -116,4 +117,19 @@ def test_invariant_104_a_cut_just_before_the_stop_is_damage():
     cut_last_round(world)
     for node in world.nodes:
         node.stop()
+    assert start_nodes(world)["damage_file"]
+
+
+def test_invariant_104_a_follower_that_stopped_earlier_does_not_excuse_a_cut():
+    world = create_world(1)
+    world.write(1)
+    follower = next(node for node in world.nodes if not isinstance(node.state.role, Leader))
+    follower.stop()
+    size = world.file_size()
+    acked = world.totals.acked
+    add_messages(world.clients[0], 3)
+    world.until(lambda: world.totals.acked == acked + 3)
+    for node in world.nodes:
+        node.kill()
+    cut_file(world, size)
     assert start_nodes(world)["damage_file"]
