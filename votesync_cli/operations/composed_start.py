@@ -131,7 +131,7 @@ class ComposedStart(Startup):
         timeout = self.deadline - time.monotonic() + _OVERTIME if self.patience is None else None
         try:
             if names:
-                self.compose.up(names, forced, timeout)
+                self.compose.up(names, forced, [step.service for step in self.steps if step.kind != "remove"], timeout)
         except TimedOut as error:
             raise explain_timeout(self.engine, self.project, error) from None
         except VotesyncError:  # Compose only says that a dependency has failed, and that service says why

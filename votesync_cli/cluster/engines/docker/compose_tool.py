@@ -155,10 +155,14 @@ class ComposeTool:
                     f"Run {format_compose_command('up --build -d')}, which restarts all services of the file.",
                 )
 
-    def up(self, names: Sequence[str], forced: Sequence[str], timeout: float | None) -> None:
-        """Bring these services up to date, and start them. The `forced` ones are recreated in any case. Raises: TimedOut."""
+    def up(self, names: Sequence[str], forced: Sequence[str], planned: Iterable[str], timeout: float | None) -> None:
+        """Bring these services up to date, and start them. The `forced` ones are recreated in any case.
+
+        Of their dependencies, only those that are `planned` to be up to date may be named too. Raises: TimedOut.
+        """
         action = f"start {', '.join(names)}"
-        dependencies = self._list_hashed_dependencies(names)
+        depends_on = {name: self.services.get(name, {}).get("depends_on") or () for name in planned}
+        dependencies = list_hashed_dependencies(find_compose()[1], depends_on, names)
         try:
             if set(forced) == set(names) and not dependencies:
                 self._change(action, *_UP, "--detach", "--force-recreate", *names, timeout=timeout)
@@ -170,10 +174,6 @@ class ComposeTool:
             self._change(action, *_UP, "--detach", *(["--no-recreate"] if dependencies else []), *names, timeout=timeout)
         finally:
             self._containers.record_started(self._project, names)
-
-    def _list_hashed_dependencies(self, names: Sequence[str]) -> list[str]:
-        cluster = {each.name: self.services.get(each.name, {}).get("depends_on") or () for each in self._project.services}
-        return list_hashed_dependencies(find_compose()[1], cluster, names)
 
     def stop(self, names: Sequence[str]) -> None:
         """Stop these services, in the order and with the hooks that the file asks for."""
