@@ -198,6 +198,6 @@ def describe_waiting_nodes(services: Sequence[ServiceState], read_output: Output
         last_lines = {node.service: line for node in nodes for line in read_output(node) if line.strip()}
         quote = [(name, escape_for_terminal(line)) for name, line in last_lines.items()]
         premise = "If the printed error was handled, the nodes" if failures else "No node has exited, so they"
-        yield Statement(f"{premise} are slow, cannot reach each other, or wait for each other (a deadlock).", quote)
+        yield Statement(f"{premise} may be slow, unable to reach each other, or waiting for each other (a deadlock).", quote)
         if any(each.role == "links" and not has_ended(each) for each in services):
             yield Statement(f"{format_command('fault list')} shows whether a fault that you have injected is still active.")
