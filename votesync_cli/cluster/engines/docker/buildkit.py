@@ -8,6 +8,7 @@ import re
 import shutil
 import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +20,7 @@ from votesync_cli.cluster.engines.docker.contexts import find_context_name
 from votesync_cli.cluster.engines.docker.image_content import read_last_step
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
 from votesync_cli.cluster.engines.docker.tool_output import ToolOutput, run_docker_tool
+from votesync_cli.cluster.project.node_source import DOCKERFILE
 from votesync_cli.cluster.project.project_files import make_directory, translate_os_errors
 from votesync_cli.cluster.project.services import Build, ComposeProject
 from votesync_cli.errors import EnvironmentFault
@@ -90,6 +92,19 @@ def copy_dockerfile(project: ComposeProject, build: Build, directory: Path) -> P
     return copy
 
 
+def copy_node_source(context: Path, directory: Path) -> Path:
+    """Copy what votesync's Dockerfile reads below `directory`, with new modification times, and return the copy.
+
+    BuildKit uses a file from an earlier context again if its size and time are the same, as in two archives with fixed dates.
+    The image would then have the label of one source, and the files of another. Raises: OSError.
+    """
+    copy = directory / "source"
+    ignore = shutil.ignore_patterns("__pycache__")
+    shutil.copytree(context / "node_runtime", copy / "node_runtime", symlinks=True, ignore=ignore, copy_function=shutil.copy)
+    shutil.copy(context / DOCKERFILE, copy)
+    return copy
+
+
 def run_docker_build(
     project: ComposeProject, name: str, build: Build, labels: Mapping[str, str], on_line: Callable[[str], None]
 ) -> ToolOutput:
@@ -105,7 +120,10 @@ def run_docker_build(
         variables |= {"BUILDX_BUILDER": find_context_name(), "DOCKER_DEFAULT_PLATFORM": ""}
         options += [] if build.network else ["--network", "none"]
     with open_build_directory(project) as directory:
-        words = _list_build_words(build, [name], copy_dockerfile(project, build, directory))
+        dockerfile = copy_dockerfile(project, build, directory)
+        if labels and build.context != project.managed_context:
+            build = replace(build, context=copy_node_source(build.context, directory))
+        words = _list_build_words(build, [name], dockerfile)
         return run_docker_tool([*words, *options], project.directory, variables, on_line=on_line)
 
 
