@@ -88,8 +88,8 @@ def describe_run(
     yield from describe_unanswered(unanswered)
     has_trouble = unanswered or any(each.restarts or (has_ended(each) and not has_finished(each)) for each in services)
     failures = find_failures(services if has_trouble else filter(has_finished, services), read_output)
-    # To stop the clients is the usual way to end a load on votesync's nodes.
-    failures = [each for each in failures if not are_ours or each.service.role != "client" or has_crashed(each.service)]
+    if not run_evidence.node_kind.is_hand_written:  # to stop the clients is the usual way to end a generated load
+        failures = [each for each in failures if each.service.role != "client" or each.error or has_crashed(each.service)]
     yield from describe_failures(failures)
     if are_ours or failures:
         return
