@@ -306,6 +306,15 @@ def test_a_rollback_starts_the_nodes_that_compose_could_not_replace(project):
 
 
 @on_docker
+def test_a_node_whose_inherited_env_file_is_missing_is_refused(project):
+    write_project(project, "nothing special")
+    (project.directory / "base.yml").write_text("services: {base: {env_file: missing.env}}", "utf-8")
+    project.edit("compose.yml", '"a": {"build"', '"a": {"extends": {"file": "base.yml", "service": "base"}, "build"')
+    assert "missing.env" in project.cli(*UP, code=2).stderr
+    assert not list_running(project)
+
+
+@on_docker
 def test_compose_gets_the_users_env_file_and_a_removed_argument_leaves_the_history(project):
     keys = {"build": {"args": {"TOKEN": "${TOKEN}"}}, "environment": {"TEXT": "${TEXT}${NOT_SET}"}}
     write_listeners(project, a=keys, b={"depends_on": {"a": {"condition": "service_started", "restart": True}}})
