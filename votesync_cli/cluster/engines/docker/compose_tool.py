@@ -6,7 +6,7 @@ import json
 import os
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from functools import cached_property, partial
+from functools import cached_property
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -28,6 +28,7 @@ _VARIABLES = {
     "COMPOSE_REMOVE_ORPHANS": "0",
     "COMPOSE_IGNORE_ORPHANS": "1",
 }
+_CONFIG = "config", "--format", "json"
 _UP = "up", "--no-deps", "--no-build"
 _FIRST_WITH_STABLE_HASH = 2, 29, 7  # the oldest one that was tried; 2.26.1 has none
 _REPLACED_CONTAINER = re.compile(r"\bContainer (\S+) +(?:Recreate|Stopping|Removing)\b")
@@ -66,6 +67,11 @@ def list_hashed_dependencies(version: str, depends_on: Mapping[str, Iterable[str
     return needed[len(names) :]
 
 
+def _parse_services(config: ToolOutput) -> Mapping[str, Mapping[str, Any]]:
+    match = _JSON_OBJECT.search(config.text)
+    return json.loads(match[0].replace("$$", "$"))["services"] if match else {}
+
+
 class ComposeTool:
     """Compose for one project. `names` are services. Methods raise EnvironmentFault, and print each warning of Compose once."""
 
@@ -77,15 +83,20 @@ class ComposeTool:
 
     @cached_property
     def _config(self) -> ToolOutput:
-        """The project as Compose reads it. Like `compose up`, this needs no `env_file` of an unrelated service."""
-        read = partial(self._run, "config", "--format", "json", timeout=QUERY_TIMEOUT)
-        output = read()
+        output = self._run(*_CONFIG, timeout=QUERY_TIMEOUT)
         if output.has_failed and not output.has_timed_out:
-            output = read(*(service.name for service in self._project.services))
-            # Another service may build the image of the nodes. An old Compose lacks this option.
-            if not output.has_failed and not (whole := read("--no-env-resolution")).has_failed:
-                output = whole
+            output = self._read_without_other_env_files()
         return self._print_warnings(output)
+
+    def _read_without_other_env_files(self) -> ToolOutput:
+        """`compose up` needs no `env_file` of an unrelated service, but `config` may read it whichever services are named."""
+        names = [service.name for service in self._project.services]
+        cluster = self._run(*_CONFIG, *names, timeout=QUERY_TIMEOUT)
+        whole = self._run(*_CONFIG, "--no-env-resolution", timeout=QUERY_TIMEOUT)  # an old Compose lacks this option
+        services = _parse_services(whole)
+        files = [file for name in names for file in services.get(name, {}).get("env_file") or ()]
+        names_own_file = any((file if isinstance(file, str) else file["path"]) in cluster.text for file in files)
+        return cluster if whole.has_failed or (cluster.has_failed and names_own_file) else whole
 
     @property
     def refusal(self) -> UsageError | None:
@@ -97,8 +108,7 @@ class ComposeTool:
     @cached_property
     def services(self) -> Mapping[str, Mapping[str, Any]]:
         """All services as Compose reads them, also those outside of the cluster. Empty if it refuses the files."""
-        match = _JSON_OBJECT.search(self._config.text)
-        return json.loads(match[0].replace("$$", "$"))["services"] if match else {}
+        return _parse_services(self._config)
 
     def build(
         self, names: Sequence[str], dockerfiles: Mapping[str, Path], directory: Path, on_line: Callable[[str], None]
