@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import math
+import tempfile
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 from typing import Any, NamedTuple
 
 from votesync_cli.advice import format_command, format_compose_command
@@ -29,7 +31,7 @@ from votesync_cli.cluster.project import journals, removal
 from votesync_cli.cluster.project.kept_files import describe_kept_files
 from votesync_cli.cluster.project.needed_calls import require_needed_calls
 from votesync_cli.cluster.project.ownership import require_own_data
-from votesync_cli.cluster.project.project_files import relative_to_cwd
+from votesync_cli.cluster.project.project_files import relative_to_cwd, write_file
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import node_service_name, parse_node_service_name
 from votesync_cli.cluster.project.state import Intent, ProjectState, describe_older_than_edit
@@ -200,17 +202,26 @@ def refuse_takeover(project: ComposeProject, steps: Sequence[Operation], before:
 def observe_draft(engine: Engine, draft: ComposeDraft, previous: ComposeProject) -> Sequence[ServiceState]:
     """Return the services of a project whose compose file has not been written yet. `previous` is from the file that exists.
 
-    Compose can compare its containers only with the file on the disk. So these are observed with the `previous` project, and
-    a container that matches the old file gets the hash of the old settings.
+    Compose can compare its containers only with a file on the disk. So these are observed with the `previous` project, and
+    a container that matches the old file gets the hash of the old settings. If there is no old file that can be read, they are
+    compared with a temporary copy of the draft.
     """
     observed = engine.observe(draft.project)
     if not draft.needs_write or not any(each.container_facts.is_from_compose for each in observed):
         return observed
-    hashes = {} if previous is draft.project else {each.service: each.config_hash for each in engine.observe(previous)}
+    compared = _observe_with_copy(engine, draft) if previous is draft.project else engine.observe(previous)
+    hashes = {each.service: each.config_hash for each in compared}
     return [
         replace(each, config_hash=hashes.get(each.service, "")) if each.container_facts.is_from_compose else each
         for each in observed
     ]
+
+
+def _observe_with_copy(engine: Engine, draft: ComposeDraft) -> Sequence[ServiceState]:
+    with tempfile.TemporaryDirectory(prefix="votesync-") as directory:
+        copy = Path(directory, draft.project.file.name)
+        write_file(copy, draft.text)
+        return engine.observe(replace(draft.project, file=copy))
 
 
 def _changes_version(previous: ComposeProject, project: ComposeProject, steps: Sequence[Operation]) -> bool:

@@ -34,6 +34,18 @@ def test_an_option_reaches_a_node_that_compose_has_started_and_looking_creates_n
     assert cluster.rows("status")[0]["writer"] == "winner"
 
 
+def test_containers_of_compose_are_compared_although_the_compose_file_was_deleted(make_cluster):
+    cluster = make_cluster("deleted")
+    cluster.cli("generate", *ALONE)
+    cluster.compose("up", "-d")
+    file = cluster.directory / "compose.yml"
+    file.unlink()
+    options = "--engine", "docker", *ALONE
+    assert list_planned_changes(cluster, *options) == []
+    assert list_planned_changes(cluster, *options, "--writer", "winner") == ["configuration changed"]
+    assert not file.exists()
+
+
 def test_an_edit_of_any_file_in_the_image_is_built_once_and_runs_in_every_service(make_cluster):
     cluster = make_cluster("helper")
     cluster.cli("generate", "--standalone", "--nodes", "2", "--clients", "0")
