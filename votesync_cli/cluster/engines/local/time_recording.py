@@ -37,13 +37,15 @@ def restart_time_recorder(directory: Path, state: LocalState, role: str, user: t
 
 
 def stop_time_recorder(directory: Path, role: str) -> None:
-    """End the recorder if it runs. Its pid may have been reused, or may have been copied here with another project."""
+    """End the recorder, and wait until it has exited. Its pid may have been reused, or copied here with another project."""
     pid_file = directory / f"{role}_times.pid"
     with suppress_exited(), contextlib.suppress(FileNotFoundError, ValueError, psutil.AccessDenied):
         process = psutil.Process(int(pid_file.read_bytes()))
         command = process.cmdline()  # empty for a moment while the shell starts the program
+        working_directory = process.cwd()  # empty once it has begun to exit, when its files may still be open
         is_recorder = not command or any(word.endswith(_PROGRAM.name) for word in command)
-        if is_recorder and process.cwd() and is_same_path(process.cwd(), directory):
-            process.kill()
+        if is_recorder and (not working_directory or is_same_path(working_directory, directory)):
+            if working_directory:
+                process.kill()
             wait_until(lambda: not drop_exited([process]), _KILL_TIMEOUT, 0.001)
     pid_file.unlink(missing_ok=True)

@@ -10,6 +10,7 @@ import pytest
 
 from tests.support.local_projects import is_alive, log_of, node, project, remove_all, start_all
 from tests.support.waiting import until
+from votesync_cli.cluster.engines.local.time_recording import stop_time_recorder
 from votesync_cli.cluster.engines.log_files import read_logs
 from votesync_cli.cluster.project.node_kinds import HAND_WRITTEN
 
@@ -77,6 +78,23 @@ def test_a_log_that_was_emptied_gets_new_times_and_down_ends_the_recorder(local,
     recorder = find_recorder(cluster)
     local.teardown(cluster)
     assert not is_alive(recorder.pid)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
+def test_a_recorder_that_is_exiting_by_itself_is_awaited(local, cluster):
+    """Linux takes a process's working directory away first, and then needs some milliseconds to close its inotify."""
+    for _ in range(5):
+        local.kill(cluster, NAMES[0])
+        local.start(cluster, NAMES[0])
+        with path_of(cluster, f"{NAMES[1]}.log").open("a") as log:
+            log.write("x\n")
+        until(lambda: is_recorded(cluster, NAMES[1]), "the new recorder runs")
+        recorder = find_recorder(cluster)
+        recorder.kill()
+        while os.path.exists(f"/proc/{recorder.pid}/cwd"):
+            os.sched_yield()
+        stop_time_recorder(path_of(cluster, ""), "node")
+        assert not is_alive(recorder.pid)
 
 
 @pytest.mark.parametrize(
