@@ -76,43 +76,64 @@ def votesync(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Cluster
 @pytest.hookimpl(hookwrapper=True)
 def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Iterator[None]:
     """After a test function that passes: fail it if the shared file breaks a rule."""
-    _verify_once(pyfuncitem, (yield))
+    _verify_if_passed(pyfuncitem, (yield))
 
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
     """Do the same after any other kind of test, such as a method of a `unittest.TestCase` or a doctest."""
-    _verify_once(item, (yield))
+    if hasattr(item, _CLUSTER):
+        _verify_before_tear_down(item)
+    _verify_if_passed(item, (yield))
 
 
-def _verify_once(item: pytest.Item, outcome: Any) -> None:
-    """Verify the cluster of a test that has passed, unless that was done already."""
-    cluster = getattr(item, _CLUSTER, None)
-    if cluster is None or getattr(item, _VERIFIED, None) is cluster or not _marker_options(item).get("verify", True):
+def _verify_before_tear_down(item: pytest.Item) -> None:
+    """Make a `unittest.TestCase` verify right after its test method, because its `tearDown` may delete the file.
+
+    pytest runs both in one call. unittest's `_callTestMethod` returns between them, also if the method is a coroutine.
+    """
+    test_case: Any = getattr(getattr(item, "obj", None), "__self__", None)
+    call_method = getattr(test_case, "_callTestMethod", None)
+    if call_method is None:
         return
+
+    def call_and_verify(method: Callable[[], object]) -> None:
+        __tracebackhide__ = True
+        call_method(method)
+        if error := _verify_once(item):
+            raise error
+
+    test_case._callTestMethod = call_and_verify
+
+
+def _verify_if_passed(item: pytest.Item, outcome: Any) -> None:
+    """Verify the cluster of a test that has passed, and fail the test from within a hook wrapper if that finds an error."""
     if outcome.excinfo is not None or getattr(item, "_excinfo", None):  # a `TestCase` stores its failure instead of raising it
         return
+    if error := _verify_once(item):
+        if not hasattr(outcome, "force_exception"):  # before pluggy 1.1
+            raise error
+        outcome.force_exception(error)
+
+
+def _verify_once(item: pytest.Item) -> BaseException | None:
+    """Verify the cluster of a test, unless that was done already. Return the error with which the test has to fail."""
+    cluster = getattr(item, _CLUSTER, None)
+    if cluster is None or getattr(item, _VERIFIED, None) is cluster or not _marker_options(item).get("verify", True):
+        return None
     setattr(item, _VERIFIED, cluster)  # a plugin may run the same item again, with a new cluster
     from votesync_cli.errors import Inconclusive, VotesyncError
 
     try:
         report = cluster.verify()
     except Inconclusive:
-        return  # nothing was written
+        return None  # nothing was written
     except VotesyncError as error:
-        _fail(outcome, error)
-        return
+        return error
     if report.failed:
-        _fail(outcome, pytest.fail.Exception(report.sentence, pytrace=False))
-    else:
-        item.add_report_section("call", "votesync verify", report.sentence)
-
-
-def _fail(outcome: Any, error: BaseException) -> None:
-    """Fail a test from within a hook wrapper. Before pluggy 1.1 that is done by raising the error."""
-    if not hasattr(outcome, "force_exception"):
-        raise error
-    outcome.force_exception(error)
+        return pytest.fail.Exception(report.sentence, pytrace=False)
+    item.add_report_section("call", "votesync verify", report.sentence)
+    return None
 
 
 @pytest.hookimpl(hookwrapper=True)

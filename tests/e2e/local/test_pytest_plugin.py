@@ -119,6 +119,27 @@ def test_the_methods_of_a_test_case_are_verified(tmp_path):
     assert report.count(PASSES_ALL) == 1
 
 
+CLEAN_UP = """
+    def tearDown(self):
+        self.cluster.kill("all")
+        self.cluster.output.unlink()
+"""
+
+
+@pytest.mark.parametrize("is_async", [False, True], ids=["TestCase", "IsolatedAsyncioTestCase"])
+def test_a_test_case_is_verified_before_it_cleans_up(tmp_path, is_async):
+    source = TEST_CASE + CLEAN_UP
+    if is_async:
+        source = source.replace("TestCase", "IsolatedAsyncioTestCase").replace("def test_", "async def test_")
+        source = source.replace("def tearDown", "async def asyncTearDown")
+    file = tmp_path / "test_case.py"
+    file.write_text(source)
+    report = run(file, tmp_path, "-rfP").stdout
+    assert "1 failed, 1 passed" in report, report
+    assert "test_case.py::Payments::test_changed" in report
+    assert report.count(PASSES_ALL) == 1
+
+
 RUN_TWICE = """
 from _pytest.runner import runtestprotocol
 
