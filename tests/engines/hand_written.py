@@ -266,6 +266,25 @@ def test_as_released_the_steps_are_reported_and_recorded_and_other_services_are_
 
 
 @on_docker
+def test_only_commands_that_compare_settings_ask_compose(project, tmp_path, monkeypatch):
+    write_project(project, "nothing special")
+    project.cli(*UP)
+    project.cli("send", "hello", "--timeout", "180")
+    project.edit("compose.yml", '"ID": "1"', '"ID": "1", "EDITED": "1"')
+    calls = tmp_path / "calls"
+    calls.touch()
+    for program in "docker", "docker-compose":
+        (tmp_path / program).write_text(f'#!/bin/sh\necho "$*" >> {calls}\nexec {shutil.which(program)} "$@"\n', "utf-8")
+        (tmp_path / program).chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    for command in "ps", "tail --no-follow", "verify", "who", "report":
+        project.cli(*command.split())
+        assert calls.read_text("utf-8") == "", command
+    assert "b runs with older settings" in project.cli("status").stdout
+    assert "config --hash" in calls.read_text("utf-8")
+
+
+@on_docker
 def test_as_released_a_timeout_rolls_a_new_cluster_back(project):
     write_listeners(project, b={"command": "sleep 600"})
     assert "timed out" in project.cli("up", "--timeout", "2", code=TimedOut.exit_code).stderr.lower()

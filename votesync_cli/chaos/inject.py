@@ -150,7 +150,7 @@ def _find_replaced_faults(engine: Engine, project: ComposeProject, new: FaultRul
         return {node: [rule for rule in rules if rule.is_replaced_by(new)] for node, rules in parsed.items()}
 
     answers, unreached = _ask_running(engine, project, partial(_fetch_rules, engine, project))
-    stored = read_stored_faults(project, engine.observe(project)) if unreached else {}
+    stored = read_stored_faults(project, engine.observe_with_hashes(project)) if unreached else {}
     return _EarlierFaults(select_replaced(answers), select_replaced(stored), unreached)
 
 
@@ -316,7 +316,10 @@ def _fetch_rules(engine: Engine, project: ComposeProject, name: str) -> list[Map
 
 
 def read_stored_faults(project: ComposeProject, observed: Sequence[ServiceState]) -> dict[int, list[Mapping[str, Any]]]:
-    """Return the faults with which stopped nodes would start again, by node. A node that is recreated has none."""
+    """Return the faults with which stopped nodes would start again, by node.
+
+    A node that is recreated has none, so `observed` has to come from `observe_with_hashes`.
+    """
     stopped = {service.service: service for service in observed if service.state == "exited"}
     stored: dict[int, list[Mapping[str, Any]]] = {}
     for node in project.nodes:
@@ -335,7 +338,7 @@ def read_stored_faults(project: ComposeProject, observed: Sequence[ServiceState]
 def active_faults(engine: Engine, project: ComposeProject) -> CommandResult:
     """Return the faults of all nodes, including those that stopped nodes have stored."""
     answers, unreached = _ask_running(engine, project, lambda name: _fetch_rules(engine, project, name))
-    stored = read_stored_faults(project, engine.observe(project))
+    stored = read_stored_faults(project, engine.observe_with_hashes(project))
     rules = [(node, rule) for node, answer in sorted((answers | stored).items()) for rule in answer]
     unreached = {name: why for name, why in unreached.items() if project.service(name).id not in stored}
     page: list[PagePart] = [fault_table(rules) if rules else "No active faults.", *_describe_unreached(project, unreached)]
@@ -389,7 +392,7 @@ def _heal_rules(engine: Engine, project: ComposeProject, subject: str, is_healed
         replies: list[dict[str, Any]] = [ask_node(engine, project, name, request, RESPONSE_TIMEOUT_S) for request in requests]
         return [rule for reply in replies for rule in reply.get("healed", ())]
 
-    stored = read_stored_faults(project, engine.observe(project))
+    stored = read_stored_faults(project, engine.observe_with_hashes(project))
     answers, unreached = _ask_running(engine, project, ask, is_healed)
     for node, rules in stored.items():  # `_ask_running` has deleted them
         answers[node] = [rule for rule in rules if is_healed(FaultRule.parse(rule))]

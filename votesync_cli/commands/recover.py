@@ -92,7 +92,7 @@ def _read_recoverable(engine: Engine, project: ComposeProject) -> Remains:
     Raises: CheckFailed for any other cluster (invariant 112); VotesyncError.
     """
     engine.restore_records(project)
-    observed = engine.observe(project)
+    observed = engine.observe_with_hashes(project)
     diagnosis = diagnose_project(engine, project, observed=observed)
     diagnosis.require(Intent.DISCARD)
     if diagnosis.state is ProjectState.RECOVERY_UNFINISHED or diagnosis.is_serving:

@@ -49,7 +49,7 @@ def query_cluster(global_options: GlobalOptions, timeout: float = STATUS_TIMEOUT
     Raises: VotesyncError.
     """
     with open_project(global_options) as (engine, project):
-        observed = engine.observe(project)
+        observed = engine.observe_with_hashes(project)
         if not observed:
             diagnose_project(engine, project, observed=observed).require(Intent.WAIT)
         nodes = query_after_election(engine, project, timeout)

@@ -86,7 +86,7 @@ def apply_action(global_options: GlobalOptions, command: str, nodes: Sequence[st
 
         recreated = set[str]()
         if action.starts:
-            observed = engine.observe(project)
+            observed = engine.observe_with_hashes(project)
             skipped = {service.service for service in observed if service.state in (*action.refused, *action.done)}
             recreated = prepare_start(engine, project, targets.keys() - skipped, observed)
 

@@ -99,7 +99,8 @@ def start_cluster(
         deadline = time.monotonic() + (PATIENCE_SECONDS if timeout is None else timeout)
         recorded_options = {**options, "fresh": True} if fresh else options
         if compose := find_compose(engine, project):
-            start = ComposedStart(engine, project, deadline, patience, compose=compose, before=engine.observe(project))
+            before = engine.observe_with_hashes(project)
+            start = ComposedStart(engine, project, deadline, patience, compose=compose, before=before)
             return _start_with_compose(start, draft, recorded_options, wait=wait, rollback=rollback, fresh=fresh)
         rollout = Rollout(engine, project, deadline, patience)
         previous = previous_project(global_options, project)
@@ -179,7 +180,7 @@ def plan_start(engine: Engine, global_options: GlobalOptions, draft: ComposeDraf
     """
     project = draft.project
     if compose := find_compose(engine, project):
-        start = ComposedStart(engine, project, math.inf, compose=compose, before=engine.observe(project))
+        start = ComposedStart(engine, project, math.inf, compose=compose, before=engine.observe_with_hashes(project))
         return tuple(start.ask_for_steps(dry_run=True))
     observed = observe_draft(engine, draft, previous_project(global_options, project))
     warn_of_other_version(engine, project)
@@ -206,10 +207,12 @@ def observe_draft(engine: Engine, draft: ComposeDraft, previous: ComposeProject)
     a container that matches the old file gets the hash of the old settings. If there is no old file that can be read, they are
     compared with a temporary copy of the draft.
     """
+    if not draft.needs_write:
+        return engine.observe_with_hashes(draft.project)
     observed = engine.observe(draft.project)
-    if not draft.needs_write or not any(each.container_facts.is_from_compose for each in observed):
+    if not any(each.container_facts.is_from_compose for each in observed):
         return observed
-    compared = _observe_with_copy(engine, draft) if previous is draft.project else engine.observe(previous)
+    compared = _observe_with_copy(engine, draft) if previous is draft.project else engine.observe_with_hashes(previous)
     hashes = {each.service: each.config_hash for each in compared}
     return [
         replace(each, config_hash=hashes.get(each.service, "")) if each.container_facts.is_from_compose else each
@@ -221,7 +224,7 @@ def _observe_with_copy(engine: Engine, draft: ComposeDraft) -> Sequence[ServiceS
     with tempfile.TemporaryDirectory(prefix="votesync-") as directory:
         copy = Path(directory, draft.project.file.name)
         write_file(copy, draft.text)
-        return engine.observe(replace(draft.project, file=copy))
+        return engine.observe_with_hashes(replace(draft.project, file=copy))
 
 
 def _changes_version(previous: ComposeProject, project: ComposeProject, steps: Sequence[Operation]) -> bool:

@@ -49,12 +49,13 @@ def diagnose_project(
 ) -> ProjectDiagnosis:
     """Survey a project, and return its state. What the caller has already looked up is not looked up again.
 
-    With `thorough` or `remains`, every journal is read, and a node whose journal has any problem counts as lost.
+    `observed` has to come from `observe_with_hashes`. With `thorough` or `remains`, every journal is read, and a node whose
+    journal has any problem counts as lost.
 
     Raises: VotesyncError.
     """
     if observed is None:
-        observed = engine.observe(project)
+        observed = engine.observe_with_hashes(project)
     if statuses is None:
         can_answer = project.node_kind.answers_status and _find_nodes(observed, {"running"})
         statuses = query_node_statuses(engine, project, _STATUS_TIMEOUT) if can_answer else ()

@@ -1,7 +1,8 @@
 """Finds the reason, if there is one, why an existing service differs from the one that would be created now. Does no I/O.
 
 It compares the hash of the settings, and the ID of the image if the caller has one. Of the changes that somebody may have made
-to a container since, it finds those in `_describe_changes`, and no others.
+to a container since, it finds those in `_describe_changes`, and no others. The services have to come from the engine's
+`observe_with_hashes`.
 
 The callers decide what follows from a reason. `plan` recreates the service, but leaves a finished client alone if the cause
 is CHANGED or UNKNOWN. `votesync start` leaves some causes to `up`. `rolling_update` decides how many nodes stop at a time.

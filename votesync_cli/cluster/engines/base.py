@@ -198,6 +198,13 @@ class Engine(Protocol):
     def observe(self, project: ComposeProject) -> Sequence[ServiceState]:
         """Return all services of the project that exist, including those that the compose file no longer names."""
 
+    def observe_with_hashes(self, project: ComposeProject) -> Sequence[ServiceState]:
+        """Do the same for a caller that compares the services with the compose file.
+
+        Only this finds the `config_hash` of a container that Compose has created, because Compose has to be run for that.
+        """
+        return self.observe(project)
+
     def describe_placement(self, project: ComposeProject) -> Mapping[str, str]:
         """Return the host of each service with the reason, such as "vm1 has its volume".
 

@@ -189,7 +189,7 @@ class ClusterWatcher(threading.Thread):
         listed = {node for fault in self.feed.state.stored_faults for node in fault.nodes}
         if not listed or not self.project.node_kind.keeps_journals:
             return {}
-        observed = self._engine.observe(self.project)
+        observed = self._engine.observe_with_hashes(self.project)
         stopped = {service.service for service in observed if service.state == "exited"}
         stored = read_stored_faults(self.project, observed)
         ids = {}

@@ -288,6 +288,12 @@ class DockerEngine(Engine):
 
     def observe(self, project: ComposeProject) -> Sequence[ServiceState]:
         """Return all services of the project that exist, nodes first."""
+        return self._observe(project, asks_compose=False)
+
+    def observe_with_hashes(self, project: ComposeProject) -> Sequence[ServiceState]:
+        return self._observe(project, asks_compose=True)
+
+    def _observe(self, project: ComposeProject, *, asks_compose: bool) -> Sequence[ServiceState]:
         network = labels.network_name(project)
         by_service = self._containers.list_by_service(project)
         with translate_sdk_errors("list the networks"):
@@ -295,11 +301,11 @@ class DockerEngine(Engine):
         services = []
         for name, replicas in by_service.items():
             with translate_sdk_errors(f"inspect {name}", ignore=[404]):  # removed meanwhile
-                services.append(self._observe_service(project, replicas, network_ids))
+                services.append(self._observe_service(project, replicas, network_ids, asks_compose=asks_compose))
         return sorted(filter(None, services), key=lambda service: (service.role == "client", service.id, service.service))
 
     def _observe_service(
-        self, project: ComposeProject, replicas: Sequence[Summary], network_ids: Sequence[str]
+        self, project: ComposeProject, replicas: Sequence[Summary], network_ids: Sequence[str], *, asks_compose: bool
     ) -> ServiceState | None:
         """Return the state of the service that has these containers, or None if it is neither a node nor a client."""
         summary = labels.choose_replica(replicas)
@@ -310,7 +316,7 @@ class DockerEngine(Engine):
         mounts = [mount for service in project.services if service.name == name and reachable for mount in service.volumes]
         network = labels.network_name(project)
         facts = read_container_facts(inspected, replicas=len(replicas), network=network, network_ids=network_ids, mounts=mounts)
-        hashes = chain(self._find_compose_hashes(project, name), self._confirm_hash(project, summary))
+        hashes = chain(self._find_compose_hashes(project, name), self._confirm_hash(project, summary)) if asks_compose else ()
         return parse_container_state(project, inspected, facts, reachable=reachable, compose_hashes=hashes)
 
     def logs(
