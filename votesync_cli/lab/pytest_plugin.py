@@ -13,6 +13,7 @@ reason it uses nothing that old versions of pytest lack.
 
 from __future__ import annotations
 
+import os
 import sys
 import tempfile
 from collections.abc import Callable, Iterator
@@ -76,64 +77,89 @@ def votesync(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Cluster
 @pytest.hookimpl(hookwrapper=True)
 def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Iterator[None]:
     """After a test function that passes: fail it if the shared file breaks a rule."""
-    _verify_if_passed(pyfuncitem, (yield))
+    _verify_once(pyfuncitem, (yield))
 
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
-    """Do the same after any other kind of test, such as a method of a `unittest.TestCase` or a doctest."""
-    if hasattr(item, _CLUSTER):
-        _verify_before_tear_down(item)
-    _verify_if_passed(item, (yield))
+    """Do the same after any other kind of test, such as a method of a `unittest.TestCase` or a doctest.
 
-
-def _verify_before_tear_down(item: pytest.Item) -> None:
-    """Make a `unittest.TestCase` verify right after its test method, because its `tearDown` may delete the file.
-
-    pytest runs both in one call. unittest's `_callTestMethod` returns between them, also if the method is a coroutine.
+    A `TestCase` is verified after its `tearDown`, because the mocks of its `setUp` would break the check before that.
     """
-    test_case: Any = getattr(getattr(item, "obj", None), "__self__", None)
-    call_method = getattr(test_case, "_callTestMethod", None)
-    if call_method is None:
+    cluster = _find_unverified_cluster(item)
+    test_case = getattr(getattr(item, "obj", None), "__self__", None)
+    if cluster is None or not hasattr(test_case, "_callTestMethod"):
+        _verify_once(item, (yield))
         return
+    has_shrunk = _watch_tear_down(test_case, str(cluster.output))
+    outcome = yield
+    if has_shrunk():
+        item.add_report_section("call", "votesync verify", "Not verified, because the test's cleanup deleted or cut the file.")
+    else:
+        _verify_once(item, outcome)
 
-    def call_and_verify(method: Callable[[], object]) -> None:
+
+def _watch_tear_down(test_case: Any, file: str) -> Callable[[], bool]:
+    """Return a function that says whether a file has become shorter since the end of a `TestCase`'s test method.
+
+    pytest runs that method and `tearDown` in one call. unittest's `_callTestMethod` returns between them, also for a coroutine.
+    """
+    call_method = test_case._callTestMethod
+    stat = os.stat  # the real one, before `setUp` can replace it
+    size_after_method = 0
+
+    def measure_file() -> int:
+        try:
+            return stat(file).st_size
+        except FileNotFoundError:
+            return 0
+
+    def call_and_measure(method: Callable[[], object]) -> None:
+        nonlocal size_after_method
         __tracebackhide__ = True
         call_method(method)
-        if error := _verify_once(item):
-            raise error
+        size_after_method = measure_file()
 
-    test_case._callTestMethod = call_and_verify
-
-
-def _verify_if_passed(item: pytest.Item, outcome: Any) -> None:
-    """Verify the cluster of a test that has passed, and fail the test from within a hook wrapper if that finds an error."""
-    if outcome.excinfo is not None or getattr(item, "_excinfo", None):  # a `TestCase` stores its failure instead of raising it
-        return
-    if error := _verify_once(item):
-        if not hasattr(outcome, "force_exception"):  # before pluggy 1.1
-            raise error
-        outcome.force_exception(error)
+    test_case._callTestMethod = call_and_measure
+    return lambda: measure_file() < size_after_method
 
 
-def _verify_once(item: pytest.Item) -> BaseException | None:
-    """Verify the cluster of a test, unless that was done already. Return the error with which the test has to fail."""
-    cluster = getattr(item, _CLUSTER, None)
+def _find_unverified_cluster(item: pytest.Item) -> Cluster | None:
+    """Return the cluster of a test, if it still has to be verified."""
+    cluster: Cluster | None = getattr(item, _CLUSTER, None)
     if cluster is None or getattr(item, _VERIFIED, None) is cluster or not _marker_options(item).get("verify", True):
         return None
+    return cluster
+
+
+def _verify_once(item: pytest.Item, outcome: Any) -> None:
+    """Verify the cluster of a test that has passed, unless that was done already."""
+    cluster = _find_unverified_cluster(item)
+    if cluster is None:
+        return
+    if outcome.excinfo is not None or getattr(item, "_excinfo", None):  # a `TestCase` stores its failure instead of raising it
+        return
     setattr(item, _VERIFIED, cluster)  # a plugin may run the same item again, with a new cluster
     from votesync_cli.errors import Inconclusive, VotesyncError
 
     try:
         report = cluster.verify()
     except Inconclusive:
-        return None  # nothing was written
+        return  # nothing was written
     except VotesyncError as error:
-        return error
+        _fail(outcome, error)
+        return
     if report.failed:
-        return pytest.fail.Exception(report.sentence, pytrace=False)
-    item.add_report_section("call", "votesync verify", report.sentence)
-    return None
+        _fail(outcome, pytest.fail.Exception(report.sentence, pytrace=False))
+    else:
+        item.add_report_section("call", "votesync verify", report.sentence)
+
+
+def _fail(outcome: Any, error: BaseException) -> None:
+    """Fail a test from within a hook wrapper. Before pluggy 1.1 that is done by raising the error."""
+    if not hasattr(outcome, "force_exception"):
+        raise error
+    outcome.force_exception(error)
 
 
 @pytest.hookimpl(hookwrapper=True)

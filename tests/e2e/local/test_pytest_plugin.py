@@ -91,6 +91,7 @@ def test_a_failure_tells_what_happened_to_the_cluster(tmp_path):
 
 TEST_CASE = """
 import unittest
+from unittest import mock
 import pytest
 
 @pytest.mark.votesync(nodes=1)
@@ -110,13 +111,24 @@ class Payments(unittest.TestCase):
 """
 
 
-def test_the_methods_of_a_test_case_are_verified(tmp_path):
+MOCKS = """
+    def setUp(self):
+        self.addCleanup(mock.patch.stopall)
+
+    def test_with_mocks(self):
+        self.cluster.send("hello")
+        for name in "builtins.open", "os.stat", "socket.socket":
+            mock.patch(name).start()
+"""
+
+
+def test_the_methods_of_a_test_case_are_verified_once_their_mocks_are_gone(tmp_path):
     file = tmp_path / "test_case.py"
-    file.write_text(TEST_CASE)
+    file.write_text(TEST_CASE + MOCKS)
     report = run(file, tmp_path, "-rfP").stdout
-    assert "1 failed, 1 passed" in report, report
+    assert "1 failed, 2 passed" in report, report
     assert "no-loss: message 1 of session send-" in report
-    assert report.count(PASSES_ALL) == 1
+    assert report.count(PASSES_ALL) == 2
 
 
 CLEAN_UP = """
@@ -127,7 +139,7 @@ CLEAN_UP = """
 
 
 @pytest.mark.parametrize("is_async", [False, True], ids=["TestCase", "IsolatedAsyncioTestCase"])
-def test_a_test_case_is_verified_before_it_cleans_up(tmp_path, is_async):
+def test_a_test_case_that_deletes_the_file_when_it_cleans_up_passes_as_not_verified(tmp_path, is_async):
     source = TEST_CASE + CLEAN_UP
     if is_async:
         source = source.replace("TestCase", "IsolatedAsyncioTestCase").replace("def test_", "async def test_")
@@ -135,9 +147,8 @@ def test_a_test_case_is_verified_before_it_cleans_up(tmp_path, is_async):
     file = tmp_path / "test_case.py"
     file.write_text(source)
     report = run(file, tmp_path, "-rfP").stdout
-    assert "1 failed, 1 passed" in report, report
-    assert "test_case.py::Payments::test_changed" in report
-    assert report.count(PASSES_ALL) == 1
+    assert "2 passed" in report, report
+    assert report.count("Not verified, because the test's cleanup deleted or cut the file.") == 2
 
 
 RUN_TWICE = """
