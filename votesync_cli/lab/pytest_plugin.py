@@ -13,7 +13,6 @@ reason it uses nothing that old versions of pytest lack.
 
 from __future__ import annotations
 
-import os
 import sys
 import tempfile
 from collections.abc import Callable, Iterator
@@ -24,6 +23,7 @@ import pytest
 
 if TYPE_CHECKING:
     from votesync_cli.lab.cluster import Cluster
+    from votesync_cli.verify.verdict import Report
 
 MARKER = """votesync(nodes=5, verify=True, **options): the cluster of the `votesync` fixture. Options are those of \
 votesync_cli.Cluster; verify=False leaves the shared file unchecked."""
@@ -33,7 +33,8 @@ LAST_ROUNDS = 10
 # Attributes of a test item. pytest has a stash for that, but only since version 7.
 _CLUSTER = "_votesync_cluster"
 _FAILED = "_votesync_failed"
-_VERIFIED = "_votesync_verified"
+_TAKEN = "_votesync_taken"  # the cluster whose check has begun
+_UNVERIFIED = "_votesync_unverified"  # the cluster whose check has given no verdict
 _WARNINGS = "votesync_warnings"  # an attribute of a report, since those also arrive from the workers of xdist
 
 
@@ -77,69 +78,10 @@ def votesync(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Cluster
 @pytest.hookimpl(hookwrapper=True)
 def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Iterator[None]:
     """After a test function that passes: fail it if the shared file breaks a rule."""
-    _verify_once(pyfuncitem, (yield))
-
-
-@pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
-    """Do the same after any other kind of test, such as a method of a `unittest.TestCase` or a doctest.
-
-    A `TestCase` is verified after its `tearDown`, because the mocks of its `setUp` would break the check before that.
-    """
-    cluster = _find_unverified_cluster(item)
-    test_case = getattr(getattr(item, "obj", None), "__self__", None)
-    if cluster is None or not hasattr(test_case, "_callTestMethod"):
-        _verify_once(item, (yield))
-        return
-    has_shrunk = _watch_tear_down(test_case, str(cluster.output))
     outcome = yield
-    if has_shrunk():
-        item.add_report_section("call", "votesync verify", "Not verified, because the test's cleanup deleted or cut the file.")
-    else:
-        _verify_once(item, outcome)
-
-
-def _watch_tear_down(test_case: Any, file: str) -> Callable[[], bool]:
-    """Return a function that says whether a file has become shorter since the end of a `TestCase`'s test method.
-
-    pytest runs that method and `tearDown` in one call. unittest's `_callTestMethod` returns between them, also for a coroutine.
-    """
-    call_method = test_case._callTestMethod
-    stat = os.stat  # the real one, before `setUp` can replace it
-    size_after_method = 0
-
-    def measure_file() -> int:
-        try:
-            return stat(file).st_size
-        except FileNotFoundError:
-            return 0
-
-    def call_and_measure(method: Callable[[], object]) -> None:
-        nonlocal size_after_method
-        __tracebackhide__ = True
-        call_method(method)
-        size_after_method = measure_file()
-
-    test_case._callTestMethod = call_and_measure
-    return lambda: measure_file() < size_after_method
-
-
-def _find_unverified_cluster(item: pytest.Item) -> Cluster | None:
-    """Return the cluster of a test, if it still has to be verified."""
-    cluster: Cluster | None = getattr(item, _CLUSTER, None)
-    if cluster is None or getattr(item, _VERIFIED, None) is cluster or not _marker_options(item).get("verify", True):
-        return None
-    return cluster
-
-
-def _verify_once(item: pytest.Item, outcome: Any) -> None:
-    """Verify the cluster of a test that has passed, unless that was done already."""
-    cluster = _find_unverified_cluster(item)
+    cluster = _take_unverified_cluster(pyfuncitem, outcome)
     if cluster is None:
         return
-    if outcome.excinfo is not None or getattr(item, "_excinfo", None):  # a `TestCase` stores its failure instead of raising it
-        return
-    setattr(item, _VERIFIED, cluster)  # a plugin may run the same item again, with a new cluster
     from votesync_cli.errors import Inconclusive, VotesyncError
 
     try:
@@ -149,6 +91,66 @@ def _verify_once(item: pytest.Item, outcome: Any) -> None:
     except VotesyncError as error:
         _fail(outcome, error)
         return
+    _apply_verdict(pyfuncitem, outcome, report)
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
+    """Do the same after any other kind of test, such as a method of a `unittest.TestCase` or a doctest.
+
+    Its `tearDown` has run by now, which ends the mocks of its `setUp`, but may also have deleted anything. So only a verdict on
+    files that are still there fails such a test. Otherwise it passes, and the summary says that it was not verified.
+    """
+    outcome = yield
+    cluster = _take_unverified_cluster(item, outcome)
+    if cluster is None:
+        return
+    from votesync_cli.errors import Inconclusive
+
+    try:
+        report = cluster.verify()
+        obstacle = _describe_deleted_output(cluster) if report.failed else ""
+    except Inconclusive:
+        return  # nothing was written
+    except Exception as error:  # noqa: BLE001  # reported below; a mock can cause any error
+        obstacle = _describe_error(error)
+    if obstacle:
+        item.add_report_section("call", "votesync verify", f"Not verified: {obstacle}")
+        setattr(item, _UNVERIFIED, cluster)
+    else:
+        _apply_verdict(item, outcome, report)
+
+
+def _take_unverified_cluster(item: pytest.Item, outcome: Any) -> Cluster | None:
+    """Return the cluster of a test that has passed, if it has to be verified. Each cluster is returned only once."""
+    cluster: Cluster | None = getattr(item, _CLUSTER, None)
+    if cluster is None or getattr(item, _TAKEN, None) is cluster or not _marker_options(item).get("verify", True):
+        return None
+    if outcome.excinfo is not None or getattr(item, "_excinfo", None):  # a `TestCase` stores its failure instead of raising it
+        return None
+    setattr(item, _TAKEN, cluster)  # a plugin may run the same item again, with a new cluster
+    return cluster
+
+
+def _describe_deleted_output(cluster: Cluster) -> str:
+    """Return a sentence about the shared file or a copy of it that is missing or empty, or "" if none is."""
+    from votesync_cli.cluster.engines.context import read_project
+    from votesync_cli.cluster.project.project_files import file_size
+
+    for path in read_project(cluster._global_options).outputs.values():
+        if not file_size(path):
+            return f"{path} is missing or empty, perhaps because the test's cleanup has deleted it."
+    return ""
+
+
+def _describe_error(error: Exception) -> str:
+    from votesync_cli.errors import VotesyncError
+
+    return f"{error.message} {error.hint}" if isinstance(error, VotesyncError) else f"{type(error).__name__}: {error}"
+
+
+def _apply_verdict(item: pytest.Item, outcome: Any, report: Report) -> None:
+    """Fail a test if a rule is broken, and otherwise add the verdict to its report."""
     if report.failed:
         _fail(outcome, pytest.fail.Exception(report.sentence, pytrace=False))
     else:
@@ -172,12 +174,16 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
         setattr(item, _FAILED, True)
         report.sections += _failure_sections(cluster)
     unused_source = sys.modules.get("votesync_cli.lab.unused_source")
-    if unused_source is not None and unused_source.printed_warnings:
-        setattr(report, _WARNINGS, list(unused_source.printed_warnings))
+    warnings = [] if unused_source is None else list(unused_source.printed_warnings)
+    if cluster is not None and getattr(item, _UNVERIFIED, None) is cluster:
+        parent = item.nodeid.rpartition("::")[0]
+        warnings.append(f"votesync could not verify some tests of {parent}. `pytest -rP` says why.")
+    if warnings:
+        setattr(report, _WARNINGS, warnings)
 
 
 def pytest_terminal_summary(terminalreporter: Any) -> None:
-    """Repeat the warning that clusters ran the installed node instead of the project's edited one."""
+    """Say which tests were not verified, and whether clusters ran the installed node instead of the project's edited one."""
     reports = [report for group in terminalreporter.stats.values() for report in group]
     warnings = {warning for report in reports for warning in getattr(report, _WARNINGS, ())}
     for warning in sorted(warnings):
@@ -187,7 +193,6 @@ def pytest_terminal_summary(terminalreporter: Any) -> None:
 def _failure_sections(cluster: Cluster) -> Iterator[tuple[str, str]]:
     """Yield the title and the text of each section for pytest's report."""
     from votesync_cli.advice import ProjectFlags, format_command_line, quote_word
-    from votesync_cli.errors import VotesyncError
     from votesync_cli.views.page import render_page_text
 
     def render_verdict() -> str:
@@ -201,8 +206,8 @@ def _failure_sections(cluster: Cluster) -> Iterator[tuple[str, str]]:
     for title, render in sections.items():
         try:
             excerpt = render()
-        except VotesyncError as error:
-            excerpt = f"{error.message} {error.hint}"
+        except Exception as error:  # noqa: BLE001  # shown in the report; raising it here would end all of pytest
+            excerpt = _describe_error(error)
         if excerpt.strip():
             yield f"votesync {title}", excerpt.strip("\n")
     yield "recorded run", f"cd {quote_word(cluster.directory)} && {format_command_line('report --run latest', ProjectFlags())}"

@@ -131,24 +131,41 @@ def test_the_methods_of_a_test_case_are_verified_once_their_mocks_are_gone(tmp_p
     assert report.count(PASSES_ALL) == 2
 
 
-CLEAN_UP = """
-    def tearDown(self):
-        self.cluster.kill("all")
-        self.cluster.output.unlink()
+CLEANUPS = """
+import shutil
+import unittest
+import pytest
+
+@pytest.mark.votesync(nodes=1)
+class Cleaning(unittest.TestCase):
+    @pytest.fixture(autouse=True)
+    def use_cluster(self, votesync):
+        self.cluster = votesync
+        votesync.send("hello")
+
+    def test_deletes_the_file(self):
+        self.addCleanup(self.cluster.output.unlink)
+        self.addCleanup(self.cluster.kill, "all")
+
+    def test_deletes_the_directory(self):
+        self.addCleanup(shutil.rmtree, self.cluster.directory)
+        self.addCleanup(self.cluster.close)
+
+    def test_fails_and_deletes_the_directory(self):
+        self.test_deletes_the_directory()
+        self.fail("its own reason")
 """
 
 
-@pytest.mark.parametrize("is_async", [False, True], ids=["TestCase", "IsolatedAsyncioTestCase"])
-def test_a_test_case_that_deletes_the_file_when_it_cleans_up_passes_as_not_verified(tmp_path, is_async):
-    source = TEST_CASE + CLEAN_UP
-    if is_async:
-        source = source.replace("TestCase", "IsolatedAsyncioTestCase").replace("def test_", "async def test_")
-        source = source.replace("def tearDown", "async def asyncTearDown")
+def test_a_test_case_whose_cleanup_deletes_the_file_keeps_its_result_and_is_named_as_not_verified(tmp_path):
     file = tmp_path / "test_case.py"
-    file.write_text(source)
+    file.write_text(CLEANUPS)
     report = run(file, tmp_path, "-rfP").stdout
-    assert "2 passed" in report, report
-    assert report.count("Not verified, because the test's cleanup deleted or cut the file.") == 2
+    assert "1 failed, 2 passed" in report, report
+    assert "its own reason" in report
+    assert "output.txt is missing or empty" in report
+    assert report.count("Not verified: ") == 2
+    assert report.count("votesync could not verify some tests of test_case.py::Cleaning.") == 1
 
 
 RUN_TWICE = """
