@@ -36,6 +36,8 @@ _FAILED = "_votesync_failed"
 _TAKEN = "_votesync_taken"  # the cluster whose check has begun
 _UNVERIFIED = "_votesync_unverified"  # the cluster whose check has given no verdict
 _WARNINGS = "votesync_warnings"  # an attribute of a report, since those also arrive from the workers of xdist
+# A mock of the test can make the check raise any error, also that of `pytest.fail`, which is no Exception.
+_CHECK_ERRORS = Exception, pytest.fail.Exception
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -105,14 +107,10 @@ def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
     cluster = _take_unverified_cluster(item, outcome)
     if cluster is None:
         return
-    from votesync_cli.errors import Inconclusive
-
     try:
         report = cluster.verify()
         obstacle = _describe_deleted_output(cluster) if report.failed else ""
-    except Inconclusive:
-        return  # nothing was written
-    except Exception as error:  # noqa: BLE001  # reported below; a mock can cause any error
+    except _CHECK_ERRORS as error:
         obstacle = _describe_error(error)
     if obstacle:
         item.add_report_section("call", "votesync verify", f"Not verified: {obstacle}")
@@ -143,7 +141,7 @@ def _describe_deleted_output(cluster: Cluster) -> str:
     return ""
 
 
-def _describe_error(error: Exception) -> str:
+def _describe_error(error: BaseException) -> str:
     from votesync_cli.errors import VotesyncError
 
     return f"{error.message} {error.hint}" if isinstance(error, VotesyncError) else f"{type(error).__name__}: {error}"
@@ -206,7 +204,7 @@ def _failure_sections(cluster: Cluster) -> Iterator[tuple[str, str]]:
     for title, render in sections.items():
         try:
             excerpt = render()
-        except Exception as error:  # noqa: BLE001  # shown in the report; raising it here would end all of pytest
+        except _CHECK_ERRORS as error:  # raising it here would end all of pytest
             excerpt = _describe_error(error)
         if excerpt.strip():
             yield f"votesync {title}", excerpt.strip("\n")

@@ -133,15 +133,24 @@ def test_the_methods_of_a_test_case_are_verified_once_their_mocks_are_gone(tmp_p
 
 CLEANUPS = """
 import shutil
+import socket
 import unittest
 import pytest
 
 @pytest.mark.votesync(nodes=1)
 class Cleaning(unittest.TestCase):
     @pytest.fixture(autouse=True)
-    def use_cluster(self, votesync):
+    def use_cluster(self, votesync, monkeypatch):
         self.cluster = votesync
+        self.monkeypatch = monkeypatch
         votesync.send("hello")
+
+    def test_forbids_the_network(self):
+        self.monkeypatch.setattr(socket.socket, "connect", lambda *_: pytest.fail("no network"))
+
+    def test_deletes_the_shared_directory(self):
+        self.addCleanup(shutil.rmtree, self.cluster.output.parent)
+        self.addCleanup(self.cluster.close)
 
     def test_deletes_the_file(self):
         self.addCleanup(self.cluster.output.unlink)
@@ -157,14 +166,14 @@ class Cleaning(unittest.TestCase):
 """
 
 
-def test_a_test_case_whose_cleanup_deletes_the_file_keeps_its_result_and_is_named_as_not_verified(tmp_path):
+def test_a_test_case_that_cannot_be_checked_keeps_its_result_and_is_named_as_not_verified(tmp_path):
     file = tmp_path / "test_case.py"
     file.write_text(CLEANUPS)
     report = run(file, tmp_path, "-rfP").stdout
-    assert "1 failed, 2 passed" in report, report
+    assert "1 failed, 4 passed" in report, report
     assert "its own reason" in report
     assert "output.txt is missing or empty" in report
-    assert report.count("Not verified: ") == 2
+    assert report.count("Not verified: ") == 4
     assert report.count("votesync could not verify some tests of test_case.py::Cleaning.") == 1
 
 
