@@ -17,7 +17,7 @@ import psutil
 
 from benchmarks.procs import ROOT, BenchmarkError, child_environment, python
 from benchmarks.store import Result, say
-from votesync_cli.cluster.engines.docker.build_context import image_name
+from votesync_cli.cluster.engines.docker.images.build_context import image_name
 from votesync_cli.cluster.project.spec import BASE_IMAGE_VARIABLE, DEFAULT_BASE_IMAGE
 from votesync_cli.programs import command_output
 

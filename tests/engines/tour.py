@@ -12,7 +12,7 @@ from tests.e2e.docker.docker_cluster import LABEL, Cluster, containers, docker, 
 from tests.engines.registry import serve_image
 from tests.support.waiting import LIMIT, until
 from votesync_cli.cluster.engines.docker.connection import open_api
-from votesync_cli.cluster.engines.docker.pull import pull_image
+from votesync_cli.cluster.engines.docker.images.pull import pull_image
 from votesync_cli.progress import redirect_steps
 
 ENGINE = os.environ["MACHINE_ENGINE"]

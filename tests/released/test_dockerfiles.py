@@ -3,7 +3,7 @@
 import pytest
 
 from tests.released.replay import HERE, unpack
-from votesync_cli.cluster.engines.docker.build_context import is_standalone_dockerfile
+from votesync_cli.cluster.engines.docker.images.build_context import is_standalone_dockerfile
 
 
 @pytest.mark.parametrize("release", sorted(path.parent.name for path in HERE.glob("*/standalone.tar.gz")))

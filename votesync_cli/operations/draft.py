@@ -16,7 +16,12 @@ from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.context import compose_file_path, compose_sources, read_project, resolve_project_name
-from votesync_cli.cluster.engines.docker.build_context import STANDALONE_IMAGE, find_shared_name, image_name, write_context
+from votesync_cli.cluster.engines.docker.images.build_context import (
+    STANDALONE_IMAGE,
+    find_shared_name,
+    image_name,
+    write_context,
+)
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.file import Authorship, authorship, read_text, render
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, FILE_NAMES, ComposeSources

@@ -9,7 +9,7 @@ from node_runtime import __version__
 from node_runtime.file_system import is_inside
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.advice import format_command, quote_word
-from votesync_cli.cluster.engines.docker.build_context import STANDALONE_DOCKERFILE
+from votesync_cli.cluster.engines.docker.images.build_context import STANDALONE_DOCKERFILE
 from votesync_cli.cluster.project.compose.file import template_file
 from votesync_cli.cluster.project.compose.sources import FILE_NAMES
 from votesync_cli.cluster.project.node_source import DOCKERFILE, PACKAGE, read_files, read_installed_source, read_source

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from votesync_cli.cluster.engines.docker.registry_auth import tolerate_failing_helpers, without_logins
+from votesync_cli.cluster.engines.docker.images.registry_auth import tolerate_failing_helpers, without_logins
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.views.tui.application import Application, run_app
 

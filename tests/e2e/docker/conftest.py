@@ -5,7 +5,7 @@ import os
 import pytest
 
 from tests.e2e.docker.docker_cluster import Cluster, docker, wipe
-from votesync_cli.cluster.engines.docker.build_context import image_name
+from votesync_cli.cluster.engines.docker.images.build_context import image_name
 
 
 @pytest.fixture

@@ -17,7 +17,7 @@ from tests.e2e.docker.project_kinds import KINDS, UP, User
 from tests.released.user_projects import LAST_RELEASES, NODES
 from tests.released.versions import LAST_RELEASE, code_of, select_releases
 from tests.support.waiting import LIMIT, until
-from votesync_cli.cluster.engines.docker.build_context import image_name
+from votesync_cli.cluster.engines.docker.images.build_context import image_name
 
 SERVICES = *NODES, "client_1"
 STARTED_BY_COMPOSE = {"edited keys", "prebuilt image", "own build", "named standalone image"}

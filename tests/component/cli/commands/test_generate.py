@@ -11,7 +11,7 @@ from node_runtime.protocol.config import TUNABLES
 from node_runtime.standalone import prepare_first_start
 from tests.support.cli import ROOT, votesync
 from tests.support.posix import needs_flock
-from votesync_cli.cluster.engines.docker.build_context import STANDALONE_IMAGE, context_files
+from votesync_cli.cluster.engines.docker.images.build_context import STANDALONE_IMAGE, context_files
 from votesync_cli.cluster.project.compose.file import load, render
 from votesync_cli.cluster.project.compose.sources import find_sources
 from votesync_cli.cluster.project.node_source import SourceEdits, find_source_edits, hash_files, read_source

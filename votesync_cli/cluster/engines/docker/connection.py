@@ -16,7 +16,7 @@ from docker.utils.config import find_config_file
 
 from node_runtime import platform
 from votesync_cli.cluster.engines.docker.contexts import Endpoint, find_endpoint
-from votesync_cli.cluster.engines.docker.registry_auth import tolerate_failing_helpers
+from votesync_cli.cluster.engines.docker.images.registry_auth import tolerate_failing_helpers
 from votesync_cli.cluster.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT, translate_sdk_errors
 from votesync_cli.cluster.engines.docker.ssh import connect_over_ssh
 from votesync_cli.errors import EnvironmentFault

@@ -15,7 +15,7 @@ from typing import Any
 
 from votesync_cli.cluster.engines.base import Connection, ContainerFacts
 from votesync_cli.cluster.engines.docker import labels
-from votesync_cli.cluster.engines.docker.image_identity import identify_container_image
+from votesync_cli.cluster.engines.docker.images.identity import identify_container_image
 from votesync_cli.cluster.project.services import Mount
 
 _MAX_LINKS = 40  # in one path, as in Linux

@@ -14,7 +14,7 @@ from typing import Any
 
 from votesync_cli.cluster.engines.base import no_such_service_error
 from votesync_cli.cluster.engines.docker import labels
-from votesync_cli.cluster.engines.docker.image_identity import find_image
+from votesync_cli.cluster.engines.docker.images.identity import find_image
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import ComposeProject

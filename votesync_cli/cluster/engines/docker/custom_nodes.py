@@ -14,8 +14,8 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from votesync_cli.cluster.engines.docker import labels
-from votesync_cli.cluster.engines.docker.image_identity import find_image
-from votesync_cli.cluster.engines.docker.pull import pull_image
+from votesync_cli.cluster.engines.docker.images.identity import find_image
+from votesync_cli.cluster.engines.docker.images.pull import pull_image
 from votesync_cli.cluster.engines.docker.sdk_errors import GONE_STATUSES, translate_sdk_errors
 from votesync_cli.cluster.engines.docker.tunnel import connect_through_exec
 from votesync_cli.cluster.project.path_text import encode_path

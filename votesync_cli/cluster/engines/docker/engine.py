@@ -27,7 +27,6 @@ from votesync_cli.cluster.engines.base import (
 )
 from votesync_cli.cluster.engines.docker import CAPABILITIES, labels
 from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool, find_compose_tool
-from votesync_cli.cluster.engines.docker.composed_builds import ensure_composed_images
 from votesync_cli.cluster.engines.docker.config_hash import ComposeHashes
 from votesync_cli.cluster.engines.docker.connection import has_feature, open_api, remote_engine_address
 from votesync_cli.cluster.engines.docker.container_facts import read_container_facts, read_listening_ports
@@ -42,12 +41,13 @@ from votesync_cli.cluster.engines.docker.create import (
 )
 from votesync_cli.cluster.engines.docker.custom_nodes import CustomNodeConnector
 from votesync_cli.cluster.engines.docker.execute import ask_directly, ask_through_exec, exec_in_container
-from votesync_cli.cluster.engines.docker.image import (
+from votesync_cli.cluster.engines.docker.images.composed_builds import ensure_composed_images
+from votesync_cli.cluster.engines.docker.images.identity import find_compose_identity, find_image
+from votesync_cli.cluster.engines.docker.images.provision import (
     ensure_images,
     predict_images,
 )
-from votesync_cli.cluster.engines.docker.image_identity import find_compose_identity, find_image
-from votesync_cli.cluster.engines.docker.image_removal import remove_project_tags, remove_replaced_images
+from votesync_cli.cluster.engines.docker.images.removal import remove_project_tags, remove_replaced_images
 from votesync_cli.cluster.engines.docker.labels import labelled_service
 from votesync_cli.cluster.engines.docker.logs import ContainerLogs, LogSource, raw_log, read_log
 from votesync_cli.cluster.engines.docker.preflight import check_mounts, describe_arp_shortage, plain_compose_warnings

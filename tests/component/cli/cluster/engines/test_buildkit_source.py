@@ -2,7 +2,7 @@
 
 import os
 
-from votesync_cli.cluster.engines.docker.buildkit import copy_node_source
+from votesync_cli.cluster.engines.docker.images.buildkit import copy_node_source
 
 
 def test_a_file_from_an_archive_keeps_its_content_and_mode_but_not_its_time(tmp_path):

@@ -14,14 +14,14 @@ import pytest
 from tests.support.docker_api import FakeDocker
 from tests.support.projects import generated, parse
 from votesync_cli.cluster.engines.docker import labels
-from votesync_cli.cluster.engines.docker.build_context import image_name, write_context
 from votesync_cli.cluster.engines.docker.connection import open_api
 from votesync_cli.cluster.engines.docker.containers import ContainerFinder
 from votesync_cli.cluster.engines.docker.contexts import find_endpoint
 from votesync_cli.cluster.engines.docker.create import Isolation, create_request
 from votesync_cli.cluster.engines.docker.engine import DockerEngine
-from votesync_cli.cluster.engines.docker.image import ensure_images
-from votesync_cli.cluster.engines.docker.image_identity import find_images
+from votesync_cli.cluster.engines.docker.images.build_context import image_name, write_context
+from votesync_cli.cluster.engines.docker.images.identity import find_images
+from votesync_cli.cluster.engines.docker.images.provision import ensure_images
 from votesync_cli.cluster.engines.docker.preflight import check_mounts
 from votesync_cli.cluster.engines.docker.sdk_errors import error_from_text, translate_sdk_errors
 from votesync_cli.cluster.engines.swarm.manager import SwarmManager

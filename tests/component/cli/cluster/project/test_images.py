@@ -11,9 +11,9 @@ import pytest
 from node_runtime import platform
 from tests.support.cli import votesync
 from tests.support.projects import generated
-from votesync_cli.cluster.engines.docker.buildkit import has_here_document
-from votesync_cli.cluster.engines.docker.composed_images import differ_only_in_data, list_commands
-from votesync_cli.cluster.engines.docker.context_archive import pack_context, warn_of_private_keys
+from votesync_cli.cluster.engines.docker.images.buildkit import has_here_document
+from votesync_cli.cluster.engines.docker.images.composed_images import differ_only_in_data, list_commands
+from votesync_cli.cluster.engines.docker.images.context_archive import pack_context, warn_of_private_keys
 from votesync_cli.cluster.project.compose.file import load, render
 from votesync_cli.cluster.project.compose.images import is_generated_name
 from votesync_cli.cluster.project.compose.sources import ComposeSources

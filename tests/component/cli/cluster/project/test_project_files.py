@@ -18,7 +18,7 @@ from tests.support.memory_engine import MemoryEngine
 from tests.support.projects import generated
 from tests.support.stopped_cluster import OUTPUT, has_run
 from votesync_cli.cluster.engines import selection
-from votesync_cli.cluster.engines.docker.build_context import find_shared_name
+from votesync_cli.cluster.engines.docker.images.build_context import find_shared_name
 from votesync_cli.cluster.project import journals, project_files, removal, services
 from votesync_cli.cluster.project.state import Intent, ProjectState
 from votesync_cli.commands.options import ClusterOptions

@@ -3,10 +3,10 @@
 import pytest
 
 from votesync_cli.cluster.engines.docker import labels
-from votesync_cli.cluster.engines.docker.build_output import explain_failed_build, split_steps
 from votesync_cli.cluster.engines.docker.container_facts import read_container_facts
-from votesync_cli.cluster.engines.docker.image_identity import choose_manifest, identify_container_image
-from votesync_cli.cluster.engines.docker.pull import PullProgress
+from votesync_cli.cluster.engines.docker.images.build_output import explain_failed_build, split_steps
+from votesync_cli.cluster.engines.docker.images.identity import choose_manifest, identify_container_image
+from votesync_cli.cluster.engines.docker.images.pull import PullProgress
 from votesync_cli.cluster.engines.docker.sdk_errors import error_from_text
 from votesync_cli.cluster.project.services import Build
 

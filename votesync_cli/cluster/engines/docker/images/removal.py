@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from docker.api.client import APIClient
 
-from votesync_cli.cluster.engines.docker.build_context import find_shared_name
-from votesync_cli.cluster.engines.docker.image_identity import find_image
-from votesync_cli.cluster.engines.docker.image_record import read_image_record, write_image_record
+from votesync_cli.cluster.engines.docker.images.build_context import find_shared_name
+from votesync_cli.cluster.engines.docker.images.identity import find_image
+from votesync_cli.cluster.engines.docker.images.record import read_image_record, write_image_record
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
 from votesync_cli.cluster.project.compose.images import is_generated_name
 from votesync_cli.cluster.project.services import IMAGE_REPOSITORY, ComposeProject

@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from docker.api.client import APIClient
 from docker.utils import parse_repository_tag
 
-from votesync_cli.cluster.engines.docker.image_identity import find_image
-from votesync_cli.cluster.engines.docker.image_record import ImageRecord
+from votesync_cli.cluster.engines.docker.images.identity import find_image
+from votesync_cli.cluster.engines.docker.images.record import ImageRecord
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
 from votesync_cli.cluster.project.project_files import translate_os_errors
 from votesync_cli.cluster.project.services import Build

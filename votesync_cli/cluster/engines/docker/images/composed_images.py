@@ -20,10 +20,10 @@ from docker.utils import parse_repository_tag
 
 from node_runtime.file_system import find_relative_path
 from votesync_cli.cluster.engines.docker.containers import Summary
-from votesync_cli.cluster.engines.docker.context_archive import list_data_patterns
-from votesync_cli.cluster.engines.docker.image_content import list_layers, open_image
-from votesync_cli.cluster.engines.docker.image_identity import find_image, find_image_with_manifests, identify_image
-from votesync_cli.cluster.engines.docker.image_record import read_image_record, write_image_record
+from votesync_cli.cluster.engines.docker.images.content import list_layers, open_image
+from votesync_cli.cluster.engines.docker.images.context_archive import list_data_patterns
+from votesync_cli.cluster.engines.docker.images.identity import find_image, find_image_with_manifests, identify_image
+from votesync_cli.cluster.engines.docker.images.record import read_image_record, write_image_record
 from votesync_cli.cluster.engines.docker.labels import labelled_service
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
 from votesync_cli.cluster.project.services import Build, ComposeProject

@@ -7,8 +7,8 @@ from textwrap import shorten
 from typing import NamedTuple
 
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
-from votesync_cli.cluster.engines.docker.build_context import NO_PYTHON_EXIT_CODE
-from votesync_cli.cluster.engines.docker.buildkit import NeedsBuildKit
+from votesync_cli.cluster.engines.docker.images.build_context import NO_PYTHON_EXIT_CODE
+from votesync_cli.cluster.engines.docker.images.buildkit import NeedsBuildKit
 from votesync_cli.cluster.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT, known_error
 from votesync_cli.cluster.engines.docker.tool_output import ToolOutput, print_last_lines
 from votesync_cli.cluster.project.services import Build

@@ -1,4 +1,4 @@
-"""The images that the services run: built, pulled, or used as they are. `image_builder` builds them."""
+"""The images that the services run: built, pulled, or used as they are. `builder` builds them."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from typing import Any
 
 from docker.api.client import APIClient
 
-from votesync_cli.cluster.engines.docker.composed_images import EqualImages
 from votesync_cli.cluster.engines.docker.containers import Summary
-from votesync_cli.cluster.engines.docker.image_builder import ImageBuilder, ensure_present, list_declared_builds
-from votesync_cli.cluster.engines.docker.image_identity import find_image, find_images, identify_image
+from votesync_cli.cluster.engines.docker.images.builder import ImageBuilder, ensure_present, list_declared_builds
+from votesync_cli.cluster.engines.docker.images.composed_images import EqualImages
+from votesync_cli.cluster.engines.docker.images.identity import find_image, find_images, identify_image
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.progress import print_progress

@@ -13,24 +13,23 @@ from typing import Any, NamedTuple
 from docker.api.client import APIClient
 
 from votesync_cli.advice import quote_word
-from votesync_cli.cluster.engines.docker.build import BASE_IMAGE_HINT, build_image, build_with_buildkit
-from votesync_cli.cluster.engines.docker.build_context import context_files, image_name, is_standalone_dockerfile
-from votesync_cli.cluster.engines.docker.build_output import (
+from votesync_cli.cluster.engines.docker.images.build import BASE_IMAGE_HINT, build_image, build_with_buildkit
+from votesync_cli.cluster.engines.docker.images.build_context import context_files, image_name, is_standalone_dockerfile
+from votesync_cli.cluster.engines.docker.images.build_output import (
     BuildKitUnusable,
     BuildStep,
     InvalidDockerfile,
     explain_buildkit_failure,
     read_buildkit_reason,
 )
-from votesync_cli.cluster.engines.docker.buildkit import (
+from votesync_cli.cluster.engines.docker.images.buildkit import (
     NeedsBuildKit,
     has_buildkit,
     has_here_document,
     is_from_buildkit,
     is_podman,
 )
-from votesync_cli.cluster.engines.docker.context_archive import warn_of_private_keys
-from votesync_cli.cluster.engines.docker.image_content import (
+from votesync_cli.cluster.engines.docker.images.content import (
     BASE_LABEL,
     CONTENT_LABEL,
     Source,
@@ -41,10 +40,11 @@ from votesync_cli.cluster.engines.docker.image_content import (
     read_label,
     read_last_step,
 )
-from votesync_cli.cluster.engines.docker.image_identity import find_image, find_images
-from votesync_cli.cluster.engines.docker.image_record import ImageRecord, RecordedTag, read_image_record, write_image_record
-from votesync_cli.cluster.engines.docker.image_tags import move_tag, starting_from_base
-from votesync_cli.cluster.engines.docker.pull import pull_image
+from votesync_cli.cluster.engines.docker.images.context_archive import warn_of_private_keys
+from votesync_cli.cluster.engines.docker.images.identity import find_image, find_images
+from votesync_cli.cluster.engines.docker.images.pull import pull_image
+from votesync_cli.cluster.engines.docker.images.record import ImageRecord, RecordedTag, read_image_record, write_image_record
+from votesync_cli.cluster.engines.docker.images.tags import move_tag, starting_from_base
 from votesync_cli.cluster.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT
 from votesync_cli.cluster.project.node_source import DOCKERFILE, read_source
 from votesync_cli.cluster.project.old_images import was_built_under_name

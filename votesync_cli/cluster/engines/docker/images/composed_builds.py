@@ -1,6 +1,6 @@
 """Lets Compose build and pull the images of a hand-written project.
 
-Without BuildKit, Compose cannot leave the cluster's data out of a context. Then `image_builder` builds what it can.
+Without BuildKit, Compose cannot leave the cluster's data out of a context. Then `builder` builds what it can.
 """
 
 from __future__ import annotations
@@ -12,16 +12,20 @@ from typing import Any, NamedTuple
 
 from docker.api.client import APIClient
 
-from votesync_cli.cluster.engines.docker.build_output import BuildKitUnusable, explain_buildkit_failure, read_buildkit_step
-from votesync_cli.cluster.engines.docker.buildkit import copy_dockerfile, has_buildkit, open_build_directory
 from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool
-from votesync_cli.cluster.engines.docker.composed_images import EqualImages
-from votesync_cli.cluster.engines.docker.context_archive import warn_of_private_keys
-from votesync_cli.cluster.engines.docker.image import pull_own_images
-from votesync_cli.cluster.engines.docker.image_builder import ImageBuilder, fetch_base, list_declared_builds, note_own_image
-from votesync_cli.cluster.engines.docker.image_identity import find_image, identify_image
-from votesync_cli.cluster.engines.docker.image_record import RecordedTag, read_image_record, write_image_record
-from votesync_cli.cluster.engines.docker.image_tags import starting_from_base
+from votesync_cli.cluster.engines.docker.images.build_output import (
+    BuildKitUnusable,
+    explain_buildkit_failure,
+    read_buildkit_step,
+)
+from votesync_cli.cluster.engines.docker.images.builder import ImageBuilder, fetch_base, list_declared_builds, note_own_image
+from votesync_cli.cluster.engines.docker.images.buildkit import copy_dockerfile, has_buildkit, open_build_directory
+from votesync_cli.cluster.engines.docker.images.composed_images import EqualImages
+from votesync_cli.cluster.engines.docker.images.context_archive import warn_of_private_keys
+from votesync_cli.cluster.engines.docker.images.identity import find_image, identify_image
+from votesync_cli.cluster.engines.docker.images.provision import pull_own_images
+from votesync_cli.cluster.engines.docker.images.record import RecordedTag, read_image_record, write_image_record
+from votesync_cli.cluster.engines.docker.images.tags import starting_from_base
 from votesync_cli.cluster.project.services import Build, ComposeProject
 from votesync_cli.errors import VotesyncError
 from votesync_cli.progress import Step, print_progress, report_activity, report_step

@@ -15,9 +15,9 @@ from typing import Any
 from docker.api.client import APIClient
 
 from votesync_cli.advice import quote_word
-from votesync_cli.cluster.engines.docker.context_archive import list_data_patterns, read_ignore_file
 from votesync_cli.cluster.engines.docker.contexts import find_context_name
-from votesync_cli.cluster.engines.docker.image_content import read_last_step
+from votesync_cli.cluster.engines.docker.images.content import read_last_step
+from votesync_cli.cluster.engines.docker.images.context_archive import list_data_patterns, read_ignore_file
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
 from votesync_cli.cluster.engines.docker.tool_output import ToolOutput, run_docker_tool
 from votesync_cli.cluster.project.node_source import DOCKERFILE

@@ -9,12 +9,17 @@ from typing import Any
 from docker.api.client import APIClient
 from docker.errors import APIError, DockerException
 
-from votesync_cli.cluster.engines.docker.build_output import BASE_IMAGE_HINT as BASE_IMAGE_HINT
-from votesync_cli.cluster.engines.docker.build_output import BuildStep, explain_failed_build, read_buildkit_step, split_steps
-from votesync_cli.cluster.engines.docker.buildkit import run_docker_build
-from votesync_cli.cluster.engines.docker.context_archive import pack_context
-from votesync_cli.cluster.engines.docker.pull import read_event_error
-from votesync_cli.cluster.engines.docker.registry_auth import without_logins
+from votesync_cli.cluster.engines.docker.images.build_output import BASE_IMAGE_HINT as BASE_IMAGE_HINT
+from votesync_cli.cluster.engines.docker.images.build_output import (
+    BuildStep,
+    explain_failed_build,
+    read_buildkit_step,
+    split_steps,
+)
+from votesync_cli.cluster.engines.docker.images.buildkit import run_docker_build
+from votesync_cli.cluster.engines.docker.images.context_archive import pack_context
+from votesync_cli.cluster.engines.docker.images.pull import read_event_error
+from votesync_cli.cluster.engines.docker.images.registry_auth import without_logins
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
 from votesync_cli.cluster.engines.docker.tool_output import CONTROL_CODES, ToolOutput, print_last_lines
 from votesync_cli.cluster.project.services import Build, ComposeProject
