@@ -20,7 +20,7 @@ from votesync_cli.lab.grade.card import ScenarioResult
 from votesync_cli.lab.grade.failure_report import FailureReport as Story
 from votesync_cli.lab.grade.judge import Grade, PromiseGrade
 from votesync_cli.lab.grade.promises import PROMISES
-from votesync_cli.operations.send_lines import describe_replies
+from votesync_cli.operations.sending.lines import describe_replies
 from votesync_cli.result import CommandResult, Result, Said
 from votesync_cli.verify.self_test import DamageTrial, trial_table
 from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, Verdict

@@ -20,7 +20,7 @@ CORNERS = [
     "node_runtime/[bdlns]*.py",
     "node_runtime/disk/storage.py",
     "node_runtime/net/*",
-    "votesync_cli/operations/stop_signals.py",  # checks the platform itself
+    "votesync_cli/operations/sending/stop_signals.py",  # checks the platform itself
     "votesync_cli/cluster/engines/local/*",
     "votesync_cli/lab/demo/process.py",
     "votesync_cli/lab/demo/player.py",

@@ -128,7 +128,7 @@ def _read_from_nodes(access: Path, cursor: Cursor, *, follow: bool) -> Chunks:
     """Yield the file as the nodes of an access file send it."""
     from node_runtime.client.places import ClusterLocation, Locator
     from votesync.read_blocking import read_chunks
-    from votesync_cli.operations.access_file import load_access
+    from votesync_cli.operations.sending.access_file import load_access
 
     locator = Locator(access)
     locator.cached_location = ClusterLocation(load_access(access))

@@ -27,7 +27,8 @@ from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.operations.draft import draft_compose_file, read_or_draft_project, save_draft
-from votesync_cli.operations.recover import (
+from votesync_cli.operations.recovery.histories import count_lost_acks, find_sent_lines
+from votesync_cli.operations.recovery.phases import (
     RecoveryPlan,
     install_recovery,
     list_old_journal_dirs,
@@ -36,8 +37,7 @@ from votesync_cli.operations.recover import (
     read_plan,
     require_movable_journals,
 )
-from votesync_cli.operations.recover_histories import count_lost_acks, find_sent_lines
-from votesync_cli.operations.remains import Remains, convert_recovery_errors, read_remains
+from votesync_cli.operations.recovery.remains import Remains, convert_recovery_errors, read_remains
 from votesync_cli.operations.remove import stop_all
 from votesync_cli.operations.survey import diagnose_project
 from votesync_cli.progress import print_progress

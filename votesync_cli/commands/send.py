@@ -25,11 +25,11 @@ from votesync_cli.commands import completions
 from votesync_cli.commands.options import TimeoutOption
 from votesync_cli.errors import UsageError
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations.input_lines import open_input_lines
-from votesync_cli.operations.send_account import RepeatedOptions, SendAccount
-from votesync_cli.operations.send_lines import send_lines
-from votesync_cli.operations.sending import ProjectRoute, open_access_route, open_named_route
-from votesync_cli.operations.stop_signals import StopRequest
+from votesync_cli.operations.sending.account import RepeatedOptions, SendAccount
+from votesync_cli.operations.sending.input_lines import open_input_lines
+from votesync_cli.operations.sending.lines import send_lines
+from votesync_cli.operations.sending.routes import ProjectRoute, open_access_route, open_named_route
+from votesync_cli.operations.sending.stop_signals import StopRequest
 from votesync_cli.result import CommandResult
 
 LinesArgument = Annotated[

@@ -53,7 +53,7 @@ from votesync_cli.operations.rows import (
     build_status_row,
     sort_services,
 )
-from votesync_cli.operations.send_lines import send_text
+from votesync_cli.operations.sending.lines import send_text
 from votesync_cli.operations.services import apply_action
 from votesync_cli.operations.start import start_cluster
 from votesync_cli.operations.verification import verify_run

@@ -32,7 +32,7 @@ from votesync_cli.progress import print_progress
 from votesync_cli.result import plural
 
 if TYPE_CHECKING:
-    from votesync_cli.operations.remains import Remains
+    from votesync_cli.operations.recovery.remains import Remains
 
 _STATUS_TIMEOUT = 2.0  # seconds
 _REFUSED_DATA = 1  # the exit code of a node that cannot use its journal or the file
@@ -219,13 +219,15 @@ def _survey_journals(
     if remains is None and not can_read_journals(engine, project):
         return survey
     if survey.is_compacted and not survey.healthy:
-        from votesync_cli.operations.remains import find_compacted_bytes  # imported late, as below: most starts read no journal
+        from votesync_cli.operations.recovery.remains import (
+            find_compacted_bytes,  # imported late, as below: most starts read no journal
+        )
 
         survey = replace(survey, compacted_bytes=find_compacted_bytes(project))
     if remains is None:
         if not (thorough or refused or _looks_incomplete(survey, project)):
             return survey
-        from votesync_cli.operations.remains import read_remains
+        from votesync_cli.operations.recovery.remains import read_remains
 
         try:
             remains = read_remains(engine, project, observed, quick=True)

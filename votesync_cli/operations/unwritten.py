@@ -18,7 +18,7 @@ from votesync_cli.cluster.project.project_files import (
 )
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
-from votesync_cli.operations.remains import Remains, convert_recovery_errors, read_remains
+from votesync_cli.operations.recovery.remains import Remains, convert_recovery_errors, read_remains
 from votesync_cli.progress import print_progress
 from votesync_cli.result import plural
 

@@ -22,7 +22,7 @@ from votesync_cli.lab.live.hub import EventHub
 from votesync_cli.lab.live.runner import run_votesync
 from votesync_cli.lab.live.watch import LOG_DELAY, ClusterWatcher
 from votesync_cli.operations.faults import start_fault
-from votesync_cli.operations.sending import ProjectRoute
+from votesync_cli.operations.sending.routes import ProjectRoute
 
 TIMEOUT = 30.0  # seconds: long enough to explain why a message waits, and then to heal the cluster
 CONNECT_TIMEOUT = 3.0  # seconds that a client may take to connect before its node is cut off

@@ -9,7 +9,7 @@ from node_runtime.disk.storage import OsStorage
 from node_runtime.protocol.blocks import SEPARATOR, native_block
 from node_runtime.recovery.evidence import Basis, FileSources
 from node_runtime.recovery.old_file import OldFile
-from votesync_cli.operations.recover_histories import find_sent_lines
+from votesync_cli.operations.recovery.histories import find_sent_lines
 
 TEXTS = {5: "paid 100 €", 6: "paid 200"}
 ROUND = b"".join(native_block(1, "a", time, text) for time, text in TEXTS.items()) + SEPARATOR

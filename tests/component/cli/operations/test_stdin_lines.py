@@ -9,8 +9,8 @@ import pytest
 
 from node_runtime import platform
 from votesync_cli.errors import UsageError
-from votesync_cli.operations.input_lines import MAX_BATCH_LINES, StreamLines
-from votesync_cli.operations.stop_signals import StopRequest
+from votesync_cli.operations.sending.input_lines import MAX_BATCH_LINES, StreamLines
+from votesync_cli.operations.sending.stop_signals import StopRequest
 
 
 def read_line_batches(source, encoding=None):

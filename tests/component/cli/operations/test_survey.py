@@ -18,7 +18,7 @@ from votesync_cli.cluster.project.recovery import RecoveryDir
 from votesync_cli.cluster.project.state import Intent, ProjectState
 from votesync_cli.errors import CheckFailed
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations import recover
+from votesync_cli.operations.recovery import phases
 from votesync_cli.operations.remove import remove_cluster
 from votesync_cli.operations.start import prepare_start
 from votesync_cli.operations.survey import diagnose_project
@@ -214,7 +214,7 @@ def interrupt_recovery(project, monkeypatch, step):
     for node in project.nodes[:2]:
         node.data_dir.rename(project.directory / node.name)
     with monkeypatch.context() as patch:
-        patch.setattr(recover, step, interrupt)
+        patch.setattr(phases, step, interrupt)
         run(project, "recover", "--yes", code=130)
     assert RecoveryDir(project).plan.exists()
 

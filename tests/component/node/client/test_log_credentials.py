@@ -16,7 +16,7 @@ from tests.support.gateway_node import FakeNode
 from tests.support.ports import free_port
 from tests.support.waiting import LIMIT, eventually
 from votesync_cli.cluster.project.certificates import open_authority
-from votesync_cli.operations.sending import open_access_route
+from votesync_cli.operations.sending.routes import open_access_route
 
 
 @pytest.fixture(scope="module")

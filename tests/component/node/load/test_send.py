@@ -22,9 +22,9 @@ from tests.support.ports import free_port
 from tests.support.waiting import LIMIT, eventually
 from votesync_cli.cluster.engines.base import ExecResult
 from votesync_cli.errors import CommandFailed, EnvironmentFault
-from votesync_cli.operations.send_lines import describe_replies
-from votesync_cli.operations.sending import open_access_route
-from votesync_cli.operations.sending_by_command import UNKNOWN_NUMBER, CommandRoute
+from votesync_cli.operations.sending.by_command import UNKNOWN_NUMBER, CommandRoute
+from votesync_cli.operations.sending.lines import describe_replies
+from votesync_cli.operations.sending.routes import open_access_route
 
 
 def sender_for(node, job, history=None):

@@ -12,10 +12,10 @@ from node_runtime.load.lines import LineSplitter
 from node_runtime.load.replies import SendFailure
 from node_runtime.load.sender import LineBatch, SendJob
 from votesync_cli.errors import CommandFailed, Interrupted
-from votesync_cli.operations.input_lines import Transcoder
-from votesync_cli.operations.send_account import RepeatedOptions, SendAccount
-from votesync_cli.operations.send_lines import describe_replies, send_lines
-from votesync_cli.operations.stop_signals import StopRequest
+from votesync_cli.operations.sending.account import RepeatedOptions, SendAccount
+from votesync_cli.operations.sending.input_lines import Transcoder
+from votesync_cli.operations.sending.lines import describe_replies, send_lines
+from votesync_cli.operations.sending.stop_signals import StopRequest
 from votesync_cli.progress import redirect_progress
 
 NEW = SendJob("s", is_new=True)

@@ -19,8 +19,9 @@ from votesync_cli.cluster.project import journals, removal
 from votesync_cli.cluster.project.moves import list_entries
 from votesync_cli.cluster.project.state import ProjectState
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations import recover, start
-from votesync_cli.operations.remains import read_remains
+from votesync_cli.operations import start
+from votesync_cli.operations.recovery import phases
+from votesync_cli.operations.recovery.remains import read_remains
 from votesync_cli.operations.survey import diagnose_project
 
 pytestmark = needs_symlinks
@@ -167,9 +168,9 @@ def test_a_recovery_that_an_earlier_version_has_prepared_on_the_wrong_disk_is_fi
     lab.lose_majority()
     engine = MemoryEngine()
     engine.name = "local"
-    plan, _ = recover.prepare_recovery(engine, lab.project, read_remains(engine, lab.project, ()))
+    plan, _ = phases.prepare_recovery(engine, lab.project, read_remains(engine, lab.project, ()))
     lab.arrange("link", JOURNAL)
-    recover.install_recovery(GlobalOptions(), engine, lab.project, plan, is_resumed=True)
+    phases.install_recovery(GlobalOptions(), engine, lab.project, plan, is_resumed=True)
     assert lab.find_state() is ProjectState.STOPPED
     assert lab.project.output.read_bytes() == OUTPUT
 

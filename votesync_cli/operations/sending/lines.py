@@ -17,11 +17,11 @@ from votesync_cli.advice import add_project_flags, format_command_line
 from votesync_cli.cluster.engines.context import open_project
 from votesync_cli.errors import CommandFailed, Interrupted, UsageError, VotesyncError
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations.input_lines import ArgumentLines, InputLines
 from votesync_cli.operations.rows import Acknowledgement
-from votesync_cli.operations.send_account import RepeatedOptions, SendAccount
-from votesync_cli.operations.sending import ProjectRoute, Route
-from votesync_cli.operations.stop_signals import StopRequest
+from votesync_cli.operations.sending.account import RepeatedOptions, SendAccount
+from votesync_cli.operations.sending.input_lines import ArgumentLines, InputLines
+from votesync_cli.operations.sending.routes import ProjectRoute, Route
+from votesync_cli.operations.sending.stop_signals import StopRequest
 from votesync_cli.progress import print_progress
 from votesync_cli.result import CommandResult, plural
 from votesync_cli.streams import has_dropped_output

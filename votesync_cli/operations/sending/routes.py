@@ -33,8 +33,8 @@ from votesync_cli.cluster.engines.tunnels import NoTunnel
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, make_directory
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import CommandFailed, EnvironmentFault, UsageError, VotesyncError
-from votesync_cli.operations.access_file import load_access
-from votesync_cli.operations.sending_by_command import CommandRoute
+from votesync_cli.operations.sending.access_file import load_access
+from votesync_cli.operations.sending.by_command import CommandRoute
 from votesync_cli.progress import print_progress
 
 _PROBE_SECONDS = 2.0

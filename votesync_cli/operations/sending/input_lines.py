@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from node_runtime import platform
 from node_runtime.load.lines import LineSplitter
 from votesync_cli.errors import UsageError
-from votesync_cli.operations.stop_signals import StopRequest
+from votesync_cli.operations.sending.stop_signals import StopRequest
 from votesync_cli.progress import print_progress
 
 COLLECT_SECONDS = 0.02  # how long a line waits for further ones to be sent with
