@@ -1,4 +1,4 @@
-"""Operating system calls. This is the only module that handles the differences between Linux, macOS and Windows.
+"""Operating system calls. This is the only module of a node that handles the differences between Linux, macOS and Windows.
 
 Platform-specific modules are imported inside the functions, so this module can be imported everywhere.
 """
@@ -13,9 +13,9 @@ import struct
 import sys
 import time
 from collections.abc import Callable
-from typing import BinaryIO, TextIO
+from typing import BinaryIO
 
-from node_runtime.file_system import REFUSAL_ERRORS, UNSUPPORTED_ERRORS, ignore_refusal, is_same_path
+from node_runtime.file_system import REFUSAL_ERRORS, ignore_refusal, is_same_path
 
 # Running nodes as local processes needs POSIX: fork, UNIX sockets and SIGSTOP. Containers run on any system.
 IS_POSIX = os.name == "posix"
@@ -23,7 +23,6 @@ O_BINARY = getattr(os, "O_BINARY", 0)  # for `os.open`: without it, Windows tran
 O_NOFOLLOW = getattr(os, "O_NOFOLLOW", 0)
 STOP_SIGNALS = tuple(getattr(signal, name) for name in ("SIGINT", "SIGTERM", "SIGHUP", "SIGBREAK") if hasattr(signal, name))
 
-EOF_KEYS = "Ctrl-D" if IS_POSIX else "Ctrl-Z and Enter"  # the keys that end input on a terminal
 
 _WANTED_OPEN_FILES = 8192  # enough for all clients that a node accepts; the default is 256 on macOS, and often 1,024 on Linux
 
@@ -42,7 +41,6 @@ _SEEK_HOLE = getattr(os, "SEEK_HOLE", {"linux": 4, "darwin": 3}.get(sys.platform
 _LINUX_TCP_OPTIONS = {"TCP_USER_TIMEOUT": 18, "TCP_NOTSENT_LOWAT": 25}
 
 _FLOCK = struct.Struct("hhqqi0q")  # `struct flock` of Linux: type, whence, start, length and pid
-_ENABLE_VIRTUAL_TERMINAL_PROCESSING = 4
 
 
 # --- files ---
@@ -181,12 +179,6 @@ def _find_offset(file: BinaryIO, offset: int, whence: int | None) -> int | None:
         os.lseek(handle, position, os.SEEK_SET)  # the file's buffer relies on this position
 
 
-def disk_usage(status: os.stat_result) -> int:
-    """Return the bytes that a file occupies on disk, or its size if the system does not report that."""
-    blocks = getattr(status, "st_blocks", None)
-    return status.st_size if blocks is None else int(blocks) * 512
-
-
 def free_space(path: str) -> int:
     """Return the bytes available to this process on a directory's disk, or 0 on an error."""
     try:
@@ -201,31 +193,16 @@ def sync_data(handle: int) -> None:
     if hasattr(os, "fdatasync"):
         os.fdatasync(handle)
     else:
-        _full_fsync(handle)
+        full_fsync(handle)
 
 
 def sync_directory(handle: int) -> None:
     """Flush the entries of an open directory to disk. Mounts that do not support this persist them on their own."""
     with ignore_refusal():
-        _full_fsync(handle)
+        full_fsync(handle)
 
 
-def sync_path(path: os.PathLike[str]) -> None:
-    """Flush a file or the entries of a directory to disk, as far as the system supports it."""
-    if not IS_POSIX and os.path.isdir(path):
-        return
-    handle = os.open(path, os.O_RDONLY if IS_POSIX else os.O_RDWR)
-    try:
-        _full_fsync(handle)
-    except OSError as error:
-        # For a file on NFS, "permission denied" means that its data was not written.
-        if error.errno not in (REFUSAL_ERRORS if os.path.isdir(path) else UNSUPPORTED_ERRORS):
-            raise
-    finally:
-        os.close(handle)
-
-
-def _full_fsync(handle: int) -> None:
+def full_fsync(handle: int) -> None:
     """Fsync a file. On macOS use F_FULLFSYNC, since its fsync leaves the data in the drive's volatile cache."""
     if IS_POSIX:
         import fcntl
@@ -263,30 +240,7 @@ def boot_id() -> str | None:
     return buffer.value.decode("ascii")
 
 
-# --- users and processes ---
-
-
-def system_name() -> str:
-    """Return "Linux", "WSL", "macOS" or "Windows"."""
-    if sys.platform == "linux" and "microsoft" in os.uname().release.lower():
-        return "WSL"
-    return {"linux": "Linux", "darwin": "macOS", "win32": "Windows"}.get(sys.platform, sys.platform)
-
-
-def is_root() -> bool:
-    """Return whether this process runs as root, and so may change the owner of files."""
-    return hasattr(os, "geteuid") and os.geteuid() == 0
-
-
-def change_owner(path: str | os.PathLike[str], uid: int, gid: int) -> None:
-    """Change the owner of a file if its file system allows that, without following symbolic links. Requires root."""
-    with ignore_refusal():
-        os.chown(path, uid, gid, follow_symlinks=False)
-
-
-def current_user_ids() -> tuple[int, int]:
-    """Return the (uid, gid) of this process. On Windows return root's, since any container user may write to its drives."""
-    return (os.getuid(), os.getgid()) if hasattr(os, "getuid") else (0, 0)
+# --- processes ---
 
 
 def raise_open_file_limit() -> None:
@@ -309,35 +263,7 @@ def open_file_limit() -> int:
     return resource.getrlimit(resource.RLIMIT_NOFILE)[0]
 
 
-def limit_file_size(pid: int, size: int) -> None:
-    """Keep another process from writing past `size` bytes of any file. This works only on Linux.
-
-    It calls the C library, because some builds of Python lack `resource.prlimit`.
-
-    Raises: OSError, such as ProcessLookupError.
-    """
-    import ctypes
-    import resource
-
-    libc = ctypes.CDLL(None, use_errno=True)
-    prlimit = getattr(libc, "prlimit64", None) or libc.prlimit
-    limits = (ctypes.c_uint64 * 2)()  # the soft and the hard limit
-    if prlimit(pid, resource.RLIMIT_FSIZE, None, limits) == 0:
-        limits[0] = size
-        if prlimit(pid, resource.RLIMIT_FSIZE, limits, None) == 0:
-            return
-    code = ctypes.get_errno()
-    raise OSError(code, os.strerror(code))
-
-
-def lower_priority(increment: int) -> None:
-    """Lower the scheduling priority of this process, if the system allows it."""
-    if hasattr(os, "nice"):
-        with contextlib.suppress(OSError):
-            os.nice(increment)
-
-
-# --- sockets, pipes, terminals and shells ---
+# --- sockets, pipes and child processes ---
 
 
 def find_tcp_option(name: str) -> int | None:
@@ -378,51 +304,6 @@ def _is_readable_on_windows(handle: int, timeout: float) -> bool:
     return False
 
 
-def read_input(handle: int, size: int) -> bytes:
-    """Read some bytes, or none at end of file. Terminal input on Windows is returned as UTF-8 in any code page."""
-    # Python handles a signal that arrives just before a blocking call only when that call returns.
-    # Short waits keep such a Ctrl-C from being ignored until the next input.
-    while IS_POSIX and not is_readable(handle, 0.2):
-        pass
-    if IS_POSIX or not os.isatty(handle):
-        return os.read(handle, size)
-    return sys.stdin.readline().encode()
-
-
-def stdin_path() -> str:
-    """Return a path from which stdin can be read. On Windows this is a temporary copy, deleted at exit."""
-    if IS_POSIX:
-        return "/dev/stdin"
-    import atexit
-    import shutil
-    import tempfile
-
-    directory = tempfile.mkdtemp(prefix="votesync-")
-    atexit.register(shutil.rmtree, directory, ignore_errors=True)
-    with open(os.path.join(directory, "stdin"), "wb") as copy:
-        shutil.copyfileobj(sys.stdin.buffer, copy)
-    return copy.name
-
-
-def enable_ansi_escapes(stream: TextIO) -> bool:
-    """Return whether a terminal supports ANSI escape sequences. On Windows, enable them first."""
-    if sys.platform == "win32":
-        import ctypes
-        import msvcrt
-
-        console = ctypes.c_void_p(msvcrt.get_osfhandle(stream.fileno()))
-        mode = ctypes.c_ulong()
-        kernel32 = ctypes.windll.kernel32
-        is_console = kernel32.GetConsoleMode(console, ctypes.byref(mode))
-        return bool(is_console and kernel32.SetConsoleMode(console, mode.value | _ENABLE_VIRTUAL_TERMINAL_PROCESSING))
-    return True
-
-
-def is_broken_pipe(error: OSError) -> bool:
-    """Return whether a write failed because the reader has closed the pipe."""
-    return isinstance(error, BrokenPipeError) or (not IS_POSIX and error.errno == errno.EINVAL and error.filename is None)
-
-
 def python_path(inherited: str = "") -> str:
     """Return the PYTHONPATH with which another process of this Python imports this votesync, followed by `inherited`.
 
@@ -437,14 +318,3 @@ def python_path(inherited: str = "") -> str:
     if any(is_same_path(root, directory) for directory in site_dirs):
         return inherited
     return os.pathsep.join(filter(None, (root, inherited)))
-
-
-def shell_quote(text: str) -> str:
-    """Quote an argument for this system's shell."""
-    if IS_POSIX:
-        import shlex
-
-        return shlex.quote(text)
-    import subprocess
-
-    return subprocess.list2cmdline([text])

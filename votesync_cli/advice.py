@@ -15,7 +15,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from pathlib import Path
 
-from node_runtime import platform
+from votesync_cli import system
 from votesync_cli.programs import find_compose
 
 # A suggested command in a text: in backticks, or from a colon or an indentation to the end of the line or a wide gap.
@@ -100,4 +100,4 @@ def add_project_flags(text: str) -> str:
 
 def quote_word(word: str | os.PathLike[str]) -> str:
     """Return a path or another argument as it has to be typed into this platform's shell."""
-    return platform.shell_quote(os.fspath(word))
+    return system.shell_quote(os.fspath(word))

@@ -13,7 +13,7 @@ import select
 import sys
 from typing import Any
 
-from node_runtime import platform
+from votesync_cli import system
 
 # Names of codec error handlers.
 ASCII_ERRORS = "votesync.ascii"
@@ -105,7 +105,7 @@ class _OutputFile(io.FileIO):
         try:
             return super().write(data)
         except OSError as error:
-            if platform.is_broken_pipe(error):
+            if system.is_broken_pipe(error):
                 self.is_abandoned = True
             elif not self.has_failed:
                 self.has_failed = True

@@ -16,9 +16,9 @@ from pathlib import Path
 from unittest import mock
 
 import votesync as library
-from node_runtime import platform
 from tests.support.cli import ROOT, votesync
 from tests.support.waiting import LIMIT, until
+from votesync_cli import system
 from votesync_cli.progress import redirect_progress
 
 COMMAND = re.compile(r"`votesync ((?:up|recover|replace|stop|fault heal)\b[^`]*)`")
@@ -142,7 +142,7 @@ class Operator:
     def interrupt(self, line, moment):
         """Press Ctrl-C at the `moment`th time that a command prints a line or syncs a file, or when it prints that text."""
         events = itertools.count(1)
-        sync_path = platform.sync_path
+        sync_path = system.sync_path
 
         def count(text=""):
             if next(events) == moment or text == moment:
@@ -157,7 +157,7 @@ class Operator:
             count(str(path).rpartition(".votesync/")[2] if (path / "plan.json").exists() else "")
 
         before = self._status()
-        with redirect_progress(print_line), mock.patch.object(platform, "sync_path", sync):
+        with redirect_progress(print_line), mock.patch.object(system, "sync_path", sync):
             done = self.command(line)
         if "were rolled back" in done.stderr and before:
             assert self._status().keys() == before.keys(), self.transcript

@@ -7,10 +7,10 @@ import shutil
 
 import pytest
 
-from node_runtime import platform
 from tests.e2e.workspace import Workspace
 from tests.support.cli import python
 from tests.support.waiting import LIMIT
+from votesync_cli import system
 
 long = pytest.mark.long
 
@@ -164,7 +164,7 @@ def test_invariant_112_a_recovery_is_finished_after_an_interruption_at_any_step(
     copy.write_bytes(expected + b"Container 0 \nMensa")
     original = tmp_path / "original"
     project.directory.rename(original)
-    sync_path = platform.sync_path
+    sync_path = system.sync_path
 
     def interrupt_after(count):
         def sync(path):
@@ -173,14 +173,14 @@ def test_invariant_112_a_recovery_is_finished_after_an_interruption_at_any_step(
             sync_path(path)
 
         calls = itertools.count()
-        monkeypatch.setattr(platform, "sync_path", sync)
+        monkeypatch.setattr(system, "sync_path", sync)
 
     for count in itertools.count():
         shutil.rmtree(project.directory, ignore_errors=True)
         shutil.copytree(original, project.directory, symlinks=True, copy_function=link_or_copy)
         interrupt_after(count)
         is_finished = project.cli("recover", "--yes", code=None).returncode == 0
-        monkeypatch.setattr(platform, "sync_path", sync_path)
+        monkeypatch.setattr(system, "sync_path", sync_path)
         if (project.directory / ".votesync/recovery/plan.json").exists():
             assert "was interrupted" in project.up(code=1).stderr
         project.cli("recover", "--yes", code=None)

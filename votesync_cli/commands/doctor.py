@@ -11,6 +11,7 @@ from pathlib import Path
 
 from node_runtime import platform
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
+from votesync_cli import system
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.context import compose_file_path, find_base_image, read_project
@@ -86,7 +87,7 @@ def _check_python() -> Check:
 def _check_platform() -> Check:
     """Report which engines can run here. docs/reference/platforms.md says how each was tested."""
     engines = "containers and local processes" if platform.IS_POSIX else "containers; local processes need WSL"
-    return Check("platform", True, f"{platform.system_name()}: {engines}", needed=False)
+    return Check("platform", True, f"{system.system_name()}: {engines}", needed=False)
 
 
 def _check_venv() -> Check:
@@ -112,7 +113,7 @@ def _check_compose() -> Check:
     command, version = find_compose()
     if command:
         return Check("compose", True, f"{' '.join(command)} {version}", needed=False)
-    if platform.system_name() in {"Linux", "WSL"}:
+    if system.system_name() in {"Linux", "WSL"}:
         install = "sudo apt install docker-compose-plugin (or docker-compose)"
     else:
         install = "Docker Desktop has it"
@@ -126,7 +127,7 @@ def _check_directory(directory: Path) -> Check:
         fix = f"sudo chown -R {uid}:{gid} '{path}'" if platform.IS_POSIX else "Use a directory in your home folder."
         if path.exists() and not os.access(path, os.W_OK | os.X_OK):
             return Check("directory", False, f"{path} is not writable", fix)
-        if path.exists() and path.stat().st_uid != uid and not platform.is_root():
+        if path.exists() and path.stat().st_uid != uid and not system.is_root():
             return Check("directory", False, f"{path} belongs to user {path.stat().st_uid}", fix)
     if refused := find_refused_call(directory):
         return Check("directory", False, refused.message, refused.hint)

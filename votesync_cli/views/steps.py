@@ -17,7 +17,7 @@ from rich.spinner import Spinner
 from rich.table import Table
 from rich.text import Text
 
-from node_runtime import platform
+from votesync_cli import system
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import Phase, Step, is_progress_on_terminal, redirect_steps
 from votesync_cli.views.terminal import create_console, leave_display, restore_on_signals
@@ -153,7 +153,7 @@ def show_steps(options: GlobalOptions) -> Iterator[None]:
 
     The rows stay as a summary. After an error they are erased, since a rollback may have undone what they say.
     """
-    is_terminal = is_progress_on_terminal() and sys.stdout.isatty() and platform.enable_ansi_escapes(sys.stderr)
+    is_terminal = is_progress_on_terminal() and sys.stdout.isatty() and system.enable_ansi_escapes(sys.stderr)
     if options.json or not options.can_redraw or not is_terminal:
         yield
         return

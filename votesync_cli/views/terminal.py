@@ -22,8 +22,7 @@ from rich.console import Console
 from rich.live import Live
 from rich.theme import Theme
 
-from node_runtime import platform
-from votesync_cli import streams
+from votesync_cli import streams, system
 from votesync_cli.escapes import escape_codes
 
 UNLIMITED_WIDTH = 100_000  # for a pipe, so that no line is wrapped
@@ -45,7 +44,7 @@ def create_console(stream: TextIO, *, color: bool, plain: bool = False) -> Conso
         stream.reconfigure(errors=streams.ASCII_ERRORS)
     is_terminal = stream.isatty()
     is_color_forced = os.environ.get("FORCE_COLOR", "") not in {"", "0"}
-    color = color and (platform.enable_ansi_escapes(stream) if is_terminal else is_color_forced)
+    color = color and (system.enable_ansi_escapes(stream) if is_terminal else is_color_forced)
     columns = os.environ.get("COLUMNS", "")
     if is_terminal:
         width = None  # rich measures it

@@ -11,6 +11,7 @@ from tests.support.cli import python
 READER = """
 import signal, sys, threading
 from node_runtime import platform
+from votesync_cli import system
 
 def interrupt_reader():
     while sys._current_frames()[threading.main_thread().ident].f_code.co_filename != platform.__file__:
@@ -20,7 +21,7 @@ def interrupt_reader():
 signal.signal(signal.SIGINT, signal.default_int_handler)
 threading.Thread(target=interrupt_reader).start()
 try:
-    platform.read_input(0, 100)
+    system.read_input(0, 100)
 except KeyboardInterrupt:
     sys.exit(130)
 """
@@ -39,6 +40,7 @@ for module, names in (os, ["SEEK_DATA", "SEEK_HOLE"]), (socket, ["TCP_USER_TIMEO
     for name in names:
         vars(module).pop(name, None)
 from node_runtime import platform
+from votesync_cli import system
 
 class Reader(io.BufferedReader):
     def seek(self, offset, whence=0):
@@ -64,10 +66,10 @@ with socket.socket() as sock:
         assert sock.getsockopt(socket.IPPROTO_TCP, platform.find_tcp_option(name)) == 3000
 
 _, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
-platform.limit_file_size(os.getpid(), 5 * MIB)
+system.limit_file_size(os.getpid(), 5 * MIB)
 assert resource.getrlimit(resource.RLIMIT_FSIZE) == (5 * MIB, hard)
 try:
-    platform.limit_file_size(2**31 - 1, 0)
+    system.limit_file_size(2**31 - 1, 0)
 except ProcessLookupError:
     print("all work")
 """

@@ -16,10 +16,10 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from node_runtime import platform
 from node_runtime.file_system import ignore_refusal
 from node_runtime.protocol.config import TlsFiles
 from node_runtime.tls import NODE_NAME, READ_TOKEN_FILE, identity_uri, monitoring_token, public_key_digest
+from votesync_cli import system
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, file_error, make_directory, translate_os_errors
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import importing
@@ -184,13 +184,13 @@ def _copy_secret(source: Path, directory: Path) -> None:
     with translate_os_errors(target):
         _write_secret(temporary, content)
         temporary.replace(target)
-        platform.sync_path(directory)
+        system.sync_path(directory)
 
 
 def _write_secret(path: Path, content: bytes) -> None:
     with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
         file.write(content)
-    platform.sync_path(path)
+    system.sync_path(path)
     chown_to_invoking_user(path)
 
 
@@ -205,13 +205,13 @@ def _create_directory(path: Path, files: Mapping[str, bytes]) -> None:
         chown_to_invoking_user(temporary)
         for name, data in files.items():
             _write_secret(temporary / name, data)
-        platform.sync_path(temporary)
+        system.sync_path(temporary)
         try:
             temporary.rename(path)
         except OSError:
             if not path.exists():  # if it exists, another `up` was faster
                 raise
-        platform.sync_path(path.parent)
+        system.sync_path(path.parent)
     except OSError as error:
         raise file_error(path, error) from None
     finally:

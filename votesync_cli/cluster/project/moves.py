@@ -12,8 +12,8 @@ import os
 import re
 from pathlib import Path
 
-from node_runtime import platform
 from node_runtime.file_system import is_deleted_file
+from votesync_cli import system
 from votesync_cli.cluster.project.project_files import OWNER_FILE, make_directory
 
 RECOVERED_DIR = ".votesync-recovered"  # where `recover` prepares a journal that is not on the disk of `.votesync`
@@ -107,4 +107,4 @@ def _move_content(source: Path, target: Path) -> None:
 def _sync_directories(*directories: Path) -> None:
     for directory in directories:
         with contextlib.suppress(PermissionError):  # a directory that may be written, but not read
-            platform.sync_path(directory)
+            system.sync_path(directory)

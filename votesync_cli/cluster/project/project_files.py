@@ -13,6 +13,7 @@ from pathlib import Path
 from node_runtime import platform
 from node_runtime.file_system import find_relative_path, ignore_refusal
 from node_runtime.standalone import PROJECT_DIR, find_owner
+from votesync_cli import system
 from votesync_cli.cluster.project.needed_calls import explain_refusal
 from votesync_cli.cluster.project.services import Service
 from votesync_cli.errors import EnvironmentFault
@@ -26,21 +27,21 @@ GITIGNORE = ".gitignore"
 
 def invoking_user() -> tuple[int, int]:
     """Return the (uid, gid) of the invoking user: under sudo, of the user who called sudo."""
-    if platform.is_root():
+    if system.is_root():
         uid = os.environ.get("SUDO_UID", "")
         gid = os.environ.get("SUDO_GID", "")
         if uid.isdigit():
             return int(uid), int(gid) if gid.isdigit() else int(uid)
-    return platform.current_user_ids()
+    return system.current_user_ids()
 
 
 def service_user(service: Service) -> tuple[int, int] | None:
     """Return the (uid, gid) that a service runs as. None unless we are root, since only root can switch users."""
-    if platform.is_root() and not service.user and (project := service.host_path(PROJECT_DIR)):
+    if system.is_root() and not service.user and (project := service.host_path(PROJECT_DIR)):
         with translate_os_errors(project):
             return find_owner(project)
     uid, _, gid = service.user.partition(":")
-    if not platform.is_root() or not uid.isdigit():
+    if not system.is_root() or not uid.isdigit():
         return None
     return int(uid), int(gid) if gid.isdigit() else int(uid)
 
@@ -48,8 +49,8 @@ def service_user(service: Service) -> tuple[int, int] | None:
 def chown_to_invoking_user(path: Path, owner: tuple[int, int] | None = None) -> None:
     """Change the owner of `path`, by default to the user who called sudo. Only root can, so nothing happens otherwise."""
     owner = owner if owner is not None else invoking_user()
-    if platform.is_root() and owner != (0, 0):
-        platform.change_owner(path, *owner)
+    if system.is_root() and owner != (0, 0):
+        system.change_owner(path, *owner)
 
 
 def make_directory(path: Path, owner: tuple[int, int] | None = None) -> None:
@@ -139,10 +140,10 @@ def replace_atomically(path: Path) -> Iterator[Path]:
         with translate_os_errors(path):
             yield temporary
             chown_to_invoking_user(temporary)
-            platform.sync_path(temporary)
+            system.sync_path(temporary)
             temporary.replace(path)
             with contextlib.suppress(PermissionError):  # a directory that may be written, but not read
-                platform.sync_path(path.parent)
+                system.sync_path(path.parent)
     finally:
         with contextlib.suppress(OSError):
             temporary.unlink()
@@ -196,8 +197,8 @@ def complete_file(whole: Path, beginning: Path, owner: tuple[int, int] | None = 
         shutil.copyfileobj(source, target)
     if is_new:
         chown_to_invoking_user(beginning, owner)
-    platform.sync_path(beginning)
-    platform.sync_path(beginning.parent)
+    system.sync_path(beginning)
+    system.sync_path(beginning.parent)
 
 
 def write_file(path: Path, text: str) -> None:

@@ -12,9 +12,9 @@ import stat
 from collections.abc import Iterator
 from pathlib import Path
 
-from node_runtime import platform
 from node_runtime.file_system import find_relative_path, ignore_refusal, is_inside, is_same_path, remove_tree
 from node_runtime.protocol.layout import ARRIVALS_FILE
+from votesync_cli import system
 from votesync_cli.cluster.project import journals
 from votesync_cli.cluster.project.compose.hand_written import list_common_data_dirs
 from votesync_cli.cluster.project.moves import can_move, is_kept_name, is_on_same_mount, list_entries, move_path
@@ -267,7 +267,7 @@ def remove_journals(project: ComposeProject) -> list[str]:
         # A killed node has not synced the file, and without the journals nothing could restore it.
         for output in filter(Path.is_file, {project.output, *project.outputs.values()}):
             with translate_os_errors(output):
-                platform.sync_path(output)
+                system.sync_path(output)
     for path in removed:
         delete_data(project, path)
     return list(map(str, removed))

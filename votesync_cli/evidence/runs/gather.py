@@ -15,9 +15,9 @@ from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
-from node_runtime import platform
 from node_runtime.file_system import ignore_refusal
 from node_runtime.protocol.block_parser import BLOCK_START, ROUND_END
+from votesync_cli import system
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.project import project_files, recovery
 from votesync_cli.cluster.project.node_kinds import PRINTED_FILE
@@ -199,7 +199,7 @@ def copy_journal(source: Path, target: Path, budget: CopyBudget, *, what: str) -
     """Copy all segments of a journal, or none, without the preallocated space at their ends."""
     try:
         files = _regular_files(source)
-        if budget.skip_if_exceeded(what, sum(platform.disk_usage(file.stat()) for file in files)):
+        if budget.skip_if_exceeded(what, sum(system.disk_usage(file.stat()) for file in files)):
             return
         target.mkdir(parents=True)
         # These are copied first, so that the segments that are copied afterwards contain every round that they mention.

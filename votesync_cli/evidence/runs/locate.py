@@ -6,8 +6,8 @@ import contextlib
 import os
 from pathlib import Path
 
-from node_runtime import platform
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
+from votesync_cli import system
 from votesync_cli.advice import format_command, format_command_line, format_compose_command, quote_word
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.context import compose_sources
@@ -49,7 +49,7 @@ def find_evidence_source(
         if _is_recorded(record, sources, global_options.project):
             return relative_to_cwd(record.path)
     if file == Path("-"):
-        return StandaloneFile("-", Path(platform.stdin_path()))
+        return StandaloneFile("-", Path(system.stdin_path()))
     if file is not None:
         if project := _project_with(file, sources, global_options.project):
             return project

@@ -21,7 +21,7 @@ from typing import Any, NamedTuple
 
 from node_runtime.client.history import now_mono
 from node_runtime.file_system import remove_tree
-from node_runtime.platform import boot_id, sync_path
+from node_runtime.platform import boot_id
 from votesync_cli.cluster.deploy.plan import Operation
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.project import project_files
@@ -34,6 +34,7 @@ from votesync_cli.evidence.runs.recorded_services import add_services, recorded_
 from votesync_cli.evidence.runs.results import size_notice
 from votesync_cli.evidence.runs.sharing import share_files
 from votesync_cli.progress import print_progress
+from votesync_cli.system import sync_path
 from votesync_cli.version import full_version
 
 LOCK_WAIT = 5.0  # seconds to wait for another program that gathers the same run

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
-from node_runtime import platform
+from votesync_cli import system
 from votesync_cli.cluster.project.project_files import file_starts_with, replace_atomically
 from votesync_cli.cluster.project.services import OUTPUT_FILE
 from votesync_cli.evidence.runs import store
@@ -58,7 +58,7 @@ def _append_and_link(old: Path, new: Path) -> None:
     with new.open("rb") as source, link.open("ab") as target:
         source.seek(target.tell())
         shutil.copyfileobj(source, target, _CHUNK_BYTES)
-    platform.sync_path(link)
+    system.sync_path(link)
     link.replace(new)
 
 

@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import Any, BinaryIO
 
 from node_runtime import platform
+from votesync_cli import system
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, file_starts_with, make_directory, write_file
 from votesync_cli.cluster.project.recovery import current_generation
@@ -401,7 +402,7 @@ def walk_files(path: Path) -> Iterator[tuple[str, os.stat_result]]:
 
 def disk_size(path: Path) -> int:
     """Return the bytes that a run takes on the disk. A file that several runs share is divided among them."""
-    return sum(platform.disk_usage(status) // max(1, status.st_nlink) for _, status in walk_files(path))
+    return sum(system.disk_usage(status) // max(1, status.st_nlink) for _, status in walk_files(path))
 
 
 def _read_position(path: Path) -> int:

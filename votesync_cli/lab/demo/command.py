@@ -17,6 +17,7 @@ import typer
 
 from node_runtime import platform
 from node_runtime.protocol.layout import SHARED_DIR_NAME
+from votesync_cli import system
 from votesync_cli.cluster.engines.context import find_base_image
 from votesync_cli.cluster.engines.selection import connect_docker
 from votesync_cli.cluster.project.services import OUTPUT_FILE
@@ -94,7 +95,7 @@ def _play(global_options: GlobalOptions, names: Sequence[str], *, auto: bool, ke
             raise Interrupted("The demo was ended, and its cluster is removed.", "") from None
         except CommandFailed as error:
             if kept is not None and directory != Path.cwd():  # the failed command's advice is meant for its own directory
-                error.hint += f" To act on the demo's project, first run: cd {platform.shell_quote(str(directory))}"
+                error.hint += f" To act on the demo's project, first run: cd {system.shell_quote(str(directory))}"
             raise
         finally:
             if player.is_up or kept is None:
@@ -146,7 +147,7 @@ def _describe_kept_directory(directory: Path, next_command: str) -> tuple[str, .
     is_on_path = not platform.IS_POSIX or shutil.which("votesync") == str(program)
     lines = []
     if directory != Path.cwd():
-        lines.append(f"cd {platform.shell_quote(str(directory))}")
+        lines.append(f"cd {system.shell_quote(str(directory))}")
     if not is_on_path:
         lines.append(f"export PATH={shlex.quote(str(program.parent))}:$PATH")
     lines += [

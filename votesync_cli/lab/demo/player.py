@@ -14,6 +14,7 @@ from typing import Any
 
 from node_runtime import platform
 from node_runtime.protocol.layout import SHARED_DIR_NAME
+from votesync_cli import system
 from votesync_cli.cluster.engines.polling import poll_for
 from votesync_cli.cluster.project.services import OUTPUT_FILE
 from votesync_cli.errors import CommandFailed, Interrupted, TimedOut
@@ -244,7 +245,7 @@ def _await_enter() -> None:
 
     Raises: Interrupted at the end of the input.
     """
-    if not platform.read_input(sys.stdin.fileno(), 4096):  # a terminal delivers one line at a time
+    if not system.read_input(sys.stdin.fileno(), 4096):  # a terminal delivers one line at a time
         raise Interrupted("The demo was ended.", "")
 
 

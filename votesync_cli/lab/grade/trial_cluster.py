@@ -15,7 +15,6 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from node_runtime.client.history import now_mono
-from node_runtime.platform import limit_file_size
 from node_runtime.protocol.block_parser import BODY_START, find_blocks
 from node_runtime.protocol.config import Address
 from votesync_cli.advice import format_command
@@ -32,6 +31,7 @@ from votesync_cli.lab.testbed import TemporaryCluster
 from votesync_cli.printed_errors import excerpt_output
 from votesync_cli.progress import print_progress
 from votesync_cli.sections.reader import PrintedSections, read_sections
+from votesync_cli.system import limit_file_size
 
 LINKS_LIMIT = 60.0  # seconds for the service that holds the links to start
 TIME_WAIT_LIMIT = 75.0  # seconds; Linux keeps a closed connection for 60

@@ -16,6 +16,7 @@ from typing import Any
 from node_runtime import platform
 from node_runtime.client.history import now_mono
 from node_runtime.protocol.faults import FaultRule
+from votesync_cli import system
 from votesync_cli.chaos.inject import read_stored_faults
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.project.services import ComposeProject
@@ -82,7 +83,7 @@ class ClusterWatcher(threading.Thread):
     def run(self) -> None:
         """Follow the cluster. If that fails unexpectedly, the page says that it is no longer live."""
         if sys.platform == "linux":  # where this applies to the calling thread only
-            platform.lower_priority(VIEWER_NICENESS)
+            system.lower_priority(VIEWER_NICENESS)
         try:
             since = self.feed.began or start_of_last_rounds(self._engine, self.project, PAST_ROUNDS)
             if since:

@@ -15,13 +15,13 @@ from dataclasses import asdict, dataclass, replace
 from functools import partial
 from pathlib import Path
 
-from node_runtime import platform
 from node_runtime.file_system import identify_path, is_same_path, remove_tree
 from node_runtime.protocol.codec import MAX_FRAME
 from node_runtime.recovery.old_file import parse_messages
 from node_runtime.recovery.rebuild import NewNode, rebuild
 from node_runtime.recovery.salvage import Salvage
 from node_runtime.recovery.survivors import LOCAL_DISK
+from votesync_cli import system
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine
@@ -155,8 +155,8 @@ def _stage_histories(project: ComposeProject, salvage: Salvage) -> int:
     for path in lost:
         staged = RecoveryDir(project).histories / path.name
         write_without_lost_acks(path, staged, last_seq)
-        platform.sync_path(staged)
-    platform.sync_path(RecoveryDir(project).histories)
+        system.sync_path(staged)
+    system.sync_path(RecoveryDir(project).histories)
     return sum(lost.values())
 
 
@@ -221,7 +221,7 @@ def install_recovery(
     save_draft(draft)
     with convert_recovery_errors(project):
         staging.plan.unlink()
-        platform.sync_path(staging.path)
+        system.sync_path(staging.path)
         if not staging.uploads.exists():
             removal.delete_data(project, staging.path)
     return draft.project
@@ -276,7 +276,7 @@ def _move_across_disks(source: Path, target: Path) -> None:
     """Copy the files of a directory, and remove it. After an interruption, another call does the rest."""
     for path in filter(Path.is_file, source.rglob("*")):
         _copy_durably(path, target / path.relative_to(source))
-    platform.sync_path(target.parent)
+    system.sync_path(target.parent)
     remove_tree(source)
 
 

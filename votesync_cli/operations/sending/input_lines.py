@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 
 from node_runtime import platform
 from node_runtime.load.lines import LineSplitter
+from votesync_cli import system
 from votesync_cli.errors import UsageError
 from votesync_cli.operations.sending.stop_signals import StopRequest
 from votesync_cli.progress import print_progress
@@ -97,7 +98,7 @@ class StreamLines:
         """Return the next lines, together with those that follow them at once; nothing if none comes soon."""
         if not platform.IS_POSIX and os.isatty(self._source):  # a console of Windows cannot be polled
             with self._stop.interruptible():
-                data = platform.read_input(self._source, _READ_BYTES)
+                data = system.read_input(self._source, _READ_BYTES)
             return self._take(data)
         if not platform.is_readable(self._source, _SIGNAL_POLL_SECONDS):
             return b""
@@ -145,7 +146,7 @@ def open_input_lines(lines: list[str] | None, encoding: str | None, stop: StopRe
     if lines and lines != ["-"]:
         return ArgumentLines(lines)
     if sys.stdin.isatty():
-        print_progress(f"Type your lines; each is sent when you press Enter. Press {platform.EOF_KEYS} to finish.")
+        print_progress(f"Type your lines; each is sent when you press Enter. Press {system.EOF_KEYS} to finish.")
     return StreamLines(sys.stdin.fileno(), encoding, stop)
 
 

@@ -16,8 +16,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from node_runtime import platform
 from node_runtime.protocol.fault_tracker import FaultNews
+from votesync_cli import system
 from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.evidence.runs.following import VIEWER_NICENESS, ClusterFollower
 from votesync_cli.evidence.votelog.events import Event
@@ -189,7 +189,7 @@ def _unwritten_round(item: StreamItem) -> int:
 
 def take_batches(follower: ClusterFollower) -> Iterator[Iterator[LogLine]]:
     """Yield the new lines once for each update of the output, until all nodes have exited or the output is closed."""
-    platform.lower_priority(VIEWER_NICENESS)  # nodes on this machine get the processor first
+    system.lower_priority(VIEWER_NICENESS)  # nodes on this machine get the processor first
     with follower:
         while not follower.has_ended:
             time.sleep(REDRAW_SECONDS)

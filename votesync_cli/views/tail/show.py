@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from node_runtime import platform
+from votesync_cli import system
 from votesync_cli.advice import format_command_line
 from votesync_cli.cluster.engines.base import Engine, NodeStatus
 from votesync_cli.cluster.engines.context import open_engine
@@ -141,7 +141,7 @@ def _open_display(
 
     console = terminal.create_console(sys.stdout, color=global_options.color, plain=global_options.plain)
     try:
-        if global_options.can_redraw and console.is_interactive and platform.enable_ansi_escapes(sys.stdout):
+        if global_options.can_redraw and console.is_interactive and system.enable_ansi_escapes(sys.stdout):
             pipeline.output = status_line = StatusLine(pipeline.output, console, engine, follower, nodes)
             with terminal.restore_on_signals(sys.stdout, status_line.clear):
                 yield status_line

@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
-from node_runtime import platform
+from votesync_cli import system
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.idle_clients import idle_clients_line
 from votesync_cli.cluster.engines.node_status import query_node_statuses
@@ -77,7 +77,7 @@ class ClusterControls:
     def snapshots(self, is_over: Callable[[], bool]) -> Iterator[ClusterSnapshot]:
         """Yield a first snapshot with only the nodes' status, then a full one every `interval` seconds."""
         if sys.platform == "linux":  # only there is priority per thread, so nodes started later do not inherit it
-            platform.lower_priority(VIEWER_NICENESS)
+            system.lower_priority(VIEWER_NICENESS)
         yield build_snapshot(self.project.name, query_node_statuses(self.engine, self.project, 2.0), RoundMeter(), time.time())
         yield from self.follow(RoundMeter(SCROLLBACK_ROUNDS), Sampler(max_rate=40, target_rate=10), is_over)
 

@@ -18,6 +18,7 @@ from pathlib import Path
 
 from node_runtime import platform
 from node_runtime.file_system import is_same_path
+from votesync_cli import system
 from votesync_cli.cluster.engines.local.state import PortMap, load_state
 from votesync_cli.cluster.engines.polling import wait_until
 from votesync_cli.cluster.project.spec import LOOPBACK
@@ -111,7 +112,7 @@ def has_wildcard_server(port: int) -> bool:
 
     macOS lets a node listen on 127.0.0.1 beside such a server. But while the node is down, its clients reach that server.
     """
-    if platform.system_name() != "macOS":
+    if system.system_name() != "macOS":
         return False
     with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

@@ -17,6 +17,7 @@ from pathlib import Path
 from node_runtime import platform
 from node_runtime.file_system import ignore_refusal
 from node_runtime.supervisor.bounded_log import LOG_BYTES, punch_hole
+from votesync_cli import system
 from votesync_cli.cluster.engines.polling import query_in_parallel
 from votesync_cli.cluster.engines.swarm.connection import SupervisorConnection
 from votesync_cli.cluster.engines.swarm.supervisors import Supervisors, local_directory
@@ -90,7 +91,7 @@ def sync_log(link: SupervisorConnection, directory: Path, service: str, wait: fl
             out.truncate(0)  # its host lost power, and with it the end of the log
             start = offset = 0
         still_on_host = int(info["log_size"]) - int(info["thinned"])
-        if sys.platform == "linux" and platform.disk_usage(os.fstat(out.fileno())) > still_on_host + limit:
+        if sys.platform == "linux" and system.disk_usage(os.fstat(out.fileno())) > still_on_host + limit:
             with ignore_refusal():  # a file system without holes keeps the whole copy
                 _drop_thinned_lines(link, name, out.fileno(), int(info["thinned"]))
         while True:

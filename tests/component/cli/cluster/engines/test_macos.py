@@ -8,11 +8,10 @@ from types import SimpleNamespace
 import psutil
 import pytest
 
-from node_runtime import platform
 from tests.support.cli import python
 from tests.support.local_projects import is_alive, node, pid_of, project, remove_all, seen, start_all
 from tests.support.ports import RESERVED
-from votesync_cli import errors
+from votesync_cli import errors, system
 from votesync_cli.cluster.engines.docker.sdk_errors import error_from_text
 from votesync_cli.cluster.engines.local.listening import unexpected_ports
 from votesync_cli.cluster.engines.local.processes import drop_exited, inspect_process, list_descendants, send_signal
@@ -41,7 +40,7 @@ EXITING = [SystemError("returned a result with an exception set"), OSError(0, "U
 
 @pytest.fixture
 def on_macos(monkeypatch):
-    monkeypatch.setattr(platform, "system_name", lambda: "macOS")
+    monkeypatch.setattr(system, "system_name", lambda: "macOS")
     monkeypatch.setattr(errors, "sys", SimpleNamespace(platform="darwin"))
 
 

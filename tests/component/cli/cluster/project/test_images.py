@@ -8,9 +8,9 @@ from pathlib import PurePosixPath
 
 import pytest
 
-from node_runtime import platform
 from tests.support.cli import votesync
 from tests.support.projects import generated
+from votesync_cli import system
 from votesync_cli.cluster.engines.docker.images.buildkit import has_here_document
 from votesync_cli.cluster.engines.docker.images.composed_images import differ_only_in_data, list_commands
 from votesync_cli.cluster.engines.docker.images.context_archive import pack_context, warn_of_private_keys
@@ -174,7 +174,7 @@ def test_an_exception_brings_back_no_other_file_of_an_excluded_directory(tmp_pat
 def test_the_files_of_a_context_belong_to_root_and_patterns_mind_the_case(tmp_path):
     project = write_project(tmp_path, {})
     (tmp_path / "Notes.txt").touch()
-    if platform.is_root():
+    if system.is_root():
         os.chown(tmp_path / "Notes.txt", 1234567, 1234567)
     packed = list_packed(project, ["notes.md"], "notes.*")
     assert "notes.md" not in packed

@@ -1,0 +1,156 @@
+"""The operating system calls that only the command line needs. `node_runtime/platform.py` has those that a node needs too.
+
+Platform-specific modules are imported inside the functions, so this module can be imported everywhere.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import sys
+from typing import TextIO
+
+from node_runtime.file_system import REFUSAL_ERRORS, UNSUPPORTED_ERRORS, ignore_refusal
+from node_runtime.platform import IS_POSIX, full_fsync, is_readable
+
+EOF_KEYS = "Ctrl-D" if IS_POSIX else "Ctrl-Z and Enter"  # the keys that end input on a terminal
+
+_ENABLE_VIRTUAL_TERMINAL_PROCESSING = 4
+
+
+# --- files ---
+
+
+def disk_usage(status: os.stat_result) -> int:
+    """Return the bytes that a file occupies on disk, or its size if the system does not report that."""
+    blocks = getattr(status, "st_blocks", None)
+    return status.st_size if blocks is None else int(blocks) * 512
+
+
+def sync_path(path: os.PathLike[str]) -> None:
+    """Flush a file or the entries of a directory to disk, as far as the system supports it."""
+    if not IS_POSIX and os.path.isdir(path):
+        return
+    handle = os.open(path, os.O_RDONLY if IS_POSIX else os.O_RDWR)
+    try:
+        full_fsync(handle)
+    except OSError as error:
+        # For a file on NFS, "permission denied" means that its data was not written.
+        if error.errno not in (REFUSAL_ERRORS if os.path.isdir(path) else UNSUPPORTED_ERRORS):
+            raise
+    finally:
+        os.close(handle)
+
+
+# --- users and processes ---
+
+
+def system_name() -> str:
+    """Return "Linux", "WSL", "macOS" or "Windows"."""
+    if sys.platform == "linux" and "microsoft" in os.uname().release.lower():
+        return "WSL"
+    return {"linux": "Linux", "darwin": "macOS", "win32": "Windows"}.get(sys.platform, sys.platform)
+
+
+def is_root() -> bool:
+    """Return whether this process runs as root, and so may change the owner of files."""
+    return hasattr(os, "geteuid") and os.geteuid() == 0
+
+
+def change_owner(path: str | os.PathLike[str], uid: int, gid: int) -> None:
+    """Change the owner of a file if its file system allows that, without following symbolic links. Requires root."""
+    with ignore_refusal():
+        os.chown(path, uid, gid, follow_symlinks=False)
+
+
+def current_user_ids() -> tuple[int, int]:
+    """Return the (uid, gid) of this process. On Windows return root's, since any container user may write to its drives."""
+    return (os.getuid(), os.getgid()) if hasattr(os, "getuid") else (0, 0)
+
+
+def limit_file_size(pid: int, size: int) -> None:
+    """Keep another process from writing past `size` bytes of any file. This works only on Linux.
+
+    It calls the C library, because some builds of Python lack `resource.prlimit`.
+
+    Raises: OSError, such as ProcessLookupError.
+    """
+    import ctypes
+    import resource
+
+    libc = ctypes.CDLL(None, use_errno=True)
+    prlimit = getattr(libc, "prlimit64", None) or libc.prlimit
+    limits = (ctypes.c_uint64 * 2)()  # the soft and the hard limit
+    if prlimit(pid, resource.RLIMIT_FSIZE, None, limits) == 0:
+        limits[0] = size
+        if prlimit(pid, resource.RLIMIT_FSIZE, limits, None) == 0:
+            return
+    code = ctypes.get_errno()
+    raise OSError(code, os.strerror(code))
+
+
+def lower_priority(increment: int) -> None:
+    """Lower the scheduling priority of this process, if the system allows it."""
+    if hasattr(os, "nice"):
+        with contextlib.suppress(OSError):
+            os.nice(increment)
+
+
+# --- pipes, terminals and shells ---
+
+
+def read_input(handle: int, size: int) -> bytes:
+    """Read some bytes, or none at end of file. Terminal input on Windows is returned as UTF-8 in any code page."""
+    # Python handles a signal that arrives just before a blocking call only when that call returns.
+    # Short waits keep such a Ctrl-C from being ignored until the next input.
+    while IS_POSIX and not is_readable(handle, 0.2):
+        pass
+    if IS_POSIX or not os.isatty(handle):
+        return os.read(handle, size)
+    return sys.stdin.readline().encode()
+
+
+def stdin_path() -> str:
+    """Return a path from which stdin can be read. On Windows this is a temporary copy, deleted at exit."""
+    if IS_POSIX:
+        return "/dev/stdin"
+    import atexit
+    import shutil
+    import tempfile
+
+    directory = tempfile.mkdtemp(prefix="votesync-")
+    atexit.register(shutil.rmtree, directory, ignore_errors=True)
+    with open(os.path.join(directory, "stdin"), "wb") as copy:
+        shutil.copyfileobj(sys.stdin.buffer, copy)
+    return copy.name
+
+
+def enable_ansi_escapes(stream: TextIO) -> bool:
+    """Return whether a terminal supports ANSI escape sequences. On Windows, enable them first."""
+    if sys.platform == "win32":
+        import ctypes
+        import msvcrt
+
+        console = ctypes.c_void_p(msvcrt.get_osfhandle(stream.fileno()))
+        mode = ctypes.c_ulong()
+        kernel32 = ctypes.windll.kernel32
+        is_console = kernel32.GetConsoleMode(console, ctypes.byref(mode))
+        return bool(is_console and kernel32.SetConsoleMode(console, mode.value | _ENABLE_VIRTUAL_TERMINAL_PROCESSING))
+    return True
+
+
+def is_broken_pipe(error: OSError) -> bool:
+    """Return whether a write failed because the reader has closed the pipe."""
+    return isinstance(error, BrokenPipeError) or (not IS_POSIX and error.errno == errno.EINVAL and error.filename is None)
+
+
+def shell_quote(text: str) -> str:
+    """Quote an argument for this system's shell."""
+    if IS_POSIX:
+        import shlex
+
+        return shlex.quote(text)
+    import subprocess
+
+    return subprocess.list2cmdline([text])
