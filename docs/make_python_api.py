@@ -1,4 +1,4 @@
-"""Writes the signatures and descriptions of docs/reference/python-api.md from the source: `make python-api`.
+"""Writes the main signatures of docs/reference/python-api.md from the source: `make python-api`.
 
 The tables at the top of that page are written by hand, and decide which names are public. The rest of the page is generated.
 """
@@ -20,12 +20,14 @@ from pathlib import Path
 from node_runtime.protocol.config import Tunables
 from tests.released.offered import UNDOCUMENTED
 from votesync_cli.cluster.project.spec import OPTIONS
+from votesync_cli.lab.cluster_settings import ClusterSettings
 
 PAGE = Path(__file__).parent / "reference" / "python-api.md"
 MARKER = "<!-- `make python-api` generates the rest of this page from the docstrings. -->\n"
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 _EMPTY_BODY = ast.parse("...").body
-_SECTIONS = {"Args:": "Arguments", "Attributes:": "Attributes", "Raises:": "Raises"}
+_SHOWN = ("open", "Log", "Entry", "LogHandler", "Cluster")
+_MADE_BY_OPEN = {"Log"}
 
 
 @dataclass(frozen=True)
@@ -118,39 +120,29 @@ def _make_stub(definition: Definition) -> Function:
     return stub
 
 
-def format_signature(definition: Definition) -> str:
-    """Return the source of a constant, the signature of a function, or the fields and the constructor of a class."""
-    statement = copy.copy(definition.statement)
-    if isinstance(statement, Function):
-        statement = _make_stub(definition)
-    elif isinstance(statement, ast.ClassDef):
-        constructor = [_make_stub(definition)] if definition.function else []
-        statement.body = [*definition.fields, *constructor] or _EMPTY_BODY
-    return ast.unparse(statement).replace("\n\n", "\n")
+def _summarize(definition: Definition) -> ast.Expr:
+    """Return the first line of a docstring, as a docstring."""
+    return ast.Expr(ast.Constant(definition.docstring.partition("\n")[0]))
 
 
-def format_docstring(docstring: str) -> str:
-    """Return a docstring as Markdown: its sections become lists, and the paths of pages become links."""
-    linked = re.sub(r"\bdocs/([\w/-]+\.md(?:#[\w-]+)?)", r"[\1](../\1)", docstring)
-    paragraphs = []
-    for paragraph in linked.split("\n\n"):
-        title, _, body = paragraph.partition("\n")
-        if title == "Returns:":
-            paragraphs.append(f"**Returns:** {' '.join(body.split())}")
-        elif title in _SECTIONS:
-            items = [" ".join(item.split()).partition(": ") for item in re.split(r"\n(?= {4}\S)", body)]
-            paragraphs.append(f"**{_SECTIONS[title]}:**")
-            paragraphs.append("\n".join(f"- `{names.replace(', ', '`, `')}`: {text}" for names, _, text in items))
-        else:
-            paragraphs.append(paragraph)
-    return "\n\n".join(paragraphs)
+def _make_outline(definition: Definition) -> ast.stmt:
+    """Return a function or a class with its public members, each with the first line of its docstring as its body."""
+    is_function = isinstance(definition.statement, Function)
+    outline = _make_stub(definition) if is_function else copy.copy(definition.statement)
+    outline.body = [_summarize(definition)]
+    if not is_function:
+        is_constructed = definition.function and definition.name not in _MADE_BY_OPEN
+        constructor = [_make_stub(definition)] if is_constructed else []
+        outline.bases = []
+        outline.body += [*definition.fields, *constructor, *map(_make_outline, _list_methods(definition))]
+    return outline
 
 
-def _describe_settings(settings: Definition) -> str:
-    """List the keywords of `Cluster`, each with the help of its option, or else with its comment in `Tunables`."""
+def _describe_tunables() -> str:
+    """List the keywords of `Cluster` that are no options of `up`, each with its comment in `Tunables`."""
     texts = dict(re.findall(r"(?m)^    (\w+): .*  # (.*)", inspect.getsource(Tunables)))
-    texts |= {name: option.metadata["help"].replace("; default:", "; default of `up`:") for name, option in OPTIONS.items()}
-    return "\n".join(f"- `{name}`: {texts[name][0].upper()}{texts[name][1:]}." for name in map(_get_name, settings.fields))
+    rows = [f"- `{name}`: {texts[name]}" for name in ClusterSettings.__annotations__ if name not in OPTIONS]
+    return "`Cluster` takes the options of `votesync up` as keywords, and these numbers:\n\n" + "\n".join(rows)
 
 
 def _format_code_blocks(page: str) -> str:
@@ -160,20 +152,10 @@ def _format_code_blocks(page: str) -> str:
 
 def render_page() -> str:
     """Return the whole page as it should be."""
-    parts = []
-    module = ""
-    for definition in list_definitions():
-        if definition.module != module:
-            module = definition.module
-            parts.append(f"## Module `{module}`")
-        level = "####" if "." in definition.name else "###"
-        parts.append(f"{level} `{definition.name}`")
-        parts.append(f"```python\n{format_signature(definition)}\n```")
-        parts.append(format_docstring(definition.docstring))
-        if definition.name == "ClusterSettings":
-            parts.append(_describe_settings(definition))
+    definitions = {definition.name: definition for definition in list_definitions()}
+    parts = [f"### `{name}`\n\n```python\n{ast.unparse(_make_outline(definitions[name]))}\n```" for name in _SHOWN]
     tables = PAGE.read_text("utf-8").partition(MARKER)[0]
-    return _format_code_blocks(f"{tables}{MARKER}\n" + "\n\n".join(parts) + "\n")
+    return _format_code_blocks(f"{tables}{MARKER}\n" + "\n\n".join([*parts, _describe_tunables()]) + "\n")
 
 
 if __name__ == "__main__":

@@ -136,8 +136,9 @@ class _RecordQueue(BlockingDriver):
 
 
 class LogHandler(ClusterHandler):
-    """Writes log records to the shared file, those of each process in their order. It never blocks the program.
+    """Writes log records to the shared file, those of each process in their order.
 
+    It does not block the program, except where a background thread is unsafe: in uWSGI's master and in subinterpreters.
     Each record becomes one line: line ends and other control characters are escaped, as in a string literal of Python.
 
     Args:

@@ -6,7 +6,7 @@ from typing import Literal, TypedDict
 class ClusterSettings(TypedDict, total=False):
     """The further keywords of `Cluster`: the options of `votesync up`, and the numbers that tune a node.
 
-    `votesync up --help` explains the options, and docs/reference/python-api.md explains every keyword. None stands for a
+    `votesync up --help` explains the options, and docs/reference/python-api.md the numbers. None stands for a
     keyword that is not given. Two defaults differ from those of `up`: `clients` is 0, and `rate` is 0, which means no limit.
     """
 

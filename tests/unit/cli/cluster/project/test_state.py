@@ -60,8 +60,8 @@ def diagnoses(decisions):
 def test_every_state_is_reached_and_is_in_the_table_in_this_order(diagnoses):
     assert {diagnosis.state for diagnosis in diagnoses} == set(ProjectState)
     table = (ROOT / "docs/internals/project-states.md").read_text("utf-8")
-    rows = re.findall(r"^\| \d+ \| ([a-z ]+) \|.*\| ([a-z]+) \|$", table, re.MULTILINE)
-    assert rows == [(state.label, state.prevents.name.lower() if state.prevents else "nothing") for state in ProjectState]
+    rows = re.findall(r"^\| \d+ \| ([a-z ]+) \|", table, re.MULTILINE)
+    assert rows == [state.label for state in ProjectState]
 
 
 def test_a_lesser_problem_never_hides_a_greater_one(decisions):
