@@ -148,7 +148,7 @@ sim-long: SEEDS ?= $(shell date +%s)000:
 sim-long: $(TESTS) ## Simulate new seeds for a while: make sim-long FOR=600 JOBS=2 SEEDS=100000:
 	@$(BIN)/python -m tests.simulation --for $(or $(FOR),600) --jobs $(JOBS) --seeds $(SEEDS)
 
-verdicts: $(TESTS) ## Check the three laws of verify on 5,000 simulated runs, or on some: make verdicts SEEDS=7:8
+verdicts: $(TESTS) ## Check the four laws of verify on 5,000 simulated runs, or on some: make verdicts SEEDS=7:8
 	@$(BIN)/python -m tests.simulation.verdicts --jobs $(JOBS) $(if $(SEEDS),--seeds $(SEEDS))
 
 mutants: $(TESTS) ## Break one invariant after the other to see what notices; QUICK=1 simulates only what no test notices

@@ -61,14 +61,14 @@ def test_the_commands_in_the_docs_exist_with_their_options(page):
         check_exists(words)
 
 
-def test_the_page_of_commands_has_each_one_with_an_example():
-    page = (ROOT / "docs/reference/commands.md").read_text("utf-8")
-    rows = re.findall(r"(?m)^\| `([a-z ]+)` \|.*\| `votesync ([^`]+)` \|$", page)
-    parts = {f"{group} {command}" for group in ("fault", "runs") for command in load_command(group).commands}
-    assert sorted(command for command, _ in rows) == sorted({*COMMANDS, *parts} - {"runs list"}), "`runs` alone lists them"
-    for command, example in rows:
-        assert example.startswith(command)
-        check_exists(shlex.split(example))
+def test_the_page_of_commands_names_each_command_and_each_kind_of_fault():
+    tasks, _, faults = (ROOT / "docs/reference/commands.md").read_text("utf-8").partition("## Break and repair")
+    commands = re.findall(r"`(\w+)`", " ".join(re.findall(r"(?m)^\| .* \| (`.*`) \|$", tasks)))
+    assert sorted(commands) == sorted(COMMANDS)
+    examples = re.findall(r"`([^`]+)`", " ".join(re.findall(r"(?m)^\| (`.*`) \| ", faults)))
+    assert sorted(example.split()[0] for example in examples) == sorted(load_command("fault").commands)
+    for example in examples:
+        check_exists(["fault", *shlex.split(example)])
 
 
 def test_the_help_of_up_begins_with_the_common_options():
