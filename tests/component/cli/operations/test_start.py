@@ -1,0 +1,94 @@
+"""What `up` does only if it follows its own plan, and leaves out if Compose creates the containers."""
+
+import contextlib
+from dataclasses import replace
+
+import pytest
+
+from tests.support.memory_engine import MemoryEngine
+from votesync_cli.chaos.inject import inject_fault
+from votesync_cli.cluster.engines.docker.compose_tool import Forecast
+from votesync_cli.errors import CommandFailed, TimedOut
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations import start
+
+each_way = pytest.mark.parametrize("is_composed", [False, True], ids=["own plan", "Compose"])
+
+
+class MemoryCompose:
+    """Recreates the services of a `MemoryEngine` whose settings have changed."""
+
+    def __init__(self, engine, project):
+        self.engine = engine
+        self.project = project
+
+    def forecast(self):
+        outdated = frozenset(name for name, service in self.engine.services.items() if service.config_hash == "old")
+        return Forecast(outdated, recreated=outdated)
+
+    def check_networks(self, forecast):
+        pass
+
+    def stop(self, names):
+        for name in names:
+            self.engine.stop(self.project, name)
+
+    def up(self, names, forced, planned, timeout):
+        for name in names:
+            self.engine.create(self.project, self.project.service(name))
+
+
+class DockerInMemory(MemoryEngine):
+    name = "docker"
+    is_composed = False
+
+    def find_compose(self, project):
+        return MemoryCompose(self, project) if self.is_composed else None
+
+    def make_outdated(self):
+        self.services = {name: replace(service, config_hash="old") for name, service in self.services.items()}
+
+
+@pytest.fixture
+def engine(tmp_path, monkeypatch, is_composed):
+    engine = DockerInMemory()
+    engine.is_composed = is_composed
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(start, "open_engine", lambda *_: contextlib.nullcontext(engine))
+    return engine
+
+
+def up(**options):
+    return start.start_cluster(GlobalOptions(engine="local"), {"nodes": 3}, **options)
+
+
+@each_way
+def test_only_the_own_plan_refuses_an_update_while_a_node_cannot_answer(engine, is_composed):
+    up()
+    engine.make_outdated()
+    engine.services["cluster_sync_3"] = replace(engine.services["cluster_sync_3"], problem="vm3 cannot be reached.")
+    with contextlib.nullcontext() if is_composed else pytest.raises(CommandFailed, match="would not come back"):
+        up()
+    assert (engine.services["cluster_sync_1"].config_hash != "old") is is_composed
+
+
+@each_way
+def test_only_the_own_plan_heals_the_faults_before_an_update(engine, is_composed, progress):
+    project = up().project
+    inject_fault(engine, project, ["cut", "2"], None, None)
+    engine.make_outdated()
+    up()
+    assert any(line.startswith("Healing the fault") for line in progress) is not is_composed
+
+
+@each_way
+def test_only_the_own_plan_looks_for_the_cause_of_a_failure_in_the_data(engine, is_composed, tmp_path):
+    def write_file_without_journals(project):
+        project.output.write_text("Container 0 \nMensagem: client 0 time: 1 - message: 1\n", "utf-8")
+
+    engine.prepare = write_file_without_journals
+    engine.leader = None
+    with pytest.raises(TimedOut) as caught:
+        up(timeout=1.0)
+    assert ("output.txt" in caught.value.hint) is not is_composed
+    assert engine.services == {}
