@@ -15,6 +15,7 @@ from node_runtime.recovery.evidence import Basis, Disagreement
 from node_runtime.recovery.salvage import DiscardingSink, Salvage
 from node_runtime.recovery.survivors import Survivor
 from votesync_cli.advice import format_command
+from votesync_cli.cluster.deploy.stopping import stop_all
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.context import open_engine, warn_of_project_above
@@ -38,7 +39,6 @@ from votesync_cli.operations.recovery.phases import (
     require_movable_journals,
 )
 from votesync_cli.operations.recovery.remains import Remains, convert_recovery_errors, read_remains
-from votesync_cli.operations.remove import stop_all
 from votesync_cli.operations.survey import diagnose_project
 from votesync_cli.progress import print_progress
 from votesync_cli.result import CommandResult, PagePart, Table, plural

@@ -18,7 +18,8 @@ from votesync_cli.commands.options import ClusterOptions, ForceOption, parse_tim
 from votesync_cli.errors import CheckFailed, TimedOut, VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.draft import draft_compose_file
-from votesync_cli.operations.start import choose_intent, plan_start, start_cluster
+from votesync_cli.operations.start import plan_start, start_cluster
+from votesync_cli.operations.start_files import choose_intent
 from votesync_cli.operations.survey import diagnose_project
 from votesync_cli.progress import print_progress
 from votesync_cli.result import CommandResult, Said

@@ -11,46 +11,48 @@ import contextlib
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any
 
 from votesync_cli.advice import format_command
-from votesync_cli.cluster.deploy.client_groups import announce_client_group
 from votesync_cli.cluster.deploy.composed_steps import expect_steps, list_changes
 from votesync_cli.cluster.deploy.exits import check_services, explain_timeout
 from votesync_cli.cluster.deploy.plan import Operation, effective_operations
-from votesync_cli.cluster.deploy.startup import Startup
-from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, NodeStatus, ServiceState
+from votesync_cli.cluster.deploy.stopping import report_services, stop_all
+from votesync_cli.cluster.engines.base import ACTIVE_STATES
 from votesync_cli.cluster.engines.parallel import change_in_parallel
-from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.project import journals
 from votesync_cli.errors import CommandFailed, TimedOut, VotesyncError
 from votesync_cli.evidence.runs import recorder
+from votesync_cli.operations.draft import create_service_files
+from votesync_cli.operations.starter import Starter
 from votesync_cli.progress import print_progress, report_activity
 
 if TYPE_CHECKING:
     from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool
-    from votesync_cli.cluster.engines.docker.engine import DockerEngine
 
 _OVERTIME = 10.0  # seconds after --timeout in which Compose may finish what it has begun
 
 
-def find_compose(engine: Engine, project: ComposeProject) -> ComposeTool | None:
-    """Return Compose if it creates the containers of this project on this engine."""
-    return cast("DockerEngine", engine).find_compose(project) if engine.name == "docker" else None
-
-
-@dataclass(slots=True, kw_only=True)
-class ComposedStart(Startup):
-    """One run of `up` through Compose. `before` has the services that it has found. Methods raise VotesyncError."""
+@dataclass(kw_only=True)
+class ComposedStart(Starter):
+    """The steps of `up`, if Compose decides what to recreate."""
 
     compose: ComposeTool
-    before: Sequence[ServiceState]
-    steps: Sequence[Operation] = ()
+    _changes: Sequence[Operation] = ()
     _left_to_compose: frozenset[str] = frozenset()  # the services that it recreates without being told to
     _stopped: frozenset[str] = frozenset()
     _is_guess: bool = False  # the dry run has failed, so only `compose up` can tell whether the nodes are up to date
 
-    def ask_for_steps(self, *, dry_run: bool = False) -> Sequence[Operation]:
-        """Find out what is going to happen, and return it. Unless this is a `dry_run`, the images are built first."""
+    def prepare_images(self) -> None:
+        self.prepare_engine()
+
+    def plan_steps(self) -> None:
+        self.steps = self._ask_for_steps(dry_run=False)
+        self.announce(self.steps)
+        journals.record_member_count(self.project)
+
+    def _ask_for_steps(self, *, dry_run: bool) -> Sequence[Operation]:
+        """Find out what is going to happen, and return it. In a `dry_run`, the images have not been built."""
         image_ids = self.engine.prepare_images(self.project, dry_run=dry_run) if self.before else {}
         forecast = self.compose.forecast() if self.before else None
         self._is_guess = bool(self.before) and forecast is None
@@ -65,11 +67,15 @@ class ComposedStart(Startup):
                 print_progress(f"note: `up` would refuse. {error.message} {error.hint}")
             # The others are recreated too: their logs belong to the run that ends, and their network may be gone.
             self._left_to_compose = frozenset() if forecast.networks else forecast.recreated
-        self.steps = expect_steps(self.project, self.before, None if forecast is None else forecast.services, image_ids)
-        return self.steps
+        return expect_steps(self.project, self.before, None if forecast is None else forecast.services, image_ids)
 
     @contextlib.contextmanager
-    def record_run(self, options: Mapping[str, Any]) -> Iterator[None]:
+    def change_services(self, options: Mapping[str, Any], old_compose: str | None) -> Iterator[None]:
+        with self.undo_on_failure(), self._record_run(options):
+            yield
+
+    @contextlib.contextmanager
+    def _record_run(self, options: Mapping[str, Any]) -> Iterator[None]:
         """Stop the services that will be replaced, and record their run if nodes are among them. Open a run after the block."""
         leaving = [step for step in self.steps if step.kind in {"recreate", "remove"}]
         running = {each.service for each in self.before if each.state in ACTIVE_STATES}
@@ -100,8 +106,7 @@ class ComposedStart(Startup):
         grace = {service.name: service.stop_grace_period for service in self.project.services}
         change_in_parallel(names, lambda name: self.engine.stop(self.project, name, grace.get(name, 5.0)), len(names) or 1)
 
-    def start_services(self, *, wait: bool) -> Sequence[NodeStatus] | None:
-        """Start the nodes and then the clients. With `wait`, wait for the nodes in between, and return their status."""
+    def start_nodes(self) -> None:
         for step in self.steps:
             if step.kind == "remove":
                 self.report(step, step.activity, "busy", step.progress_line)
@@ -111,14 +116,15 @@ class ComposedStart(Startup):
         remaining = [step for step in effective_operations(self.steps) if step.kind != "remove"]
         unconfirmed = [step.service for step in self.steps if self._is_guess and (step.role, step.kind) == ("node", "nothing")]
         self._run_compose([step for step in remaining if step.role != "client"], unconfirmed)
-        nodes = self.wait_until_ready() if wait else None
-        clients = [step for step in remaining if step.role == "client"]
-        starting = [step.service for step in clients if step.kind != "unpause"]
-        if wait:
-            self.wait_for_dependencies(starting)
-        announce_client_group(self.engine, self.project, starting)
-        self._run_compose(clients)
-        return nodes
+
+    def run_clients(self, steps: Sequence[Operation]) -> None:
+        self._run_compose(effective_operations(steps))
+        if not effective_operations(self.steps) and not self._is_guess:
+            return
+        after = self.engine.observe(self.project)
+        if self.wait:
+            check_services(self.engine, self.project, with_clients=True, observed=after)
+        self._changes = list_changes(self.steps, self.before, after)
 
     def _run_compose(self, steps: Sequence[Operation], unconfirmed: Sequence[str] = ()) -> None:
         for step in steps:
@@ -144,18 +150,43 @@ class ComposedStart(Startup):
             recorder.record_step(self.project, step)
             self.report_end(step)
 
-    def finish(self, *, wait: bool) -> Sequence[Operation]:
-        """Return what has changed. With `wait`, make sure that no client has failed."""
-        if not effective_operations(self.steps) and not self._is_guess:
-            return ()
-        after = self.engine.observe(self.project)
-        if wait:
-            check_services(self.engine, self.project, with_clients=True, observed=after)
-        return list_changes(self.steps, self.before, after)
+    def report_changes(self) -> Sequence[Operation]:
+        return self._changes
+
+    def predict_steps(self) -> Sequence[Operation]:
+        return self._ask_for_steps(dry_run=True)
+
+    def recreate_services(self, steps: Sequence[Operation]) -> None:
+        self.steps = steps
+        self.wait = False
+        self.engine.check_start(self.project)
+        create_service_files(self.project)
+        self.prepare_engine()
+        if forecast := self.compose.forecast():
+            self.compose.check_networks(forecast, [step.service for step in steps])
+        with self._record_run({}):
+            self.start_nodes()
+            self.start_clients()
+
+    def stop_services(self) -> None:
+        """Let Compose stop the services that the file names. A file that it refuses cannot prevent `down`."""
+        names = {service.name for service in self.project.services}
+        running = [service for service in self.before if service.service in names and service.state in ACTIVE_STATES]
+        others = self.before
+        if running:
+            report_services(running, "stopping", "busy")
+            try:
+                self.compose.stop([service.service for service in running])
+            except VotesyncError as error:
+                print_progress(f"note: {error.message} Continuing without it.")
+            else:
+                report_services(running, "stopped", "busy")
+                others = [service for service in self.before if service not in running]
+        stop_all(self.engine, self.project, others)
 
     def roll_back(self, *, is_new_project: bool) -> None:
         """Undo this run. Clients that it has stopped are only named, since they would send their messages again."""
-        Startup.roll_back(self, is_new_project=is_new_project)
+        super().roll_back(is_new_project=is_new_project)
         if clients := [client.name for client in self.project.clients if client.name in self._stopped]:
             print_progress(f"note: These clients stay stopped until the next {format_command('up')}: {', '.join(clients)}.")
 

@@ -18,7 +18,7 @@ from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import CommandFailed, UsageError, VotesyncError, nearest
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations.start import prepare_start
+from votesync_cli.operations.restart import prepare_start
 from votesync_cli.progress import print_progress
 from votesync_cli.result import Said
 

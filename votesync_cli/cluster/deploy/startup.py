@@ -65,9 +65,13 @@ class Startup(ABC):
             self.deadline += time.monotonic() - started
 
     def prepare(self) -> None:
-        """Let the engine create what all services need, unless it has done so for this run. Raises: VotesyncError."""
+        """Let the engine create what all services need, unless it has done so for this run. The deadline pauses meanwhile.
+
+        Raises: VotesyncError.
+        """
         if not self._is_prepared:
-            self.engine.prepare(self.project)
+            with self.pause_deadline():
+                self.engine.prepare(self.project)
             self._is_prepared = True
 
     def poll(self) -> Iterator[None]:

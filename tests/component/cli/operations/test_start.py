@@ -42,7 +42,7 @@ class DockerInMemory(MemoryEngine):
     name = "docker"
     is_composed = False
 
-    def find_compose(self, project):
+    def choose_compose(self, project):
         return MemoryCompose(self, project) if self.is_composed else None
 
     def make_outdated(self):

@@ -20,7 +20,7 @@ from votesync_cli.errors import CheckFailed
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.recovery import phases
 from votesync_cli.operations.remove import remove_cluster
-from votesync_cli.operations.start import prepare_start
+from votesync_cli.operations.restart import prepare_start
 from votesync_cli.operations.survey import diagnose_project
 
 

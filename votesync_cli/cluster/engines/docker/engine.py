@@ -124,7 +124,7 @@ class DockerEngine(Engine):
         if obstacle is not None and not obstacle.is_left_to_compose:
             raise obstacle
         refusal = None if compose is None else compose.refusal
-        if self.find_compose(project) is None:
+        if self.choose_compose(project) is None:
             if refusal is not None:
                 print_progress(f"warning: {refusal.message} So votesync creates the containers, from the keys that it knows.")
             Engine.check_start(self, project)
@@ -132,7 +132,7 @@ class DockerEngine(Engine):
             raise refusal
         self._check_name_conflict(project)
 
-    def find_compose(self, project: ComposeProject) -> ComposeTool | None:
+    def choose_compose(self, project: ComposeProject) -> ComposeTool | None:
         """Return Compose if it starts this project: a hand-written one, unless only votesync's own containers would work."""
         compose = self._find_compose_tool(project)
         if compose is None or project.start_obstacle is not None:
@@ -155,7 +155,7 @@ class DockerEngine(Engine):
         self.prepare_images(project)
         if self._shares_kernel and (warning := describe_arp_shortage(project)):
             print_progress(warning)
-        if self.find_compose(project) is None and not self._list_networks(project, f"{labels.NETWORK}=default"):
+        if self.choose_compose(project) is None and not self._list_networks(project, f"{labels.NETWORK}=default"):
             network = {"name": labels.network_name(project), "driver": "bridge", "labels": labels.network_labels(project)}
             with translate_sdk_errors("create the network"):
                 _run_uninterrupted(lambda: self._api.create_network(**network, check_duplicate=True))
@@ -165,7 +165,7 @@ class DockerEngine(Engine):
 
         Raises: EnvironmentFault.
         """
-        is_composed = self.find_compose(project) is not None
+        is_composed = self.choose_compose(project) is not None
         if not is_composed:
             project.require_startable()
         if dry_run:

@@ -18,7 +18,7 @@ from votesync_cli.cluster.deploy.plan import plan
 from votesync_cli.cluster.deploy.rollout import Rollout
 from votesync_cli.cluster.engines.docker.preflight import describe_arp_shortage
 from votesync_cli.errors import EnvironmentFault, Interrupted
-from votesync_cli.operations.start import prepare_start
+from votesync_cli.operations.restart import prepare_start
 
 
 class ParallelEngine(MemoryEngine):

@@ -17,7 +17,7 @@ from votesync_cli.cluster.deploy.rollout import Rollout
 from votesync_cli.cluster.engines.base import ContainerFacts, ServiceState
 from votesync_cli.commands.wait import await_clients
 from votesync_cli.errors import CommandFailed, EnvironmentFault, Interrupted, TimedOut, VotesyncError
-from votesync_cli.operations.start import execute_plan, heal_before_update, refuse_outage
+from votesync_cli.operations.planned_start import PlannedStart, heal_before_update, refuse_outage
 
 
 @pytest.fixture
@@ -30,10 +30,14 @@ def engine():
     return MemoryEngine()
 
 
-def up(engine, project, *, limit=LIMIT, rollback=True, wait=True):
+def up(engine, project, *, limit=LIMIT, **settings):
     before = engine.observe(project)
-    run = Rollout(engine, project, time.monotonic() + limit)
-    execute_plan(run, plan(project, before), before, wait=wait, rollback=rollback)
+    steps = plan(project, before)
+    start = PlannedStart(engine, project, time.monotonic() + limit, before=before, previous=project, steps=steps, **settings)
+    with start.undo_on_failure():
+        start.start_nodes()
+        start.wait_for_nodes()
+        start.start_clients()
 
 
 def test_clients_start_after_the_nodes_are_ready(engine, project):
@@ -61,11 +65,9 @@ def test_a_rollback_reports_whether_the_services_are_as_before(engine, project, 
     engine.services["cluster_sync_2"] = replace(node, state="exited", config_hash=config_hash or node.config_hash)
     engine.remove(project, "cluster_sync_3")
     engine.faults["create cluster_sync_3"] = KeyboardInterrupt()
-    before = engine.observe(project)
     undone = []
-    run = Rollout(engine, project, time.monotonic() + LIMIT, after_undo=lambda: undone.append(True))
     with pytest.raises(Interrupted):
-        execute_plan(run, plan(project, before), before, wait=True, rollback=True)
+        up(engine, project, after_undo=lambda: undone.append(True))
     assert len(undone) == calls
 
 
@@ -279,10 +281,8 @@ def test_an_update_that_fails_keeps_the_other_nodes_and_can_be_continued(project
 def test_a_node_that_cannot_rejoin_stops_an_upgrade_but_not_a_change_of_settings(project, is_upgrade, removed, monkeypatch):
     monkeypatch.setattr(rolling_update, "REJOIN_SECONDS", 0.1)
     engine = Outdated(project, *[{"healthy": False, "why": "it needs version 9"}] * 100)
-    before = engine.observe(project)
-    run = Rollout(engine, project, time.monotonic() + 3, is_upgrade=is_upgrade)
     with pytest.raises(TimedOut, match="it needs version 9"):
-        execute_plan(run, plan(project, before), before, wait=True, rollback=True)
+        up(engine, project, limit=3, is_upgrade=is_upgrade)
     assert engine.removed() == removed
 
 

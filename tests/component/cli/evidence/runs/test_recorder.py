@@ -16,6 +16,7 @@ from tests.support.memory_engine import MemoryEngine
 from votesync_cli.chaos.inject import FaultDone, heal_nodes
 from votesync_cli.cluster.deploy.plan import Operation
 from votesync_cli.cluster.deploy.rollout import Rollout
+from votesync_cli.cluster.deploy.stopping import stop_all
 from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.services import ComposeProject
@@ -29,7 +30,6 @@ from votesync_cli.evidence.runs.recorder import RunStart
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.draft import draft_compose_file
 from votesync_cli.operations.faults import record_fault
-from votesync_cli.operations.remove import stop_all
 from votesync_cli.operations.start import previous_project
 from votesync_cli.verify.check import check
 

@@ -1,0 +1,82 @@
+"""Prepares existing services for `start` and `restart`, and recreates those that `up` would not start as they are."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+
+from votesync_cli.advice import format_command
+from votesync_cli.cluster.deploy.client_groups import announce_client_group
+from votesync_cli.cluster.deploy.plan import Operation, plan_recreation
+from votesync_cli.cluster.deploy.recreation import Cause, Recreation, find_recreations
+from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, ServiceState
+from votesync_cli.cluster.project.ownership import require_own_data
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.project.state import Intent, describe_older_than_edit
+from votesync_cli.errors import CheckFailed
+from votesync_cli.operations.draft import (
+    create_mounted_directories,
+)
+from votesync_cli.operations.hard_links import separate_hard_links
+from votesync_cli.operations.start import choose_starter
+from votesync_cli.operations.starter import find_misplaced_nodes
+from votesync_cli.operations.survey import diagnose_project
+from votesync_cli.progress import print_progress
+
+_LOCK_WAIT = 10.0  # seconds that `start` waits for another command that changes the project
+
+
+def prepare_start(engine: Engine, project: ComposeProject, names: Collection[str], before: Sequence[ServiceState]) -> set[str]:
+    """Do what `up` would do before it starts these existing services. Return those that were recreated, and so run already.
+
+    While other nodes with older settings run, a service keeps its settings too: it may not be able to talk to them otherwise.
+
+    Raises: VotesyncError.
+    """
+    require_own_data(project)
+    leaves_misplaced_node = any(node.service not in names for node in find_misplaced_nodes(before))
+    if leaves_misplaced_node or any(node.name in names for node in project.nodes):
+        diagnosis = diagnose_project(engine, project, observed=before)
+        if leaves_misplaced_node or diagnosis.prevents(Intent.START):
+            raise CheckFailed(diagnosis.explanation, diagnosis.next_step)
+    if not any(service.service in names for service in before):
+        return set()
+    separate_hard_links(engine, project, before)
+    recreations = _find_recreations(engine, project, names, before)
+    steps = _plan_recreations(project, recreations, names, before)
+    recreated = {step.service for step in steps}
+    outdated = [name for name, found in recreations.items() if found.is_update and name not in recreated]
+    if outdated and project.source_dir is not None:
+        print_progress(f"note: {describe_older_than_edit(outdated)} To apply it everywhere, run {format_command('up')}.")
+    announce_client_group(engine, project, names)
+    if not recreated:
+        create_mounted_directories(project)
+        return recreated
+    with selection.project_lock(project, _LOCK_WAIT):
+        choose_starter(engine, project, before).recreate_services(steps)
+        engine.remove_replaced_images(project)
+    return recreated
+
+
+def _find_recreations(
+    engine: Engine, project: ComposeProject, names: Collection[str], observed: Sequence[ServiceState]
+) -> dict[str, Recreation]:
+    """Return why services have to be recreated, by name, when those with these `names` are about to be started."""
+    # If Compose has created a container, only its image shows that a standalone project's source was edited since.
+    has_composed = any(each.container_facts.is_from_compose for each in observed if each.service in names)
+    image_ids = engine.prepare_images(project, dry_run=True) if project.source_dir and has_composed else {}
+    return find_recreations(project, observed, image_ids)
+
+
+def _plan_recreations(
+    project: ComposeProject, recreations: Mapping[str, Recreation], names: Collection[str], observed: Sequence[ServiceState]
+) -> list[Operation]:
+    """Return the steps that these services need first. Updates are left to `up` while another outdated node runs."""
+    running = {each.service for each in observed if each.role == "node" and each.state in ACTIVE_STATES}.difference(names)
+    runs_outdated_node = any(found.is_update and name in running for name, found in recreations.items())
+    steps = []
+    for name, found in recreations.items():
+        is_left_to_up = found.cause in {Cause.UNKNOWN, Cause.UNUSABLE} or (found.is_update and runs_outdated_node)
+        if name in names and not is_left_to_up:
+            steps.append(plan_recreation(project.service(name), found))
+    return steps
