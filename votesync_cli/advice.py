@@ -12,7 +12,7 @@ import os
 import re
 from collections.abc import Iterator, Sequence
 from contextvars import ContextVar
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from votesync_cli import system
@@ -27,13 +27,17 @@ _QUOTED = re.compile(r"""(['"]).*?\1""")
 class ProjectFlags:
     """The options that select a project and its engine; None where the default is right.
 
-    `node_options` are those that name a custom node, as they are typed, while the compose file may not have them yet.
+    The others are options of `up`, as they are typed. Every suggested `up` gets the `up_options`, which the compose file may
+    not have yet. An `up` that has failed advises another attempt with the options that have had no lasting effect:
+    `retry_before_start` if no service has run, and otherwise `retry_after_start`.
     """
 
     project: str | None = None
     file: Path | None = None
     engine: str | None = None
-    node_options: tuple[str, ...] = ()
+    up_options: tuple[str, ...] = ()
+    retry_before_start: tuple[str, ...] = ()
+    retry_after_start: tuple[str, ...] = ()
 
 
 _of_this_thread: ContextVar[ProjectFlags] = ContextVar("project_flags")
@@ -64,13 +68,25 @@ def format_command_line(words: str, flags: ProjectFlags | None = None) -> str:
     given = _QUOTED.sub("", words).split()  # the command of a custom node may have a -p of its own
     added = [f"{name} {quote_word(value)}" for name, value in options.items() if value and name not in given]
     if given[:1] == ["up"]:
-        added = [option for option in flags.node_options if option.split()[0] not in given] + added
+        added = [option for option in flags.up_options if option.split()[0] not in given] + added
     return " ".join(["votesync", words, *added])
 
 
 def format_command(words: str, flags: ProjectFlags | None = None) -> str:
     """Return the same in backticks, for use in a sentence."""
     return f"`{format_command_line(words, flags)}`"
+
+
+def get_retry_flags(*, has_started: bool) -> ProjectFlags:
+    """Return the options for another attempt of an `up` that fails now. `has_started` says whether services have run."""
+    flags = get_project_flags()
+    repeated = flags.retry_after_start if has_started else flags.retry_before_start
+    return replace(flags, up_options=tuple(dict.fromkeys((*repeated, *flags.up_options))))
+
+
+def format_retry(words: str = "up", *, has_started: bool = False) -> str:
+    """Return a command in backticks for the hint of an error, which may be one that ends `up`."""
+    return format_command(words, get_retry_flags(has_started=has_started))
 
 
 def format_command_list(steps: Sequence[tuple[str, str]], flags: ProjectFlags | None = None) -> list[str]:

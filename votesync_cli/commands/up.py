@@ -2,20 +2,16 @@
 
 from __future__ import annotations
 
-import contextlib
-from collections.abc import Iterator
 from dataclasses import replace
 from typing import Annotated
 
 import typer
 
-from votesync_cli.advice import advise_for, format_command
-from votesync_cli.cluster.deploy.exits import ServiceExited
+from votesync_cli.advice import ProjectFlags, advise_for
 from votesync_cli.cluster.engines.context import in_current_directory, open_engine, warn_of_project_above
 from votesync_cli.cluster.project.spec import format_option
 from votesync_cli.cluster.project.state import Intent, ProjectState
 from votesync_cli.commands.options import ClusterOptions, ForceOption, parse_timeout, starting_option
-from votesync_cli.errors import CheckFailed, TimedOut, VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.draft import draft_compose_file
 from votesync_cli.operations.start import plan_start, start_cluster
@@ -67,34 +63,27 @@ def up(
     """
     if cluster or force or fresh:
         global_options = in_current_directory(global_options)
-    # If `up` fails, the compose file does not name the user's node, so a suggested `up` has to.
-    node_options = tuple(format_option(name, cluster[name]) for name in _NODE_OPTIONS if cluster.get(name) is not None)
-    with advise_for(replace(global_options.project_flags, node_options=node_options)):
+    with advise_for(_add_options(global_options.project_flags, cluster, force=force, fresh=fresh, rollback=rollback)):
         if dry_run:
             return _show_plan(global_options, cluster, force=force, fresh=fresh, wait=wait)
         warn_of_project_above(global_options)
-        with _repeat_options(cluster, force=force, fresh=fresh, rollback=rollback), show_steps(global_options):
+        with show_steps(global_options):
             started = start_cluster(
                 global_options, cluster, force=force, timeout=timeout, wait=wait, rollback=rollback, fresh=fresh
             )
     return summarize_start(started)
 
 
-@contextlib.contextmanager
-def _repeat_options(cluster: ClusterOptions, *, force: bool, fresh: bool, rollback: bool) -> Iterator[None]:
-    """If the block fails and advises another `up`, give that command the options which have had no lasting effect."""
-    try:
-        yield
-    except CheckFailed:  # its advice is about the data, and no second attempt
-        raise
-    except VotesyncError as error:
-        has_started = isinstance(error, ServiceExited | TimedOut)  # otherwise, one of the settings may be the mistake
-        options = [format_option(name, value) for name, value in cluster.items() if has_started and value is not None]
-        options += [name for name, is_given in (("--force", force), ("--fresh", fresh)) if is_given]
-        if rollback or not has_started:
-            for words in ("up", "up --no-wait"):
-                error.hint = error.hint.replace(format_command(words), format_command(" ".join([words, *options])))
-        raise
+def _add_options(flags: ProjectFlags, cluster: ClusterOptions, *, force: bool, fresh: bool, rollback: bool) -> ProjectFlags:
+    """Return the flags with the options that a suggested `up` has to repeat if this one fails."""
+    settings = {name: format_option(name, value) for name, value in cluster.items() if value is not None}
+    switches = tuple(name for name, is_given in (("--force", force), ("--fresh", fresh)) if is_given)
+    return replace(
+        flags,
+        up_options=tuple(settings[name] for name in _NODE_OPTIONS if name in settings),  # the file may not name the node
+        retry_before_start=switches,  # one of the settings may be the mistake
+        retry_after_start=(*settings.values(), *switches) if rollback else (),
+    )
 
 
 def _show_plan(

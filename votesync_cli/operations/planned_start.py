@@ -8,8 +8,16 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, NamedTuple
 
-from votesync_cli.advice import format_command, format_compose_command
+from votesync_cli.advice import (
+    advise_for,
+    format_command,
+    format_compose_command,
+    format_retry,
+    get_project_flags,
+    get_retry_flags,
+)
 from votesync_cli.chaos.inject import heal_nodes
+from votesync_cli.cluster.deploy.exits import ServiceExited
 from votesync_cli.cluster.deploy.fault_hints import name_active_faults
 from votesync_cli.cluster.deploy.membership import change_members
 from votesync_cli.cluster.deploy.plan import Operation, effective_operations, plan
@@ -165,7 +173,7 @@ def refuse_outage(steps: Sequence[Operation], before: Sequence[ServiceState]) ->
         name, problem = next(iter(unreachable.items()))
         raise CommandFailed(
             f"The nodes have to be recreated, but {name} would not come back: {problem}",
-            f"Wait until it can, or continue without it: {format_command('up --no-wait')}.",
+            f"Wait until it can, or continue without it: {format_retry('up --no-wait')}.",
         )
 
 
@@ -213,7 +221,10 @@ def _explain_failure(engine: Engine, project: ComposeProject) -> Iterator[None]:
     try:
         yield
     except (CheckFailed, CommandFailed, TimedOut) as error:
-        with contextlib.suppress(VotesyncError):  # the first error matters more
+        flags = get_project_flags()
+        if not isinstance(error, CheckFailed):  # whose advice is about the data, and no second attempt
+            flags = get_retry_flags(has_started=isinstance(error, ServiceExited | TimedOut))
+        with contextlib.suppress(VotesyncError), advise_for(flags):  # the first error matters more
             diagnosis = diagnose_project(engine, project, thorough=True)
             if diagnosis.prevents(Intent.WAIT) or diagnosis.state is ProjectState.FAULTS_STORED:
                 error.hint = str(diagnosis)

@@ -9,7 +9,7 @@ from functools import partial
 from itertools import chain, islice
 
 from node_runtime.protocol import votelog
-from votesync_cli.advice import add_project_flags, format_command
+from votesync_cli.advice import add_project_flags, format_command, format_retry
 from votesync_cli.cluster.deploy.failures import (
     QUOTED_LINES,
     Failure,
@@ -164,15 +164,15 @@ def _explain_failures(failures: Sequence[Failure], command: str) -> VotesyncErro
     if service.oom_killed:
         return EnvironmentFault(
             f"{service.service} was killed: out of memory.",
-            f"Raise its `mem_limit` in the compose file, or free some memory, and run {format_command('up')} again.",
+            f"Raise its `mem_limit` in the compose file, or free some memory, and run {format_retry()} again.",
         )
     if service.problem:
-        hint = service.remedy or f"Then run {format_command(command)} again."
+        hint = service.remedy or f"Then run {format_retry(command)} again."
         return EnvironmentFault(f"{service.service} cannot start: {service.problem}", hint)
-    hint = f"Fix the cause and run {format_command(command)} again"
+    error_class = EnvironmentFault if service.exit_code == _ENVIRONMENT_EXIT_CODE else ServiceExited
+    hint = f"Fix the cause and run {format_retry(command, has_started=error_class is ServiceExited)} again"
     if failures[0].error is None:
         hint += f"; {format_command('doctor')} checks this machine"
-    error_class = EnvironmentFault if service.exit_code == _ENVIRONMENT_EXIT_CODE else ServiceExited
     return error_class(_describe_failures(failures), f"{hint}.")
 
 

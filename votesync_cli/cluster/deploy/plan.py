@@ -20,13 +20,17 @@ OperationKind = Literal["create", "start", "unpause", "recreate", "remove", "sto
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """One step: what to do with which service, and why. A step that recreates a service has its cause in `recreation`."""
+    """One step: what to do with which service, and why.
+
+    A step that recreates a service has its cause in `recreation`, and one that does nothing has the service's `state`.
+    """
 
     kind: OperationKind
     service: str
     role: str
     reason: str = ""
     recreation: Recreation | None = None
+    state: str = ""
 
     @property
     def activity(self) -> str:
@@ -97,8 +101,8 @@ def plan_recreation(service: Service, recreation: Recreation) -> Operation:
 
 
 def _plan_service(service: Service, existing: ServiceState | None, placement: str, recreation: Recreation | None) -> Operation:
-    def step(kind: OperationKind, reason: str) -> Operation:
-        return Operation(kind, service.name, service.role, reason)
+    def step(kind: OperationKind, reason: str, state: str = "") -> Operation:
+        return Operation(kind, service.name, service.role, reason, state=state)
 
     if existing is None:
         return step("create", f"not created yet; {placement}" if placement else "not created yet")
@@ -109,13 +113,13 @@ def _plan_service(service: Service, existing: ServiceState | None, placement: st
         return plan_recreation(service, recreation)
     match existing.state:
         case "running" | "restarting":
-            return step("nothing", f"already {existing.state}")
+            return step("nothing", f"already {existing.state}", existing.state)
         case "paused":
             return step("unpause", "paused")
         case "created":
             return step("start", "created but never started")
     if has_finished:
-        return step("nothing", "finished")
+        return step("nothing", "finished", "finished")
     if existing.exit_code is None:
         return step("start", "exited")
     return step("start", f"exited with code {existing.exit_code}")

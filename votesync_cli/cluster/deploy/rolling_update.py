@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Sequence, Set
 
-from votesync_cli.advice import add_project_flags, format_command
+from votesync_cli.advice import add_project_flags, format_retry
 from votesync_cli.cluster.deploy.fault_hints import name_active_faults, prepend_fault_hint
 from votesync_cli.cluster.deploy.plan import Operation
 from votesync_cli.cluster.deploy.readiness import ClusterProgress
@@ -108,7 +108,7 @@ def _wait_for_members(run: Rollout, working: Set[str], absent: set[str], *, wait
         elif not wait or not any(member.faults for member in members):
             return ()  # some settings, such as TLS, work only once all nodes have them
     hint = (
-        f"Run {format_command('up')} again to continue,"
+        f"Run {format_retry(has_started=True)} again to continue,"
         " or add --no-wait to recreate the others anyway (docs/guides/upgrades.md)."
     )
     raise TimedOut(_describe_absence(lagging[0]), prepend_fault_hint(hint, members))

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from node_runtime.errors import RECOVER_HINT
-from votesync_cli.advice import add_project_flags, format_command
+from votesync_cli.advice import add_project_flags, format_command, format_retry
 from votesync_cli.cluster.deploy.exits import check_services, explain_timeout, save_output
 from votesync_cli.cluster.deploy.fault_hints import prepend_fault_hint
 from votesync_cli.cluster.deploy.plan import Operation, group_operations, plan_rollback
@@ -93,7 +93,7 @@ class Startup(ABC):
         """Report all services of a plan, so that a display has its rows from the start."""
         for step in steps:
             if step.kind == "nothing":
-                self.report(step, step.reason.removeprefix("already "), "done")
+                self.report(step, step.state, "done")
             else:
                 self.report(step, "waiting", "pending")
 
@@ -210,7 +210,8 @@ class Startup(ABC):
         )
 
     def _advise_on_timeout(self, nodes: Sequence[NodeStatus], unmet: UnmetCondition) -> str:
-        hint = f"Allow more time with --timeout, or run {format_command('up --no-wait')} and see {format_command('status')}."
+        retry = format_retry("up --no-wait", has_started=True)
+        hint = f"Allow more time with --timeout, or run {retry} and see {format_command('status')}."
         if not self.project.node_kind.keeps_journals:
             return f"{hint} {format_command('tail --no-follow')} then shows what the nodes print."
         silent = self.project.service(unmet.nodes[0].service)

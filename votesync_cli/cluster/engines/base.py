@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Literal, Protocol
 
 from node_runtime.protocol.config import HISTORY_DIR
-from votesync_cli.advice import format_command
+from votesync_cli.advice import format_command, format_retry
 from votesync_cli.cluster.engines.capabilities import Capabilities
 from votesync_cli.cluster.project.services import BUILT_IN, ComposeProject, Mount, NodeKind, Service
 from votesync_cli.errors import CommandFailed, TimedOut
@@ -333,7 +333,7 @@ class Engine(Protocol):
 
 def no_such_service_error(project: ComposeProject, name: str) -> CommandFailed:
     """Return the error for a service that has not been created."""
-    return CommandFailed(f"{name} does not exist in project {project.name}.", f"Start the cluster with {format_command('up')}.")
+    return CommandFailed(f"{name} does not exist in project {project.name}.", f"Start the cluster with {format_retry()}.")
 
 
 def already_exists_error(name: str) -> CommandFailed:

@@ -5,8 +5,10 @@ from dataclasses import replace
 
 import pytest
 
+from tests.support.cli import votesync
 from tests.support.memory_engine import MemoryEngine
 from votesync_cli.chaos.inject import inject_fault
+from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.engines.docker.compose_tool import Forecast
 from votesync_cli.errors import CommandFailed, TimedOut
 from votesync_cli.global_options import GlobalOptions
@@ -92,3 +94,14 @@ def test_only_the_own_plan_looks_for_the_cause_of_a_failure_in_the_data(engine, 
         up(timeout=1.0)
     assert ("output.txt" in caught.value.hint) is not is_composed
     assert engine.services == {}
+
+
+@pytest.mark.parametrize("is_composed", [False])
+@pytest.mark.parametrize(
+    ("exit_code", "switch", "repeated"),
+    [(1, "--rollback", "up --nodes 3 --fresh"), (1, "--no-rollback", "up"), (4, "--rollback", "up --fresh")],
+)
+def test_a_failed_up_advises_the_options_that_have_had_no_lasting_effect(engine, tmp_path, exit_code, switch, repeated):
+    engine.after_create = lambda service: ServiceState(service.name, service.role, service.id, "exited", exit_code=exit_code)
+    done = votesync(tmp_path, "up", "--nodes", "3", "--fresh", switch, "--engine", "local", code=exit_code)
+    assert f"run `votesync {repeated} --engine local` again" in done.stderr

@@ -16,7 +16,7 @@ from typing import Any
 
 from docker.api.client import APIClient
 
-from votesync_cli.advice import ProjectFlags, format_command
+from votesync_cli.advice import ProjectFlags, format_command, format_retry
 from votesync_cli.cluster.engines.base import (
     Engine,
     ExecResult,
@@ -205,7 +205,7 @@ class DockerEngine(Engine):
         image = find_image(self._api, service.image)
         if image is None:
             raise EnvironmentFault(
-                f"The image {service.image} does not exist.", f"Start the cluster with {format_command('up')}, which builds it."
+                f"The image {service.image} does not exist.", f"Start the cluster with {format_retry()}, which builds it."
             )
         compose_hash = service.config_hash  # with any other hash than its own, Compose recreates the container
         if not service.has_ignored_keys:

@@ -26,7 +26,7 @@ from pathlib import Path
 from node_runtime.file_system import is_inside, is_same_path, remove_tree
 from node_runtime.net import admin_client
 from node_runtime.net.faults.store import FAULTS_FILE
-from votesync_cli.advice import format_command
+from votesync_cli.advice import format_command, format_retry
 from votesync_cli.cluster.engines import log_files
 from votesync_cli.cluster.engines.base import (
     Engine,
@@ -313,7 +313,7 @@ class LocalEngine(Engine):
             if not self._reservations.reserve(str(_engine_dir(project)), port):
                 raise EnvironmentFault(
                     f"Port {port} of {name} is now in use by another program.",
-                    f"Stop that program, or run {format_command('down')} and {format_command('up')} to get new ports.",
+                    f"Stop that program, or run {format_command('down')} and {format_retry()} to get new ports.",
                 )
         held = self._reservations.held
         descriptors = []

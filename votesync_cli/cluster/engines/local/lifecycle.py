@@ -26,7 +26,7 @@ from typing import Any, NamedTuple
 import psutil
 
 from node_runtime.file_system import ignore_refusal
-from votesync_cli.advice import format_command
+from votesync_cli.advice import format_command, format_retry
 from votesync_cli.cluster.engines.local.processes import (
     MAIN_PROCESS_VARIABLE,
     MARKER_VARIABLE,
@@ -105,7 +105,7 @@ class Lifecycle:
         Raises: CommandFailed if it does not exist.
         """
         if name not in self.state.records:
-            raise CommandFailed(f"{name} does not exist.", f"Create it with {format_command('up')}.")
+            raise CommandFailed(f"{name} does not exist.", f"Create it with {format_retry()}.")
         return self.state.records[name]
 
     def inspect(self, name: str) -> ProcessState:

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from node_runtime.file_system import is_same_path
-from votesync_cli.advice import format_command
+from votesync_cli.advice import format_command, format_retry
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, file_error, translate_os_errors
 from votesync_cli.errors import EnvironmentFault
 
@@ -75,7 +75,7 @@ def load_state(directory: Path) -> LocalState:
     except (ValueError, TypeError, KeyError, AttributeError, RecursionError) as error:
         raise DamagedStateFile(
             f"The process record {file} is damaged ({error}).",
-            f"Run {format_command('down')}, which finds the processes without it, then {format_command('up')}.",
+            f"Run {format_command('down')}, which finds the processes without it, then {format_retry()}.",
         ) from None
     except OSError as error:
         raise file_error(directory, error) from None

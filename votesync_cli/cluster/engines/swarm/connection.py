@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from node_runtime.tls import peer_identity
-from votesync_cli.advice import format_command
+from votesync_cli.advice import format_command, format_retry
 from votesync_cli.cluster.engines.base import no_response_error
 from votesync_cli.cluster.engines.tunnels import NoTunnel
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
@@ -68,7 +68,7 @@ class SupervisorConnection:
 
     def _refusal_error(self, op: str, header: dict[str, Any], timeout: float) -> CommandFailed | TimedOut:
         if op == "connect" and "kind" not in header:  # only the refusal of an unknown request has none
-            return NoTunnel(f"{self._title} runs an older votesync.", f"Update it with {format_command('up')}.")
+            return NoTunnel(f"{self._title} runs an older votesync.", f"Update it with {format_retry()}.")
         if header.get("kind") == "TimeoutError":
             return no_response_error(self._title, timeout)
         if header.get("kind") == "ConnectionRefusedError":
@@ -93,7 +93,7 @@ def connect_supervisor(
         except ssl.SSLCertVerificationError as error:
             raise EnvironmentFault(
                 f"{title} and this machine do not trust each other ({error}).",
-                f"Restore its .votesync/tls. If that is lost: {format_command('down')}, then {format_command('up')}.",
+                f"Restore its .votesync/tls. If that is lost: {format_command('down')}, then {format_retry()}.",
             ) from None
         except OSError as error:
             problem = f"{title} cannot be reached at {address}:{port} ({error.strerror or error})."

@@ -16,7 +16,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from votesync_cli.advice import format_command
+from votesync_cli.advice import format_command, format_retry
 from votesync_cli.cluster.engines import log_files
 from votesync_cli.cluster.engines.base import (
     EXITED_STATES,
@@ -126,7 +126,7 @@ class SwarmEngine(Engine):
         if 2 * sum(node.state == "dead" for node in nodes) >= len(project.nodes):
             return f"To continue with what is left, run {format_command('recover')}."
         has_majority = 2 * sum(node.state == "running" for node in nodes) > len(project.nodes)
-        start = "" if has_majority and not self._has_created else f"{format_command('up --no-wait')}, then "
+        start = "" if has_majority and not self._has_created else f"{format_retry('up --no-wait')}, then "
         return f"To put a new node in its place, run {start}{format_command(f'replace {lost.id}')}."
 
     def discard_remote_data(self, project: ComposeProject, names: Collection[str] | None = None) -> Sequence[str]:

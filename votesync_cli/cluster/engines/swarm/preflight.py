@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from votesync_cli.advice import format_command, quote_word
+from votesync_cli.advice import format_command, format_retry, quote_word
 from votesync_cli.cluster.engines.swarm import labels
 from votesync_cli.cluster.engines.swarm.manager import SwarmManager
 from votesync_cli.cluster.engines.swarm.supervisors import Supervisors
@@ -71,7 +71,7 @@ def _check_credentials(project: ComposeProject, records: list[dict[str, str]], *
         raise EnvironmentFault(
             f"A project named {project.name} is in this swarm, started from another directory or with other keys.",
             "If that is another project, give this one another name (-p NAME). Otherwise restore .votesync/tls. If that is"
-            f" lost, run {format_command('down')}, then {format_command('up')}: the cluster continues with new keys.",
+            f" lost, run {format_command('down')}, then {format_retry()}: the cluster continues with new keys.",
         )
     files = authority.token_file, authority.read_token_file
     tokens = {labels.file_name(project, file.name, file.read_bytes()) for file in files}

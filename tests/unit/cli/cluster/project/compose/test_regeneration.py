@@ -37,7 +37,7 @@ def test_generate_is_not_suggested_where_it_would_lose_the_node(tmp_path):
 
 
 def test_only_up_repeats_the_options_of_a_node_that_is_not_stored_yet():
-    with advise_for(ProjectFlags("lab", node_options=("--node ./node", "--node-protocol json"))):
+    with advise_for(ProjectFlags("lab", up_options=("--node ./node", "--node-protocol json"))):
         assert format_command_line("up --node-protocol text") == "votesync up --node-protocol text --node ./node -p lab"
         assert format_command_line("down") == "votesync down -p lab"
         assert format_command_line("generate --node 'node -p 1'") == "votesync generate --node 'node -p 1' -p lab"
