@@ -19,9 +19,10 @@ def test_every_lesson_has_its_parts():
     for lesson in lessons:
         title = lesson.splitlines()[0]
         assert re.search(r"(?m)^\*You will see .*\*$", lesson), f"{title}: what will be seen"
-        assert blocks(lesson), f"{title}: commands and what they print"
+        assert any(block.shown for block in blocks(lesson)), f"{title}: commands and what they print"
         assert "**Try:**" in lesson, f"{title}: one thing to try"
-    assert PAGE.count("```sh") == PAGE.count("```text") == len(blocks(PAGE)), "each block of commands has its output below it"
+    assert PAGE.count("```sh") == len(blocks(PAGE))
+    assert PAGE.count("```text") == sum(block.shown is not None for block in blocks(PAGE)), "each output is below its commands"
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,7 @@
 """docs/guides/tour.md as a program: its commands, run in one shell in one directory on a terminal of 100 columns.
 
 A lesson is pairs of fenced blocks: `sh` to be run, `text` with what was printed. `form` is what of it is the same in each run.
+Where the page leaves the output out, each command has to succeed.
 """
 
 import contextlib
@@ -35,8 +36,13 @@ TYPED = {
     ),
     "votesync explain": "{} | grep stale",
 }
+# The page leaves out these commands and steps of the scenarios, which would repeat what it has shown.
+LEFT_OUT = ("votesync tail --no-follow -n 1 --event round", "And once more, to a third node.")
+# These commands only confirm what they did, so the page does not show their output.
+CONFIRMING = ("votesync kill", "votesync start", "votesync fault delay", "votesync fault heal")
 
-_PAIR = re.compile(r"```sh\n(?P<commands>.*?)```\n\n```text\n(?P<shown>.*?)```", re.DOTALL)
+_PAIR = re.compile(r"```sh\n(?P<commands>.*?)```\n(?:\n```text\n(?P<shown>.*?)```)?", re.DOTALL)
+_FAILED = "this command has failed"
 # Progress, and what other programs on the machine do.
 _DROPPED = re.compile(r"(Waiting for |note: )")
 
@@ -61,10 +67,10 @@ FORMS = (
 
 
 class Block(NamedTuple):
-    """Commands, what the page shows of them, and where that stands in the page."""
+    """Commands, what the page shows of them (None for nothing), and where that stands in the page."""
 
     commands: str
-    shown: str
+    shown: str | None
     span: tuple[int, int]
 
 
@@ -90,7 +96,7 @@ def retold(page):
     for name, scenario in SCENARIOS.items():
         begin, end = f"<!-- begin {name} -->\n", f"<!-- end {name} -->"
         before, _, rest = page.partition(begin)
-        planned = scenario.plan(SETUP)
+        planned = [step for step in scenario.plan(SETUP) if step.intro not in LEFT_OUT]
         names_nodes = "$" in planned[0].commands[0].line
         steps = [_told(step, shown, finds_roles=number == 0 and names_nodes) for number, step in enumerate(planned)]
         page = before + begin + "\n".join(steps) + end + rest.partition(end)[2]
@@ -98,15 +104,17 @@ def retold(page):
 
 
 def _told(step, shown, *, finds_roles):
-    """A step as a paragraph, its commands, what they print, and another paragraph."""
-    words, look = (re.sub(r"\$\w+", r"`\g<0>`", text) for text in (step.intro, step.expectation))
+    """A step as a paragraph, its commands, and what they print."""
+    words = re.sub(r"\$\w+", r"`\g<0>`", step.intro)
+    lines = [command.line for command in filter(None, [*step.commands, step.terminal_view]) if command.line not in LEFT_OUT]
     commands = "find_roles\n" if finds_roles else ""
-    for command in filter(None, [*step.commands, step.terminal_view]):
-        template = next((typed for start, typed in TYPED.items() if command.line.startswith(start)), "{}")
-        commands += template.format(command.line) + "\n"
-    seen = shown.get(commands, "")
-    expectation = textwrap.fill(look, 140)
-    return f"{textwrap.fill(words, 140)}\n\n```sh\n{commands}```\n\n```text\n{seen}```\n\n{expectation}\n"
+    for line in lines:
+        template = next((typed for start, typed in TYPED.items() if line.startswith(start)), "{}")
+        commands += template.format(line) + "\n"
+    told = f"{textwrap.fill(words, 140)}\n\n```sh\n{commands}```\n"
+    if all(line.startswith(CONFIRMING) for line in lines):
+        return told
+    return f"{told}\n```text\n{shown.get(commands) or ''}```\n"
 
 
 def replay(file, directory, before=lambda text: None):
@@ -117,6 +125,10 @@ def replay(file, directory, before=lambda text: None):
     page, updated, at = file.read_text("utf-8"), "", 0
     with contextlib.closing(Shell(directory)) as shell:
         for block in blocks(page):
+            if block.shown is None:
+                seen = shell.run(f"trap 'echo {_FAILED}' ERR\n{block.commands}trap - ERR")
+                assert _FAILED not in seen, f"{block.commands}\nprinted:\n{seen}"
+                continue
             before(lead := page[at : block.span[0]])
             seen = shell.run(block.commands)
             updated, at = updated + lead + seen, block.span[1]

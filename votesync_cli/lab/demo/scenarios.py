@@ -32,7 +32,7 @@ def _plan_vote(setup: Setup) -> list[Step]:
         Step(
             "Decided messages are written to one file that all nodes share.",
             [setup.grep("-B 1", text, "message: Hello, class")],
-            "The file has the message, below the node that wrote it.",
+            "The file has the message, below the node that received it.",
             Focus(text=text),
         ),
     ]
