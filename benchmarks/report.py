@@ -16,6 +16,7 @@ PAGES: Mapping[Path, Sequence[str]] = {
     ROOT / "docs/reference/performance.md": ["machine", *HEADLINE_PARTS],
     ROOT / "benchmarks/README.md": ["machine", *(name for name in tables.RENDERERS if name not in HEADLINE_PARTS)],
 }
+_MACHINE_KEYS = ("processor", "cores", "memory_gib", "kernel", "file_system", "python", "uvloop")
 _RESULT_OF_PART = {"machine": "compare", **tables.FURTHER_PARTS}  # all other parts are named after their benchmark
 
 
@@ -62,7 +63,7 @@ def placed(page: str, name: str, text: str) -> str:
 
 
 def part(name: str) -> str:
-    """Return one part of a page. One that was measured on another commit than the comparison says so."""
+    """Return one part of a page. One that was measured on another machine or commit than the comparison says so."""
     benchmark = _RESULT_OF_PART.get(name, name)
     result = store.load(benchmark)
     if result is None:
@@ -71,6 +72,9 @@ def part(name: str) -> str:
         return tables.machine_line(result)
     text = tables.RENDERERS[name](result)
     comparison = store.load("compare")
-    if comparison is None or comparison["machine"]["commit"] != result["machine"]["commit"]:
+    about = result["machine"]
+    if comparison is None or any(comparison["machine"].get(key) != about.get(key) for key in _MACHINE_KEYS):
         return f"{tables.machine_line(result)}\n\n{text}"
+    if comparison["machine"]["commit"] != about["commit"]:
+        return f"_{about['when'][:10]}, commit {about['commit']}._\n\n{text}"
     return text

@@ -76,25 +76,21 @@ def systems(result: Result) -> str:
     return table(columns, rows)
 
 
-def used_settings(result: Result) -> str:
-    """How each system was set."""
-    lines = []
-    for about in result["systems"].values():
-        settings = ", ".join(f"{name}: {value}" for name, value in about["settings"].items())
-        if settings:
-            lines.append(f"- {about['title']}: {settings}")
-    span = result["span"]
-    lines.append(
-        f"- {describe_runs(len(result['repetitions']))}; the systems take turns; {span['seconds']:g} s each after"
-        f" {span['warm_up']:g} s of warming up; texts of {span['size']} bytes"
-    )
-    lines += [f"- {one['system']}, repetition {one['repetition']}, failed: {one['why']}" for one in result["failures"]]
-    return "\n".join(lines)
-
-
 def all_systems(result: Result) -> str:
-    """Return the full table of `compare`, with the settings of each system."""
-    return f"{systems(result)}\n\n{used_settings(result)}"
+    """Return the full table of `compare`, how long each system ran, and the runs that failed."""
+    span = result["span"]
+    method = (
+        f"{describe_runs(len(result['repetitions'])).capitalize()}; {span['seconds']:g} s each after"
+        f" {span['warm_up']:g} s of warming up; texts of {span['size']} bytes."
+    )
+    failures = [f"- {one['system']}, repetition {one['repetition']}, failed: {one['why']}" for one in result["failures"]]
+    return "\n\n".join([systems(result), method, *failures])
+
+
+def round_totals(result: Result) -> str:
+    """Return the tables of `round-cost` with only their totals, which are the rows in bold."""
+    lines = result["text"].splitlines()
+    return "\n".join(line for line in lines if not line.startswith("| ") or line.startswith(("| a ", "| ---", "| **")))
 
 
 def curve(result: Result) -> str:
@@ -104,15 +100,12 @@ def curve(result: Result) -> str:
         medians = Medians([{"it": repetition} for repetition in point["repetitions"]])
         cells = [f"{point['at']:,}", point["writer"]]
         for mode in ("closed", "pipelined"):
-            spreads = {figure: medians.of("it", mode, figure) for figure in ("rate", "p50_us", "p99_us", "members_cpu_us")}
-            rate, p50, p99, cpu = (spreads[figure] for figure in spreads)
-            cells += [spread_text(rate), *(short(one.median / 1e3) if one else "–" for one in (p50, p99))]
-            cells += [short(cpu.median) if cpu else "–"]
-        cells.append(short(point["rss_mib"]))
+            p50 = medians.of("it", mode, "p50_us")
+            cells += [spread_text(medians.of("it", mode)), short(p50.median / 1e3) if p50 else "–"]
         rows.append(cells)
-    shown = [f"{head}: {what}" for head in result["heads"] for what in ("msg/s", "p50 ms", "p99 ms", "CPU µs/msg")]
+    shown = [f"{head}: {what}" for head in result["heads"] for what in ("msg/s", "p50 ms")]
     runs = describe_runs(max(len(point["repetitions"]) for point in result["points"]))
-    columns = [result["grows"], "writer", *shown, "RSS MiB, largest node"]
+    columns = [result["grows"], "writer", *shown]
     return f"{table(columns, rows)}\n\n{runs.capitalize()}."
 
 
@@ -129,21 +122,11 @@ def facts(result: Result) -> str:
 
 def long_log(result: Result) -> str:
     """A log as it grows: memory, and a restart at each mark."""
-    columns = (
-        "messages",
-        "file MB",
-        "msg/s so far",
-        "RSS MiB, leader",
-        "RSS MiB, largest",
-        "journal MB",
-        "loaded, s",
-        "rejoined, s",
-    )
+    columns = ("messages", "file MB", "msg/s so far", "RSS MiB, largest node", "journal MB", "loaded, s")
     rows = []
     for point in result["points"]:
-        sizes = [short(point[name]) for name in ("file_mb", "rate", "leader_rss_mib", "greatest_rss_mib", "journal_mb")]
-        times = [spread_text(spread(point[name])) for name in ("loaded_s", "rejoined_s")]
-        rows.append([f"{point['messages']:,}", *sizes, *times])
+        sizes = [short(point[name]) for name in ("file_mb", "rate", "greatest_rss_mib", "journal_mb")]
+        rows.append([f"{point['messages']:,}", *sizes, spread_text(spread(point["loaded_s"]))])
     return f"{table(columns, rows)}\n\nThe times are {describe_runs(len(point['loaded_s']))}."
 
 
@@ -156,7 +139,10 @@ def writers(result: Result) -> str:
         "lost_by_others": "lost, of the others",
         "lost_with_the_power": "lost in a power cut",
     }
-    rows = [[fact["title"], *(spread_text(spread(fact.get(name, []))) for name in heads)] for fact in result["facts"]]
+    rows = []
+    for fact in result["facts"]:
+        losses = [spread_text(spread(fact.get(name, [])), "{:,.0f}".format) for name in heads if name != "rates"]
+        rows.append([fact["title"], spread_text(spread(fact["rates"])), *losses])
     rows += [[title, "not installed", *["–"] * 4] for title in result["missing"]]
     columns, runs = ["way", *heads.values()], len(result["facts"][0]["rates"])
     caption = f"{result['writers']} processes × {result['lines']:,} lines; {describe_runs(runs)}."
@@ -171,21 +157,18 @@ def _compare_medians(title: str, ours: list[float], theirs: list[float]) -> list
 
 
 def jetstream(result: Result) -> str:
-    """The library beside JetStream in both of its modes, and beside a plain socket client."""
-    parts = []
-    for peer, heading in (("synced", "JetStream, `sync_interval: always`"), ("default", "JetStream's default, without fsync")):
-        measured = [fact for fact in result["facts"] if peer in fact["rates"]]
-        rows = [_compare_medians(fact["title"], fact["rates"]["votesync"], fact["rates"][peer]) for fact in measured]
-        parts.append(table(["messages a second", "votesync", heading, "ratio"], rows))
-    alone, ten = result["facts"][:2]
-    costs = [
-        _compare_medians("processor µs per `append`, one process", alone["cpu_us"]["votesync"], alone["cpu_us"]["plain"]),
-        _compare_medians("messages a second, ten processes", ten["rates"]["votesync"], ten["rates"]["plain"]),
-    ]
-    parts.append(table(["cost of the library", "`import votesync`", "plain socket", "ratio"], costs))
-    runs = describe_runs(len(alone["rates"]["votesync"]))
-    parts.append(f"{result['versions']}; {runs}; {result['seconds']:g} s each. A ratio is that of the two medians.")
-    return "\n\n".join(parts)
+    """The library beside JetStream in both of its modes."""
+    rows = []
+    for fact in result["facts"]:
+        rates = fact["rates"]
+        row = [fact["title"], spread_text(spread(rates["votesync"]))]
+        for mode in ("synced", "default"):
+            row += _compare_medians(mode, rates["votesync"], rates[mode])[2:] if mode in rates else ["–", "–"]
+        rows.append(row)
+    columns = ["messages a second", "votesync", "JetStream, `sync_interval: always`", "ratio", "JetStream's default", "ratio"]
+    runs = describe_runs(len(result["facts"][0]["rates"]["votesync"]))
+    caption = f"{result['versions']}; {runs}; {result['seconds']:g} s each. A ratio is that of the two medians."
+    return f"{table(columns, rows)}\n\n{caption}"
 
 
 def split_append(result: Result) -> str:
@@ -195,6 +178,7 @@ def split_append(result: Result) -> str:
     figures = {
         "from the call until it returns": durations,
         "processor time of the client": alone["cpu_us"]["votesync"],
+        "processor time of a client on a plain socket instead": alone["cpu_us"]["plain"],
         "processor time of the leader": [leader for leader, *_ in alone["nodes_cpu_us"]],
         "processor time of each follower": [mean(followers) for _, *followers in alone["nodes_cpu_us"]],
     }
@@ -233,7 +217,7 @@ RENDERERS: Mapping[str, Callable[[Result], str]] = {
     "jetstream": jetstream,
     "systems": all_systems,
     "append": split_append,
-    "round-cost": lambda result: result["text"],
+    "round-cost": round_totals,
     "nodes": curve,
     "sizes": curve,
     "sessions": curve,

@@ -120,8 +120,9 @@ def test_a_ratio_is_that_of_the_two_figures_beside_it():
 
 
 def test_the_duration_of_an_append_follows_from_the_published_rate():
-    fact = {"rates": {"votesync": [500.0]}, "cpu_us": {"votesync": [100.0]}, "nodes_cpu_us": [[900, 300, 500]]}
-    assert re.findall(r"\| ([\d,]+) \|", tables.split_append({"facts": [fact]})) == ["2,000", "100", "900", "400"]
+    cpu_us = {"votesync": [200.0], "plain": [100.0]}
+    fact = {"rates": {"votesync": [500.0]}, "cpu_us": cpu_us, "nodes_cpu_us": [[900, 300, 500]]}
+    assert re.findall(r"\| ([\d,]+) \|", tables.split_append({"facts": [fact]})) == ["2,000", "200", "100", "900", "400"]
 
 
 def test_a_single_run_is_not_called_a_median():
