@@ -25,8 +25,9 @@ from node_runtime import platform
 from node_runtime.disk.storage import OsStorage, make_dir
 from node_runtime.protocol.config import OUTPUT_NAME
 from node_runtime.protocol.layout import MARKER_DIR
+from node_runtime.protocol.status import RaftRole
 
-REFUSING = "refusing"  # the role in the status of a node that did not get its lock
+REFUSING: RaftRole = "refusing"  # the role in the status of a node that did not get its lock
 
 _PATIENCE_SECONDS = 1.0  # whoever tests a lock holds it for a moment
 _RETRY_SECONDS = 0.02

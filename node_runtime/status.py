@@ -9,6 +9,7 @@ from node_runtime.core.health import diagnose
 from node_runtime.core.members import is_uninvited, members_below_level, silent_members
 from node_runtime.core.state import Candidate, CoreState, Leader
 from node_runtime.protocol.messages import ANY_JOURNAL, NodeId
+from node_runtime.protocol.status import RaftRole
 
 _STARTUP_TICKS = 10_000_000  # how long the nodes of a cluster may take to start and elect their first leader
 _MAX_WAITING_WRITERS = 16  # listed in the status
@@ -45,7 +46,7 @@ def build_status(core: CoreState, connected: Mapping[NodeId, bool]) -> dict[str,
     }
 
 
-def role_name(core: CoreState) -> str:
+def role_name(core: CoreState) -> RaftRole:
     """Return "leader", "candidate", "recovering" or "follower"."""
     if core.recovering:
         return "recovering"

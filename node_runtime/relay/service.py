@@ -29,11 +29,11 @@ from node_runtime.net.admin import MAX_LINE, bind_sockets, remove_socket
 from node_runtime.net.faults.rules import FaultController
 from node_runtime.net.faults.store import FAULTS_FILE, load_faults, save_faults
 from node_runtime.net.listener import Listener
-from node_runtime.protocol.client_lines import hello_request
 from node_runtime.protocol.config import KEPT_LOG_FILE, Address, LinksConfig
 from node_runtime.protocol.fault_kinds import LOCAL_KINDS
 from node_runtime.protocol.layout import LINKS_HOST_FILE
 from node_runtime.protocol.messages import NodeId
+from node_runtime.protocol.status import StatusProbe
 from node_runtime.protocol.text_lines import COMMITTED, SLEEP
 from node_runtime.protocol.votelog import encode
 from node_runtime.relay import printed
@@ -239,31 +239,22 @@ class AdminHandler:
     async def _status(self, node: NodeId) -> dict[str, Any]:
         """Return a node's own status, with `healthy` and `why` added.
 
-        Many nodes do not implement `status`. They count as healthy if they answer `hello`, or send the client on to
-        another node, provided that one has been healthy.
+        A node that sends its clients on to another one counts as healthy, provided that one has been healthy.
         """
         if not self._probes:
             return self._passive_status(node)
-        address = self._nodes[node]
-        starts = self.relay.starts[node]
-        reported: dict[str, Any] = {}
-        if self._without_status.get(node) != starts and node not in self._text_nodes:
-            reply = await query_node(address, b'{"op":"status"}\n')
-            if reply.get("speaks_text"):
-                self._text_nodes.add(node)
-            if reply.get("ok") is True:
-                reported = {name: value for name, value in reply.items() if name != "ok"}
-            if not reported and starts:
-                self._without_status[node] = starts
         if node in self._text_nodes:
             return {"healthy": False, "why": SPEAKS_TEXT}
-        if "healthy" in reported:
-            return {"why": "", **reported}
-        reply = await query_node(address, hello_request("votesync"))
-        if isinstance(reply.get("last_seq"), int) or (reply.get("retry") is True and self._ready):
-            return {**reported, "healthy": True, "why": ""}
-        why = reply.get("error") or f"hello was answered with {json.dumps(reply)[:200]}"
-        return {**reported, "healthy": False, "why": str(why)}
+        starts = self.relay.starts[node]
+        probe = StatusProbe(SPEAKS_TEXT, asks_status=self._without_status.get(node) != starts)
+        while probe.request is not None:
+            probe.take_reply(await query_node(self._nodes[node], probe.request))
+            if probe.lacks_status and starts:
+                self._without_status[node] = starts
+        if probe.speaks_text:
+            self._text_nodes.add(node)
+        status = {name: value for name, value in probe.status.items() if name != "ok"}
+        return status | {"healthy": True, "why": ""} if probe.redirects and self._ready else status
 
     def _passive_status(self, node: NodeId) -> dict[str, Any]:
         """Report a node healthy once it listens for clients, or immediately if that cannot be checked without connecting."""
@@ -274,8 +265,8 @@ class AdminHandler:
         return {"healthy": False, "why": f"it does not listen on PORT ({address.port}) yet"}
 
 
-async def query_node(address: Address, request: bytes) -> dict[str, Any]:
-    """Send a request to a node's client port. Return its reply, or an object with `error` if there is no valid one."""
+async def query_node(address: Address, request: bytes) -> dict[str, Any] | None:
+    """Send a request to a node's client port. Return its reply as `StatusProbe.take_reply` takes it."""
     try:
         async with asyncio.timeout(ANSWER_S):
             reader, writer = await asyncio.open_connection(address.host, address.port)
@@ -283,10 +274,10 @@ async def query_node(address: Address, request: bytes) -> dict[str, Any]:
                 writer.write(request)
                 start = await reader.read(len(SLEEP))
                 if start in (COMMITTED[: len(SLEEP)], SLEEP):
-                    return {"error": SPEAKS_TEXT, "speaks_text": True}
+                    return None
                 line = start if start.endswith(b"\n") else start + await reader.readline()
                 reply = json.loads(line or b"null")
-    except (OSError, TimeoutError, ValueError) as error:
+    except (OSError, TimeoutError, ValueError, RecursionError) as error:
         return {"error": f"no answer to clients yet: {error or type(error).__name__}"}
     if not isinstance(reply, dict):
         return {"error": "its reply to a client is not a JSON object"}

@@ -106,7 +106,7 @@ def test_status_top_and_fault_list_name_each_active_fault_once(run):
         assert sorted(normalize(line.removeprefix("fault: ")) for line in lines) == expected
         notes = "\n".join(status_table("p", statuses).page[1:])
         assert sorted(map(normalize, re.findall(r"Active fault: (.*)\.", notes))) == expected
-        rows = fault_table([(status.node, rule) for status in statuses for rule in status.faults]).rows
+        rows = fault_table([(status.node, rule) for status in statuses for rule in status.status["faults"]]).rows
         assert sorted(normalize(row[0]) for row in rows) == expected
 
 

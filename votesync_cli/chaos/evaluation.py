@@ -108,11 +108,13 @@ def wait_for_recovery(engine: Engine, project: ComposeProject, traffic: ClientTr
     failures += [f"{name} could not be stopped: {errors[name].message}" for name in still_running if name in errors]
 
     def have_converged() -> bool:
-        answers = [node.status for node in statuses() if node.status]
-        if not project.node_kind.answers_status and not any("written" in status for status in answers):
-            return len(answers) == len(project.nodes)  # custom nodes need not report their progress
-        positions = {(status["decided"], status["written"], status["queue"]) for status in answers}
-        return len(answers) == len(project.nodes) and positions == {(answers[0]["decided"], file_size(), 0)}
+        reports = [node.report for node in statuses() if node.has_answered]
+        if len(reports) != len(project.nodes):
+            return False
+        if not project.node_kind.answers_status and all(report.written is None for report in reports):
+            return True  # custom nodes need not report their progress
+        positions = {(report.decided, report.written, report.queue or 0) for report in reports}
+        return positions == {(reports[0].decided, file_size(), 0)}
 
     if not wait_until(have_converged, deadline + limit - time.monotonic()):
         failures.append(
@@ -128,8 +130,14 @@ def _list_running_clients(engine: Engine, project: ComposeProject) -> list[str]:
 
 def describe_progress(nodes: Sequence[NodeStatus]) -> str:
     """Describe the progress of each node."""
-    progress = "round {decided}, byte {written}, queue {queue}"
-    return "; ".join(f"{node.service}: {progress.format_map(node.status) if node.status else 'no answer'}" for node in nodes)
+    return "; ".join(f"{node.service}: {_describe_position(node)}" for node in nodes)
+
+
+def _describe_position(node: NodeStatus) -> str:
+    if not node.has_answered:
+        return "no answer"
+    figures = {"round": node.report.decided, "byte": node.report.written, "queue": node.report.queue}
+    return ", ".join(f"{name} {'unknown' if figure is None else figure}" for name, figure in figures.items())
 
 
 def count_activity(traffic: ClientTraffic, outcomes: Sequence[Outcome], logs: Sequence[Event]) -> Counts:

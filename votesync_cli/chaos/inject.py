@@ -211,7 +211,7 @@ def _check_support(engine: Engine, project: ComposeProject, kind: str) -> None:
         )
     statuses = query_node_statuses(engine, project, RESPONSE_TIMEOUT_S)
     # The versions that have these faults are those that report `voted_for`.
-    outdated = [node.node for node in statuses if node.status and "voted_for" not in node.status]
+    outdated = [node.node for node in statuses if node.has_answered and not node.report.reports_vote]
     if outdated:
         raise CommandFailed(
             f"The older version of votesync on {format_nodes(outdated)} cannot hold or force election timers.",
@@ -420,8 +420,8 @@ def resolve_role(engine: Engine, project: ComposeProject, role: str) -> list[int
         return sorted(node.id for node in project.nodes)
     nodes = query_after_election(engine, project, 1.0)
     matching = nodes_with_role(role, nodes)
-    answers = [node.status for node in nodes if node.status]
-    if not matching and answers and not any("role" in answer for answer in answers):
+    reports = [node.report for node in nodes if node.has_answered]
+    if not matching and reports and all(report.role_name is None for report in reports):
         hint = "Name a node instead, or let the nodes answer `status` (docs/reference/node-contract.md)."
         raise CommandFailed(f"The nodes do not report which of them is the {role}.", hint)
     if not matching:
@@ -434,8 +434,8 @@ def nodes_with_role(role: str, nodes: Sequence[NodeStatus]) -> list[int]:
 
     `minority` is as many followers as may fail, and `majority` is all other nodes.
     """
-    leaders = [node for node in nodes if node.get("role") == "leader"]
-    leader = max(leaders, key=lambda node: int(node.get("term", 0)), default=None)
+    leaders = [node for node in nodes if node.report.role == "leader"]
+    leader = max(leaders, key=lambda node: node.report.term or 0, default=None)
     # The leader first, then the others in their order.
     ranked = sorted((node.node for node in nodes), key=lambda node: leader is None or node != leader.node)
     quorum = len(nodes) // 2 + 1
@@ -448,10 +448,10 @@ def nodes_with_role(role: str, nodes: Sequence[NodeStatus]) -> list[int]:
             return sorted(ranked[quorum:])
     if leader is None:
         return []
-    match role, leader.get("holder"):
+    match role, leader.report.writer:
         case "follower", _:
-            return [node.node for node in nodes if node.status is not None and node is not leader][:1]
-        case "writer" | "holder", {"writer": int(writer)}:
+            return [node.node for node in nodes if node.has_answered and node is not leader][:1]
+        case "writer" | "holder", int(writer):
             return [writer]
         case _:
             return [leader.node]

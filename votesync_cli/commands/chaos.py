@@ -115,7 +115,7 @@ def chaos(
                 raise UsageError(f"--kinds {kinds} works only on votesync's own nodes.", "Choose others, or omit --kinds.")
         steps = draw_chaos_plan(seed, for_, len(project.nodes), len(project.clients), fault_kinds)
         statuses = query_node_statuses(engine, project, RESPONSE_TIMEOUT_S)
-        if not any("role" in (node.status or {}) for node in statuses):
+        if all(node.report.role_name is None for node in statuses):
             steps = without_roles(steps)
         return _run_chaos(engine, project, steps, seed, for_, drain)
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from node_runtime.protocol.fault_tracker import list_faults
-from node_runtime.protocol.faults import FaultRule
 from votesync_cli.advice import add_project_flags
 from votesync_cli.cluster.engines.base import NodeStatus
 from votesync_cli.cluster.project.kept_files import describe_kept_files
@@ -34,7 +33,7 @@ def status(global_options: GlobalOptions, timeout: TimeoutOption = STATUS_TIMEOU
     project, nodes, diagnosis = query_cluster(global_options, timeout)
     warnings = [describe_kept_files(project), project.insecure_warning]
     problem = ""
-    if diagnosis.state is ProjectState.ELECTIONS_HELD and any(node.status for node in nodes):
+    if diagnosis.state is ProjectState.ELECTIONS_HELD and any(node.has_answered for node in nodes):
         problem = f"{diagnosis.explanation} {advise_on_cluster(nodes) or diagnosis.next_step}"
     elif diagnosis.prevents(Intent.WAIT):
         problem = str(diagnosis)
@@ -46,16 +45,16 @@ def status(global_options: GlobalOptions, timeout: TimeoutOption = STATUS_TIMEOU
 def status_table(project: str, nodes: Sequence[NodeStatus], warning: str = "", problem: str = "") -> CommandResult:
     """Return a row for each node, a line for each unhealthy node and each fault, and the `problem` and `warning`."""
     table = _tabulate_nodes(nodes)
-    notes = [_UNITS] if any(node.get("decided") is not None for node in nodes) else []
+    notes = [_UNITS] if any(node.report.decided is not None for node in nodes) else []
     for node in nodes:
         problems = list(_node_problems(node))
         if problems:
             notes.append(add_project_flags(f"{node.name}: {'; '.join(problems)}."))
-    rules = ((node.node, FaultRule.parse(row)) for node in nodes for row in node.faults)
+    rules = ((node.node, rule) for node in nodes for rule in node.faults)
     notes += [f"Active fault: {fault}." for fault, _ in list_faults(rules)]
-    healthy = sum(1 for node in nodes if node.get("healthy"))
+    healthy = sum(1 for node in nodes if node.is_healthy)
     has_majority = 2 * healthy > len(nodes)
-    if any(node.status is not None and "role" not in node.status for node in nodes):
+    if any(node.has_answered and node.report.role_name is None for node in nodes):
         notes.append(
             "These nodes report no details. To see their roles and progress, "
             "implement `status` (docs/reference/node-contract.md)."
@@ -71,32 +70,38 @@ def status_table(project: str, nodes: Sequence[NodeStatus], warning: str = "", p
 def _tabulate_nodes(nodes: Sequence[NodeStatus]) -> Table:
     """Return the table. That of custom nodes has only the columns that one of them reports."""
     reports_all = all(node.kind.answers_status for node in nodes)
-    figures = [{**(node.status or {}), "lag": count_lag(node, nodes)} for node in nodes]
-    numbers = [name for name in _NUMBERS if reports_all or any(row.get(name) is not None for row in figures)]
-    has_roles = reports_all or any("role" in row for row in figures)
+    figures = [_collect_figures(node, nodes) for node in nodes]
+    numbers = [name for name in _NUMBERS if reports_all or any(row[name] is not None for row in figures)]
+    has_roles = reports_all or any(node.report.role_name is not None for node in nodes)
     rows = []
     for node, row in zip(nodes, figures, strict=True):
-        cells = ("-" if row.get(name) is None else str(row[name]) for name in numbers)
+        cells = ("-" if row[name] is None else str(row[name]) for name in numbers)
         rows.append((str(node.node), _describe_node(node), *cells))
     return Table(("node", "role" if has_roles else "state", *numbers), tuple(rows), right=frozenset({"node", *numbers}))
 
 
+def _collect_figures(node: NodeStatus, nodes: Sequence[NodeStatus]) -> dict[str, int | None]:
+    report = node.report
+    figures = report.term, report.leader, report.decided, report.written, count_lag(node, nodes), report.queue
+    return dict(zip(_NUMBERS, figures, strict=True))
+
+
 def _describe_node(node: NodeStatus) -> str:
-    if node.status is None:
+    if not node.has_answered:
         return "unreachable" if node.state == "running" else node.state
-    if not node.kind.answers_status and "role" not in node.status:
+    if not node.kind.answers_status and node.report.role_name is None:
         return "ready" if node.is_healthy else "not ready"
-    return describe_role(node.status)
+    return describe_role(node.report.role_name, is_pre_candidate=node.report.is_pre_candidate)
 
 
 def _node_problems(node: NodeStatus) -> Iterator[str]:
     """Yield why a node is not healthy, and its damage."""
-    if node.status is None:
+    if not node.has_answered:
         yield node.problem.rstrip(".")
         return
-    if not node.status.get("healthy"):
+    if not node.is_healthy:
         yield explain_health(node) or "not healthy"
-    for damage in node.status.get("damage", ()):
-        yield f"damaged, not repaired yet: {describe_damaged_part(damage['part'], damage['start'], damage['end'])}"
-    if node.status.get("role") == "leader" and (waited_for := node.status.get("level_waits_for")):
+    for damage in node.report.damage:
+        yield f"damaged, not repaired yet: {describe_damaged_part(*damage)}"
+    if node.report.role == "leader" and (waited_for := node.report.level_waits_for):
         yield f"journals are not compacted until {format_nodes(waited_for)} can follow"

@@ -79,7 +79,7 @@ def who(global_options: GlobalOptions, timeout: TimeoutOption = 2.0) -> CommandR
     with open_project(global_options) as (engine, project):
         if not project.node_kind.answers_status:
             nodes = query_node_statuses(engine, project, timeout)
-            if not any("holder" in (node.status or ()) for node in nodes):  # only nodes that are built on votesync's have turns
+            if not any(node.report.reports_turns for node in nodes):  # only nodes that are built on votesync's have turns
                 outputs = {node.node: last_lines(engine, project, node.service, _SEARCHED_LINES) for node in nodes}
                 return _add_stall(build_custom_who_result(project.name, nodes, outputs, time.time()), engine, project)
         result = build_who_result(take_cluster_snapshot(engine, project, history_seconds=3.0, timeout=timeout))

@@ -147,4 +147,4 @@ def build_service_row(project: str, engine: str, service: ServiceState) -> Servi
 def build_status_row(project: str, node: NodeStatus) -> StatusRow:
     """Return the row of a node, with all that the node has reported. `project` is the name of its project."""
     head = {"project": project, "service": node.service, "node": node.node, "state": node.state}
-    return cast(StatusRow, {**head, "reachable": node.status is not None, **(node.status or {"problem": node.problem})})
+    return cast(StatusRow, {**head, "reachable": node.has_answered, **(node.status or {"problem": node.problem})})

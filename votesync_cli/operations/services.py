@@ -10,7 +10,7 @@ from votesync_cli.chaos.fault_parser import ROLES
 from votesync_cli.chaos.inject import resolve_role
 from votesync_cli.cluster.deploy.exits import explain_exit, find_failed_starts
 from votesync_cli.cluster.deploy.membership import transfer_leadership
-from votesync_cli.cluster.engines.base import Engine, ServiceState
+from votesync_cli.cluster.engines.base import Engine, ServiceState, State
 from votesync_cli.cluster.engines.context import observe_service, open_project
 from votesync_cli.cluster.engines.node_status import no_response_reason
 from votesync_cli.cluster.engines.polling import query_in_parallel
@@ -137,7 +137,7 @@ def _report_outcomes(
         raise errors[0]
 
 
-def _wrong_state_error(command: str, service: Service, state: str) -> CommandFailed:
+def _wrong_state_error(command: str, service: Service, state: State) -> CommandFailed:
     remedy = "unpause" if state in _PAUSED else "start"
     hint = f"Run {format_command(f'{remedy} {service.name}')} first."
     return CommandFailed(f"Cannot {command} {service.display_name}: it is {no_response_reason(state)}.", hint)

@@ -17,7 +17,7 @@ from votesync_cli.advice import format_command
 from votesync_cli.chaos.inject import read_stored_faults
 from votesync_cli.cluster.deploy.recreation import Cause, find_recreations
 from votesync_cli.cluster.engines import selection
-from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, NodeStatus, ServiceState
+from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, NodeStatus, ServiceState, State
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.project import journals, ownership, recovery
 from votesync_cli.cluster.project.compose.file import authorship, read_text
@@ -146,7 +146,7 @@ def _survey_other_users(
     # If the other engine does not answer, probably nothing runs, and the journals are locked anyway.
     is_elsewhere = recorded != engine.name and selection.exists_on_engine(recorded, project)
     active = [each for each in observed if each.state in ACTIVE_STATES]
-    refusing = tuple(node.node for node in statuses if node.get("role") == REFUSING)
+    refusing = tuple(node.node for node in statuses if node.report.role == REFUSING)
     writers = {each.id for each in active if each.role == "node"}.difference(refusing)
     file_in_use = journals.find_other_writer(project, writers) if project.node_kind.keeps_journals else None
     return replace(
@@ -183,21 +183,21 @@ def _survey_faults(
 ) -> Survey:
     """Add the faults of the nodes, also those that stopped nodes have stored."""
     stored = read_stored_faults(project, observed)
-    faults = {node.node: node.faults for node in statuses} | stored
-    held = {node for node, rules in faults.items() for rule in rules if rule["kind"] == "hold" and not rule.get("left_ms")}
-    has_election = any(node.get("role") in {"leader", "candidate"} for node in statuses)
+    holds = {node.node: any(rule.kind == "hold" and not rule.left_ms for rule in node.faults) for node in statuses}
+    for node, rules in stored.items():
+        holds[node] = any(rule["kind"] == "hold" and not rule.get("left_ms") for rule in rules)
+    has_election = any(node.report.role in {"leader", "candidate"} for node in statuses)
     return replace(
         survey,
         stored_faults=tuple(sorted({rule["kind"] for rules in stored.values() for rule in rules})),
-        are_elections_held=len(held) == len(project.nodes) and not has_election,
+        are_elections_held=sum(holds.values()) == len(project.nodes) and not has_election,
     )
 
 
 def _reaches_majority(node: NodeStatus) -> bool:
     """Return whether a node is connected to a majority. It still reports itself healthy for a moment after losing one."""
-    peers = node.get("peers", {}).values()
-    reachable = 1 + sum(1 for peer in peers if peer.get("connected"))  # including the node itself
-    return 2 * reachable > 1 + len(peers)
+    reachable = 1 + node.report.connections  # including the node itself
+    return 2 * reachable > 1 + len(node.report.peers)
 
 
 def _survey_journals(
@@ -274,6 +274,6 @@ def can_read_journals(engine: Engine, project: ComposeProject) -> bool:
     return all(path is not None and (os.access(path, os.R_OK | os.W_OK) or not os.path.exists(path)) for path in paths)
 
 
-def _find_nodes(observed: Sequence[ServiceState], states: Collection[str]) -> set[int]:
+def _find_nodes(observed: Sequence[ServiceState], states: Collection[State]) -> set[int]:
     """Return the nodes that are in one of these states, on the project's own files."""
     return {each.id for each in observed if each.role == "node" and each.state in states and not each.is_misplaced}

@@ -8,9 +8,8 @@ from __future__ import annotations
 from collections.abc import Container, Iterator, Sequence
 
 from node_runtime.errors import HOLD_ADVICE, HOLD_REASON, QUORUM_ADVICE, RECOVER_HINT
-from node_runtime.protocol.faults import FaultRule
 from votesync_cli.advice import add_project_flags, format_command
-from votesync_cli.cluster.engines.base import EXITED_STATES, NodeStatus
+from votesync_cli.cluster.engines.base import EXITED_STATES, NodeStatus, State
 from votesync_cli.evidence.lag import find_leader
 
 _BLOCKING_KINDS = frozenset({"cut", "drop", "delay", "rate"})  # these faults can keep nodes from electing a leader
@@ -18,7 +17,7 @@ _BLOCKING_KINDS = frozenset({"cut", "drop", "delay", "rate"})  # these faults ca
 
 def explain_health(node: NodeStatus) -> str:
     """Return why a node that answers is not healthy, without the advice that it gives from its own view."""
-    return str(node.get("why") or "").removesuffix(f"; {QUORUM_ADVICE}").replace(HOLD_ADVICE, HOLD_REASON)
+    return node.report.why.removesuffix(f"; {QUORUM_ADVICE}").replace(HOLD_ADVICE, HOLD_REASON)
 
 
 def advise_on_cluster(nodes: Sequence[NodeStatus]) -> str:
@@ -26,7 +25,7 @@ def advise_on_cluster(nodes: Sequence[NodeStatus]) -> str:
     leader, _ = find_leader(nodes)
     if not nodes or leader is not None or _is_majority([node for node in nodes if node.is_healthy], nodes):
         return ""
-    rules = [FaultRule.parse(row) for node in nodes for row in node.faults]
+    rules = [rule for node in nodes for rule in node.faults]
     cuts = {frozenset(link) for rule in rules if rule.kind == "cut" for link in rule.links}
     can_elect = _is_majority([node for node in nodes if _reaches_majority(node, nodes, cuts)], nodes)
     steps = [] if can_elect else list(_advise_on_idle_nodes({node.state for node in nodes}))
@@ -36,7 +35,7 @@ def advise_on_cluster(nodes: Sequence[NodeStatus]) -> str:
     return add_project_flags(RECOVER_HINT)
 
 
-def _advise_on_idle_nodes(states: set[str]) -> Iterator[str]:
+def _advise_on_idle_nodes(states: set[State]) -> Iterator[str]:
     if states & {*EXITED_STATES, "absent"}:
         yield f"Start the nodes with {format_command('up')}."
     if "paused" in states:
@@ -52,15 +51,14 @@ def _advise_on_faults(kinds: set[str]) -> Iterator[str]:
 
 
 def _may_need_recovery(nodes: Sequence[NodeStatus]) -> bool:
-    return all(node.kind.keeps_journals and node.get("leader") is None for node in nodes)
+    return all(node.kind.keeps_journals and node.report.leader is None for node in nodes)
 
 
 def _reaches_majority(node: NodeStatus, nodes: Sequence[NodeStatus], cuts: Container[frozenset[int]]) -> bool:
     """Return whether a node can vote, and has uncut connections to enough nodes that answer to form a majority with them."""
-    if node.status is None or node.get("role") == "recovering":
+    if not node.has_answered or node.report.role == "recovering":
         return False
-    links = node.get("peers") or {}
-    peers = [peer for peer in nodes if peer.status is not None and links.get(str(peer.node), {}).get("connected")]
+    peers = [peer for peer in nodes if peer.has_answered and node.report.link_to(peer.node).is_connected]
     return _is_majority([node, *(peer for peer in peers if frozenset((node.node, peer.node)) not in cuts)], nodes)
 
 

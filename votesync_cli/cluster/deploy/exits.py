@@ -66,7 +66,7 @@ def find_failed_starts(engine: Engine, project: ComposeProject, names: Collectio
         if not silent and time.monotonic() >= watch_until:
             break
         answers, _errors = query_in_parallel(silent, lambda name: ask_if_started(engine, project, name, 2.0))
-        silent -= {name for name, answer in answers.items() if answers_status or answer.get("healthy")}
+        silent -= {name for name, answer in answers.items() if answers_status or answer.is_healthy}
     return failed
 
 

@@ -5,14 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from node_runtime.protocol.fault_tracker import list_faults
-from node_runtime.protocol.faults import FaultRule
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.base import NodeStatus
 
 
 def name_active_faults(nodes: Sequence[NodeStatus]) -> str:
     """Return the injected faults that the nodes report, such as `the fault "cut 0 -> 1"`. Empty if there are none."""
-    faults = list_faults((node.node, FaultRule.parse(row)) for node in nodes for row in node.faults)
+    faults = list_faults((node.node, rule) for node in nodes for rule in node.faults)
     titles = ", ".join(f'"{fault.title}"' for fault, _ in faults)
     if not titles:
         return ""

@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 from node_runtime.errors import RECOVER_HINT
 from votesync_cli.advice import add_project_flags, format_command
 from votesync_cli.cluster.engines.base import Engine, NodeStatus
+from votesync_cli.cluster.engines.node_report import decode_report
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL, poll_for, wait_until
 from votesync_cli.cluster.project.certificates import authority_of
@@ -73,13 +74,13 @@ def replacement_risk(nodes: Sequence[NodeStatus], replaced: int) -> str:
 
     A replacement removes the node first. That is safe if the node is already down, or if all others are healthy.
     """
-    if not any(node.node == replaced and node.get("healthy") for node in nodes):
+    if not any(node.node == replaced and node.is_healthy for node in nodes):
         return ""
     others = [node for node in nodes if node.node != replaced]
     for other in others:
-        if not other.get("healthy"):
-            return f"node {other.node} is not ({other.get('why') or other.problem.rstrip('.')})"
-        if other.get("damage"):
+        if not other.is_healthy:
+            return f"node {other.node} is not ({other.report.why or other.problem.rstrip('.')})"
+        if other.report.damage:
             return f"node {other.node} has damage that is not repaired yet"
     return ""
 
@@ -169,8 +170,8 @@ def _fetch_members(engine: Engine, project: ComposeProject) -> Mapping[str, Any]
     """Return the leader's decided list of members, or None if no node knows a leader that answers."""
     for node in project.nodes:
         try:
-            leader = engine.admin_request(project, node.name, {"op": "status"}).get("leader")
-            if isinstance(leader, int):
+            leader = decode_report(engine.admin_request(project, node.name, {"op": "status"})).leader
+            if leader is not None:
                 members = engine.admin_request(project, node_service_name(leader), {"op": "members"})
                 if members.get("decided") and members.get("leader") == leader:
                     return members
@@ -199,7 +200,7 @@ def transfer_leadership(engine: Engine, project: ComposeProject, name: str) -> N
         return
 
     def is_leader() -> bool:
-        return engine.admin_request(project, name, {"op": "status"}, 1.0).get("role") == "leader"
+        return decode_report(engine.admin_request(project, name, {"op": "status"}, 1.0)).role == "leader"
 
     with contextlib.suppress(VotesyncError):  # a node that does not answer cannot transfer leadership
         for other in project.nodes:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, Literal, get_args
+from typing import Literal, get_args
 
 from votesync_cli.cluster.engines.base import NodeStatus
 
@@ -21,7 +21,7 @@ class UnmetCondition:
     @property
     def reason_suffix(self) -> str:
         """The reason that the first of these nodes gives, in parentheses after a space. Empty if it gives none."""
-        reason = self.nodes[0].problem or self.nodes[0].get("why") or ""
+        reason = self.nodes[0].problem or self.nodes[0].report.why
         return reason and f" ({reason.rstrip('.')})"
 
     def __str__(self) -> str:
@@ -54,30 +54,24 @@ class ClusterProgress:
         """Take in the latest status of the nodes, and return whether it shows progress."""
         count_before = len(self._seen)
         if not self._target_round:
-            self._target_round = max((node.get("decided") or 0 for node in nodes), default=0)
+            self._target_round = max((node.report.decided or 0 for node in nodes), default=0)
         for node in nodes:
-            peers = _list_peers(node.status or {})
             facts = {
-                "condition": _first_unmet_condition(node.status, len(nodes), leaders_differ=False),
-                "members": len(peers),
-                "connections": sum(1 for peer in peers if peer.get("connected")),
-                "decided": min(node.get("decided") or 0, self._target_round),
+                "condition": _first_unmet_condition(node, len(nodes), leaders_differ=False),
+                "members": len(node.report.peers),
+                "connections": node.report.connections,
+                "decided": min(node.report.decided or 0, self._target_round),
             }
             self._seen.update((node.node, *fact) for fact in facts.items())
         return len(self._seen) > count_before
 
 
-def _list_peers(status: Mapping[str, Any]) -> list[Mapping[str, Any]]:
-    peers = status.get("peers")
-    return list(peers.values()) if isinstance(peers, Mapping) else []
-
-
 def unmet_conditions(nodes: Sequence[NodeStatus]) -> tuple[UnmetCondition, ...]:
     """Return the conditions that keep the cluster from being ready, the most basic first. Empty if it is ready."""
-    leaders = {node.get("leader") for node in nodes} - {None}
+    leaders = {node.report.leader for node in nodes} - {None}
     waiting: dict[ReadyCondition, list[NodeStatus]] = {condition: [] for condition in get_args(ReadyCondition)}
     for node in nodes:
-        condition = _first_unmet_condition(node.status, len(nodes), leaders_differ=len(leaders) > 1)
+        condition = _first_unmet_condition(node, len(nodes), leaders_differ=len(leaders) > 1)
         if condition is not None:
             waiting[condition].append(node)
     return tuple(UnmetCondition(condition, tuple(unready)) for condition, unready in waiting.items() if unready)
@@ -85,9 +79,9 @@ def unmet_conditions(nodes: Sequence[NodeStatus]) -> tuple[UnmetCondition, ...]:
 
 def unrepairable_nodes(nodes: Sequence[NodeStatus]) -> list[str]:
     """Return the nodes with damaged journals if too few others are left to elect a leader that could repair them."""
-    if any(node.get("leader") is not None for node in nodes):
+    if any(node.report.leader is not None for node in nodes):
         return []
-    damaged = [node.service for node in nodes if node.get("role") == "recovering"]
+    damaged = [node.service for node in nodes if node.report.role == "recovering"]
     intact = len(nodes) - len(damaged)
     has_majority = 2 * intact > len(nodes)
     return [] if has_majority else damaged
@@ -95,20 +89,20 @@ def unrepairable_nodes(nodes: Sequence[NodeStatus]) -> list[str]:
 
 def agreed_leader(nodes: Sequence[NodeStatus]) -> int | None:
     """Return the leader if all nodes that answer name the same one, else None."""
-    named = {node.get("leader") for node in nodes if node.status is not None}
+    named = {node.report.leader for node in nodes if node.has_answered}
     return next(iter(named)) if len(named) == 1 else None
 
 
-def _first_unmet_condition(status: Mapping[str, Any] | None, count: int, *, leaders_differ: bool) -> ReadyCondition | None:
-    if status is None:
+def _first_unmet_condition(node: NodeStatus, count: int, *, leaders_differ: bool) -> ReadyCondition | None:
+    if not node.has_answered:
         return "answer"
-    if "leader" not in status:  # a custom node reports only whether it is healthy
-        return None if status.get("healthy") else "health"
-    if status["leader"] is None:
+    if not node.report.reports_leader:  # a custom node reports only whether it is healthy
+        return None if node.is_healthy else "health"
+    if node.report.leader is None:
         return "leader"
     if leaders_differ:
         return "agreement"
-    connected = 1 + sum(1 for peer in _list_peers(status) if peer.get("connected"))  # including the node itself
+    connected = 1 + node.report.connections  # including the node itself
     if 2 * connected <= count:
         return "majority"
-    return None if status.get("healthy") else "health"
+    return None if node.is_healthy else "health"

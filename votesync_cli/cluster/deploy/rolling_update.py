@@ -59,7 +59,7 @@ def roll_update(run: Rollout, steps: Sequence[Operation], *, wait: bool) -> None
     absent = set[str]()
     try:
         while remaining and (members := _wait_for_members(run, working, absent, wait=wait)):
-            leaders = {member.service for member in members if member.get("role") == "leader"}
+            leaders = {member.service for member in members if member.report.role == "leader"}
             remaining.sort(key=lambda step: step.service in leaders)  # the leader last
             run.deadline = time.monotonic() + timeout
             run.execute([remaining.pop(0)])
@@ -94,7 +94,7 @@ def _wait_for_members(run: Rollout, working: Set[str], absent: set[str], *, wait
             return members
         if wait:
             run.check_alive("node")
-            is_stuck = any(member.status and not member.is_healthy and member.service in updated for member in lagging)
+            is_stuck = any(member.has_answered and not member.is_healthy and member.service in updated for member in lagging)
             if progress.update(members) or run.is_upgrade or not is_stuck:
                 give_up_at = time.monotonic() + REJOIN_SECONDS
                 continue
@@ -118,12 +118,12 @@ def _find_lagging(members: Sequence[NodeStatus], target_round: int) -> tuple[lis
     """Return the members that are unhealthy, or else those behind the target round, and that round."""
     if unhealthy := [member for member in members if not member.is_healthy]:
         return unhealthy, target_round
-    target_round = target_round or max(member.get("decided", 0) for member in members)  # only once: clients keep writing
-    return [member for member in members if member.get("decided", 0) < target_round], target_round
+    target_round = target_round or max(member.report.decided or 0 for member in members)  # only once: clients keep writing
+    return [member for member in members if (member.report.decided or 0) < target_round], target_round
 
 
 def _describe_absence(member: NodeStatus) -> str:
-    reason = member.problem or member.get("why") or "it is still catching up"
+    reason = member.problem or member.report.why or "it is still catching up"
     return f"{member.service} has not rejoined the cluster: {add_project_flags(reason.rstrip('.'))}."
 
 
@@ -139,6 +139,6 @@ def _current_members(nodes: Sequence[NodeStatus]) -> Sequence[NodeStatus]:
     peers = set[str]()
     for node in nodes:
         if node.is_healthy:
-            peers.update(node.get("peers", ()))
+            peers.update(node.report.peers)
     members = [node for node in nodes if node.is_healthy or str(node.node) in peers]
     return members or nodes

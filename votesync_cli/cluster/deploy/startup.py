@@ -175,7 +175,7 @@ class Startup(ABC):
     def _give_up_on_default_ports(self, unmet: Sequence[UnmetCondition], began: float) -> bool:
         """Return whether only nodes without PORT are left, and have had their time. They need not listen for clients at all."""
         nodes = [node for condition in unmet for node in condition.nodes]
-        if not all(node.get("assumes_port") for node in nodes):
+        if not all(node.assumes_port for node in nodes):
             return False
         names = [node.service for node in nodes]
         starts = [each.started_at for each in self.engine.observe(self.project) if each.service in names and each.started_at]
@@ -222,7 +222,7 @@ class Startup(ABC):
             )
         if unmet.condition == "health":
             hint += f" If a directory was deleted or replaced under running nodes, run {format_command('restart all')}."
-        if all(node.get("leader") is None for node in nodes):
+        if all(node.report.leader is None for node in nodes):
             hint += f" {add_project_flags(RECOVER_HINT)}"
         return hint
 
@@ -261,7 +261,7 @@ def _try_undo(action: Callable[[], object]) -> None:
 def _report_readiness(nodes: Sequence[NodeStatus], unmet: Sequence[UnmetCondition]) -> None:
     unready = {node.service for condition in unmet for node in condition.nodes}
     for node in nodes:
-        role = str(node.get("role", ""))
+        role = node.report.role_name or ""
         if node.service in unready:
             report_step(Step("node", node.service, "started", "busy", role, node.node))
         else:

@@ -7,19 +7,23 @@ the resources of a project by labels or by its own records, never by name.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Literal, Protocol
 
 from node_runtime.protocol.config import HISTORY_DIR
+from node_runtime.protocol.faults import FaultRule
 from votesync_cli.advice import format_command, format_retry
 from votesync_cli.cluster.engines.capabilities import Capabilities
-from votesync_cli.cluster.project.services import BUILT_IN, ComposeProject, Mount, NodeKind, Service
+from votesync_cli.cluster.engines.node_report import NodeReport, decode_report
+from votesync_cli.cluster.project.services import BUILT_IN, ComposeProject, Mount, NodeKind, Role, Service
 from votesync_cli.errors import CommandFailed, TimedOut
 from votesync_cli.progress import print_progress
 
-ACTIVE_STATES = frozenset({"running", "restarting", "paused"})  # states of a service that may hold its files
-EXITED_STATES = frozenset({"exited", "dead"})  # states of a service that no longer runs
+# Docker's states, and `absent` for a service of the compose file that the engine does not have.
+State = Literal["created", "running", "paused", "restarting", "exited", "dead", "absent"]
+ACTIVE_STATES = frozenset[State]({"running", "restarting", "paused"})  # states of a service that may hold its files
+EXITED_STATES = frozenset[State]({"exited", "dead"})  # states of a service that no longer runs
 
 
 Connection = Literal["connected", "disconnected", "removed", "unknown"]
@@ -56,11 +60,10 @@ class ContainerFacts:
 class ServiceState:
     """The current state of a service, as the engine reports it.
 
-    `state` is one of Docker's: created, running, paused, restarting, exited, dead. `health` is starting, healthy, unhealthy, or
-    "" without a healthcheck. `config_hash` identifies the configuration that the service was started with; it is "" if that is
-    unknown. `oom_killed` is True if it ran out of memory. `is_recorded` is False if the service runs but the engine has
-    lost its record of it. With several hosts, `host` is the one that it runs on, and `problem` says what is wrong there.
-    If recreating it would not help, `remedy` says what does.
+    `health` is starting, healthy, unhealthy, or "" without a healthcheck. `config_hash` identifies the configuration that the
+    service was started with; it is "" if that is unknown. `oom_killed` is True if it ran out of memory. `is_recorded` is False
+    if the service runs but the engine has lost its record of it. With several hosts, `host` is the one that it runs on, and
+    `problem` says what is wrong there. If recreating it would not help, `remedy` says what does.
 
     `is_misplaced` is True if it uses other directories than the project's, because those were moved, restored or deleted.
     `has_other_files` is True if these are known to be other files, not the project's under an old path.
@@ -71,9 +74,9 @@ class ServiceState:
     """
 
     service: str
-    role: str
+    role: Role
     id: int
-    state: str
+    state: State
     health: str = ""
     config_hash: str = ""
     pid: int | None = None
@@ -102,14 +105,28 @@ class ServiceState:
 
 @dataclass(frozen=True, slots=True)
 class NodeStatus:
-    """The status that a node reports, or why it reports none."""
+    """The status that a node reports, or why it reports none.
+
+    `status` is the node's own answer, which `--json` passes on. Everything else reads `report`, which is empty without an
+    answer. `assumes_port` is as in `StatusAnswer`.
+    """
 
     service: str
     node: int
-    state: str
+    state: State
     status: Mapping[str, Any] | None
     problem: str = ""
     kind: NodeKind = BUILT_IN
+    assumes_port: bool = False
+    report: NodeReport = field(init=False, repr=False, compare=False)
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "report", decode_report(self.status or {}))
+
+    @property
+    def has_answered(self) -> bool:
+        """Whether the node has reported a status."""
+        return self.status is not None
 
     @property
     def name(self) -> str:
@@ -119,19 +136,12 @@ class NodeStatus:
     @property
     def is_healthy(self) -> bool:
         """Whether the node reports that it can get messages decided."""
-        return self.get("healthy") is True
-
-    def get(self, field: str, default: Any = None) -> Any:
-        """Return a field of the status, or `default`."""
-        return (self.status or {}).get(field, default)
+        return self.report.is_healthy
 
     @property
-    def faults(self) -> list[Mapping[str, Any]]:
+    def faults(self) -> tuple[FaultRule, ...]:
         """The node's active faults."""
-        faults = self.get("faults")
-        if not isinstance(faults, list):
-            return []
-        return [fault for fault in faults if isinstance(fault, Mapping)]
+        return self.report.faults
 
 
 @dataclass(frozen=True, slots=True)

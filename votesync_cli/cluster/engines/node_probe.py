@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import contextlib
-import json
 import socket
 from collections.abc import Callable
-from typing import Any
+from typing import Any, NamedTuple
 
-from node_runtime.protocol.client_lines import hello_request
+from node_runtime.protocol.status import StatusProbe
 from node_runtime.protocol.text_lines import COMMITTED, SLEEP
 from votesync_cli.jsonlines import parse_json_object
 
@@ -19,28 +18,31 @@ _MAX_REPLY_BYTES = 1 << 20
 Connect = Callable[[], socket.socket]
 
 
-def probe_status(connect: Connect, timeout: float) -> dict[str, Any]:
-    """Return the node's own status, with `healthy` and `why` added. A node without a status is healthy if it answers `hello`.
+class StatusAnswer(NamedTuple):
+    """An answer to `status`, and what votesync has found out besides.
+
+    `redirects` is True if the node sends its clients on to another one. `assumes_port` is True if the node has no PORT, and
+    is unhealthy only because it does not listen on the default one.
+    """
+
+    status: dict[str, Any]
+    redirects: bool = False
+    assumes_port: bool = False
+
+
+def probe_status(connect: Connect, timeout: float) -> StatusAnswer:
+    """Return the node's own status, with `healthy` and `why` added.
 
     Raises: whatever `connect` raises.
     """
-    reply = _ask(connect, b'{"op":"status"}\n', timeout)
-    if reply.get("speaks_text"):
-        return {"ok": True, "healthy": False, "why": SPEAKS_TEXT}
-    reported = reply if reply.get("ok") is True else {"ok": True}
-    if "healthy" in reported:
-        return {"why": "", **reported}
-    reply = _ask(connect, hello_request("votesync"), timeout)
-    if isinstance(reply.get("last_seq"), int):
-        return {**reported, "healthy": True, "why": ""}
-    if reply.get("retry") is True:
-        return {**reported, "healthy": False, "why": REDIRECTS, "redirects": True}
-    why = reply.get("error") or f"hello was answered with {json.dumps(reply)[:200]}"
-    return {**reported, "healthy": False, "why": str(why)}
+    probe = StatusProbe(SPEAKS_TEXT)
+    while probe.request is not None:
+        probe.take_reply(_ask(connect, probe.request, timeout))
+    return StatusAnswer(probe.status | {"why": REDIRECTS} if probe.redirects else probe.status, probe.redirects)
 
 
-def _ask(connect: Connect, request: bytes, timeout: float) -> dict[str, Any]:
-    """Send a request on a new connection. Return the reply, or an object with `error` if there is no valid one."""
+def _ask(connect: Connect, request: bytes, timeout: float) -> dict[str, Any] | None:
+    """Send a request on a new connection. Return the reply as `StatusProbe.take_reply` takes it."""
     received = b""
     with contextlib.closing(connect()) as connection:
         try:
@@ -49,7 +51,7 @@ def _ask(connect: Connect, request: bytes, timeout: float) -> dict[str, Any]:
             while b"\n" not in received and len(received) < _MAX_REPLY_BYTES and (data := connection.recv(65536)):
                 received += data
                 if received.startswith((COMMITTED, SLEEP)):
-                    return {"error": SPEAKS_TEXT, "speaks_text": True}
+                    return None
         except TimeoutError:
             return {"error": f"it does not answer a client within {timeout:g} s"}
         except OSError as error:

@@ -6,11 +6,12 @@ import time
 from dataclasses import replace
 
 from votesync_cli.advice import format_command
-from votesync_cli.cluster.engines.base import Engine, NodeStatus, ServiceState
-from votesync_cli.cluster.engines.node_probe import probe_status
+from votesync_cli.cluster.engines.base import Engine, NodeStatus, ServiceState, State
+from votesync_cli.cluster.engines.node_probe import StatusAnswer, probe_status
+from votesync_cli.cluster.engines.node_report import NodeReport, decode_report
 from votesync_cli.cluster.engines.polling import poll_for, query_in_parallel
-from votesync_cli.cluster.project.services import ComposeProject, Service
-from votesync_cli.errors import CommandFailed
+from votesync_cli.cluster.project.services import ComposeProject, NodeKind
+from votesync_cli.errors import CommandFailed, VotesyncError
 
 _ELECTION_SECONDS = 3.0
 _UNSEEN_START_SECONDS = 1.0  # for a node to fail, if it cannot be seen whether it listens
@@ -25,26 +26,29 @@ def ask_node(
     """
     if links := project.links:
         return engine.admin_request(project, links.name, request | {"node": project.service(name).id}, timeout)
-    if not project.node_kind.answers_status:
-        return _ask_unlinked_node(engine, project, project.service(name), request, timeout)
-    return engine.admin_request(project, name, request, timeout)
-
-
-def _ask_unlinked_node(
-    engine: Engine, project: ComposeProject, node: Service, request: dict[str, object], timeout: float
-) -> dict[str, object]:
-    """Answer a request about a custom node that has no links, and therefore no faults."""
-    match request.get("op"):
-        case "status" if project.node_protocol == "text":  # it would write a request into the file
-            return {"ok": True, "healthy": True, "why": ""}
-        case "status":
-            return probe_status(lambda: engine.connect_to_node(project, node), timeout)
-        case "faults" | "heal":
-            return {"ok": True, "faults": [], "healed": []}
+    if project.node_kind.answers_status:
+        return engine.admin_request(project, name, request, timeout)
+    if request.get("op") in {"faults", "heal"}:  # without links, there are no faults
+        return {"ok": True, "faults": [], "healed": []}
     raise no_links_error(project)
 
 
-def ask_if_started(engine: Engine, project: ComposeProject, name: str, timeout: float) -> dict[str, object]:
+def _ask_for_status(engine: Engine, project: ComposeProject, name: str, timeout: float) -> StatusAnswer:
+    """Ask a node through an admin socket, or as a client if there is none."""
+    if project.node_kind.has_admin_socket:
+        return StatusAnswer(ask_node(engine, project, name, {"op": "status"}, timeout))
+    if project.node_protocol == "text":  # it would write a request into the file
+        return StatusAnswer({"ok": True, "healthy": True, "why": ""})
+    node = project.service(name)
+    return probe_status(lambda: engine.connect_to_node(project, node), timeout)
+
+
+def ask_if_started(engine: Engine, project: ComposeProject, name: str, timeout: float) -> NodeReport:
+    """Return what a node that was just started reports. Raises: as `ask_node`."""
+    return decode_report(_ask_starting_node(engine, project, name, timeout).status)
+
+
+def _ask_starting_node(engine: Engine, project: ComposeProject, name: str, timeout: float) -> StatusAnswer:
     """Return the status of a node that was just started. One whose protocol is not declared is only looked at.
 
     It might write any request into the file, or accept only one connection. It counts as healthy once it listens.
@@ -52,16 +56,16 @@ def ask_if_started(engine: Engine, project: ComposeProject, name: str, timeout: 
     Raises: as `ask_node`.
     """
     if project.node_protocol:
-        return ask_node(engine, project, name, {"op": "status"}, timeout)
+        return _ask_for_status(engine, project, name, timeout)
     node = project.service(name)
     is_listening = engine.is_listening(project, node)
     if is_listening is None:
         time.sleep(_UNSEEN_START_SECONDS)
     if is_listening is False and "PORT" not in node.environment:
-        return {"ok": True, "healthy": False, "why": "it does not listen on its default port", "assumes_port": True}
+        return StatusAnswer({"ok": True, "healthy": False, "why": "it does not listen on its default port"}, assumes_port=True)
     if is_listening is False:
-        return {"ok": True, "healthy": False, "why": "it does not listen on its PORT"}
-    return {"ok": True, "healthy": True, "why": ""}
+        return StatusAnswer({"ok": True, "healthy": False, "why": "it does not listen on its PORT"})
+    return StatusAnswer({"ok": True, "healthy": True, "why": ""})
 
 
 def no_links_error(project: ComposeProject) -> CommandFailed:
@@ -84,54 +88,52 @@ def query_node_statuses(
     Raises: CommandFailed if the project has no nodes on this engine.
     """
 
-    def ask(name: str) -> dict[str, object]:
-        if are_starting:
-            answer = ask_if_started(engine, project, name, timeout)
-        else:
-            answer = ask_node(engine, project, name, {"op": "status"}, timeout)
-        if answer.get("ok") is False:  # from the command in its container, which could not reach the node
-            raise CommandFailed(f"{name} does not respond: {answer.get('error')}", f"See {format_command('ps')}.")
+    def ask(name: str) -> StatusAnswer:
+        answer = (_ask_starting_node if are_starting else _ask_for_status)(engine, project, name, timeout)
+        if answer.status.get("ok") is False:  # from the command in its container, which could not reach the node
+            raise CommandFailed(f"{name} does not respond: {answer.status.get('error')}", f"See {format_command('ps')}.")
         return answer
 
     if not project.node_kind.answers_status:  # the links would also answer for nodes that are down
         observed = observe_nodes(engine, project)
         running = [node.service for node in observed if node.state == "running" and not node.problem]
-        statuses, errors = query_in_parallel(running, ask)
+        answers, errors = query_in_parallel(running, ask)
     else:
-        statuses, errors = query_in_parallel((node.name for node in project.nodes), ask)
-        if statuses and not errors:  # all nodes answered, so all are running
-            return tuple(NodeStatus(node.name, node.id, "running", statuses[node.name]) for node in project.nodes)
+        answers, errors = query_in_parallel((node.name for node in project.nodes), ask)
+        if answers and not errors:  # all nodes answered, so all are running
+            return tuple(NodeStatus(node.name, node.id, "running", answers[node.name].status) for node in project.nodes)
         observed = observe_nodes(engine, project)
-    nodes = []
-    for node in observed:
-        status = None
+    nodes = [_build_status(node, answers.get(node.service), errors.get(node.service), project.node_kind) for node in observed]
+    if not any(node.is_healthy for node in nodes):
+        return tuple(nodes)
+    redirecting = {name for name, answer in answers.items() if answer.redirects}  # another node serves their clients
+    return tuple(_mark_healthy(node) if node.service in redirecting else node for node in nodes)
+
+
+def _build_status(node: ServiceState, answer: StatusAnswer | None, error: VotesyncError | None, kind: NodeKind) -> NodeStatus:
+    """Return the answer of a node that runs, or why there is none."""
+    if node.state == "running" and answer is not None:
+        return NodeStatus(node.service, node.id, node.state, answer.status, kind=kind, assumes_port=answer.assumes_port)
+    if node.state == "running" and error is not None:
+        problem = error.message
+    elif node.oom_killed:
+        problem = "killed for lack of memory; raise its `mem_limit` in the compose file, or free some memory"
+    else:
         problem = f"{node.problem} {node.remedy}".strip() or no_response_reason(node.state)
-        if node.oom_killed:
-            problem = "killed for lack of memory; raise its `mem_limit` in the compose file, or free some memory"
-        if node.state == "running":
-            status = statuses.get(node.service)
-            if node.service in errors:
-                problem = errors[node.service].message
-        nodes.append(NodeStatus(node.service, node.id, node.state, status, "" if status else problem, project.node_kind))
-    is_any_healthy = any(node.is_healthy for node in nodes)
-    return tuple(_resolve_redirection(node, is_any_healthy=is_any_healthy) for node in nodes)
+    return NodeStatus(node.service, node.id, node.state, None, problem, kind)
+
+
+def _mark_healthy(node: NodeStatus) -> NodeStatus:
+    return replace(node, status={**(node.status or {}), "healthy": True, "why": ""})
 
 
 def query_after_election(engine: Engine, project: ComposeProject, timeout: float) -> tuple[NodeStatus, ...]:
     """Return what `query_node_statuses` does. Nodes whose answers `up` did not wait for get time to elect a leader."""
     for _ in poll_for(0.0 if project.node_protocol else _ELECTION_SECONDS):
         nodes = query_node_statuses(engine, project, timeout)
-        if not any(node.get("role") and not node.is_healthy for node in nodes):
+        if not any(node.report.role_name and not node.is_healthy for node in nodes):
             break
     return nodes
-
-
-def _resolve_redirection(node: NodeStatus, *, is_any_healthy: bool) -> NodeStatus:
-    """Count a node that sends its clients on as healthy if another node serves them."""
-    status = dict(node.status or {})
-    if not status.pop("redirects", False):
-        return node
-    return replace(node, status=status | {"healthy": True, "why": ""} if is_any_healthy else status)
 
 
 def observe_nodes(engine: Engine, project: ComposeProject) -> list[ServiceState]:
@@ -161,6 +163,6 @@ def not_working_reason(service: ServiceState) -> str:
     return f"{service.service}{where} does not run: {reason.removesuffix('.')}."
 
 
-def no_response_reason(state: str) -> str:
+def no_response_reason(state: State) -> str:
     """Return why a service in this state cannot respond."""
     return "not running" if state == "exited" else state

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from node_runtime.protocol import votelog
 from votesync_cli.cluster.deploy.failures import excerpt_from_offset, has_crashed
-from votesync_cli.cluster.engines.base import EXITED_STATES, ServiceState
+from votesync_cli.cluster.engines.base import EXITED_STATES, ServiceState, State
 from votesync_cli.cluster.engines.log_files import read_last_lines
 from votesync_cli.cluster.project.services import NodeKind
 from votesync_cli.cluster.project.spec import node_service_name, parse_node_service_name
@@ -33,7 +33,7 @@ def list_recorded_services(run: store.Run) -> list[ServiceState]:
     services = []
     for node in sorted({*run.exit_codes, *(node for node in logged if node is not None)}):
         name = run.node_names.get(node, node_service_name(node))
-        state = "exited" if node in run.exit_codes else "running"
+        state: State = "exited" if node in run.exit_codes else "running"
         services.append(ServiceState(name, "node", node, state, exit_code=run.exit_codes.get(node)))
     return services
 

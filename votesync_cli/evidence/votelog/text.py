@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import itertools
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from datetime import datetime, tzinfo
-from typing import Any
 
 from node_runtime.protocol.formatting import describe_damaged_part as describe_damaged_part
 from node_runtime.protocol.formatting import format_duration as format_duration
@@ -38,9 +37,11 @@ def spell_number(number: int) -> str:
     return _NUMBERS[number] if number < len(_NUMBERS) else str(number)
 
 
-def describe_role(status: Mapping[str, Any]) -> str:
+def describe_role(name: str | None, *, is_pre_candidate: bool) -> str:
     """Return the role in a node's status, as people see it."""
-    return PRE_CANDIDATE if status.get("pre_candidate") else str(status.get("role", "unknown"))
+    if is_pre_candidate:
+        return PRE_CANDIDATE
+    return "unknown" if name is None else name
 
 
 def one_two_five_series() -> Iterator[int]:

@@ -9,9 +9,9 @@ Only the page plays this scenario, since it is about the picture of the logs.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
 
 from votesync_cli.advice import format_command
+from votesync_cli.cluster.engines.node_report import NodeReport
 from votesync_cli.errors import CommandFailed
 from votesync_cli.evidence.votelog.cluster_state import ClusterState, term_at
 from votesync_cli.lab.demo.steps import Command, Focus, Scenario, Setup, StateCheck, Step, is_healthy
@@ -104,11 +104,11 @@ def _elect_and_cut_off(node: str, slow_voters: list[str], partition: str, check:
     """Return the commands that elect a node, and split the network before its first round reaches the `slow_voters`."""
 
     # The nodes are asked directly, because their logs may arrive later than the leader's ballot.
-    def has_won(statuses: Mapping[str, Mapping[str, Any]]) -> bool:
-        return statuses[node].get("role") == "leader"
+    def has_won(statuses: Mapping[str, NodeReport]) -> bool:
+        return statuses[node].role == "leader"
 
-    def was_cut_in_time(statuses: Mapping[str, Mapping[str, Any]]) -> bool:
-        return all(statuses[voter].get("leader") != int(node) for voter in slow_voters)
+    def was_cut_in_time(statuses: Mapping[str, NodeReport]) -> bool:
+        return all(statuses[voter].leader != int(node) for voter in slow_voters)
 
     return [
         Command(f"votesync fault delay {node}:{','.join(slow_voters)} {SLOW_LINK_SECONDS}s"),

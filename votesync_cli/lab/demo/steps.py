@@ -5,14 +5,14 @@ from __future__ import annotations
 import shlex
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
 
 from node_runtime.protocol.layout import SHARED_DIR_NAME
+from votesync_cli.cluster.engines.node_report import NodeReport
 from votesync_cli.evidence.votelog.cluster_state import ClusterState
 from votesync_cli.evidence.votelog.text import spell_number
 
 StateCheck = Callable[[ClusterState], bool]
-StatusCheck = Callable[[Mapping[str, Mapping[str, Any]]], bool]  # gets the status of each node, by id
+StatusCheck = Callable[[Mapping[str, NodeReport]], bool]  # gets the status of each node, by id
 
 
 @dataclass(frozen=True, slots=True)

@@ -161,7 +161,7 @@ class LessonRunner:
         with open_project(self._global_options) as (engine, project):
             for _ in poll_for(STEP_TIMEOUT):
                 nodes = query_node_statuses(engine, project, STEP_TIMEOUT)
-                if all(node.status for node in nodes) and check({str(node.node): node.status or {} for node in nodes}):
+                if all(node.has_answered for node in nodes) and check({str(node.node): node.report for node in nodes}):
                     return True
         return False
 

@@ -177,7 +177,7 @@ def _add_current_voters(voters: VoterHistory, engine: Engine, project: ComposePr
     if not project.node_kind.keeps_journals:  # the members of a cluster of custom nodes never change
         voters.add(0, (node.id for node in project.nodes))
         return
-    most_advanced = max(nodes, key=lambda node: int(node.get("decided") or -1))
+    most_advanced = max(nodes, key=lambda node: node.report.decided or -1)
     try:
         answer: dict[str, Any] = ask_node(engine, project, most_advanced.service, {"op": "members"}, 1.0)
     except VotesyncError:  # no node runs: the table then counts votes without naming a total
@@ -226,14 +226,14 @@ def show_recorded_lines(run_evidence: RunEvidence, nodes: Mapping[str, int], dis
 
 def _last_written_round(nodes: Iterable[NodeStatus]) -> int:
     """Return the last round that is in the file, as far as these nodes know."""
-    return max((int(node.get("written_round") or 0) for node in nodes), default=0)
+    return max((node.report.written_round or 0 for node in nodes), default=0)
 
 
 def _wait_for_written_round(engine: Engine, project: ComposeProject, last: int) -> int:
     """Return the last round that the cluster has written. Wait briefly for round `last`, unless no node is running."""
     for _ in poll_for(WRITE_TIMEOUT):
         nodes = _look_at_nodes(engine, project)
-        if _last_written_round(nodes) >= last or not any(node.status for node in nodes):
+        if _last_written_round(nodes) >= last or not any(node.has_answered for node in nodes):
             break
     return _last_written_round(nodes)
 

@@ -57,8 +57,8 @@ class StatusLine:
         self._observe_at = 0.0
         self._drawn = ""
         for node in nodes:  # the part of the logs that is read may begin after the election
-            if node.get("role") == "leader":
-                self.apply(events.Leader(ts=0.0, node=node.node, term=node.get("term", 0), votes=()))
+            if node.report.role == "leader":
+                self.apply(events.Leader(ts=0.0, node=node.node, term=node.report.term or 0, votes=()))
 
     def apply(self, event: events.Event) -> None:
         """Learn from the next event of a log."""

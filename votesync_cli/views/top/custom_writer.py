@@ -25,8 +25,8 @@ def build_custom_who_result(
     """
     latest = sorted({section.node: section for section in read_sections(outputs.items()).sections}.values())
     alive = {node.node for node in nodes if node.state in ACTIVE_STATES}
-    leader, status = find_leader(nodes)
-    lacks_leader = leader is None and any(node.get("role") in {"leader", "candidate", "follower"} for node in nodes)
+    leader, report = find_leader(nodes)
+    lacks_leader = leader is None and any(node.report.role in {"leader", "candidate", "follower"} for node in nodes)
     lines = []
     if not alive:
         lines.append("No node is running.")
@@ -40,12 +40,12 @@ def build_custom_who_result(
         lines.append(_NOT_TOLD)
     row = {
         "project": project,
-        "term": status.get("term"),
+        "term": report.term,
         "leader": leader,
         "holder": None,
         "waiting": [],
         "last_written": None,
-        "queues": {str(node.node): node.get("queue") for node in nodes if node.get("queue") is not None},
+        "queues": {str(node.node): node.report.queue for node in nodes if node.report.queue is not None},
         "in_section": [each.node for each in latest if not each.has_left and each.node in alive] if latest else None,
     }
     return CommandResult(lines, [row], 1 if lacks_leader or not alive else 0)

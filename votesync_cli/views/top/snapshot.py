@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter, deque
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
@@ -9,7 +10,8 @@ from typing import Any, NamedTuple
 
 from node_runtime.protocol.fault_tracker import list_faults
 from node_runtime.protocol.faults import FaultRule
-from votesync_cli.cluster.engines.base import NodeStatus
+from votesync_cli.cluster.engines.base import NodeStatus, State
+from votesync_cli.cluster.engines.node_report import CurrentTurn
 from votesync_cli.evidence.lag import count_lag, find_leader
 from votesync_cli.evidence.votelog.events import ClusterEvent
 from votesync_cli.evidence.votelog.rounds import RoundView, StreamItem, VoteView
@@ -25,6 +27,7 @@ HISTORY_SECONDS = 60  # the length of the latency history
 MISSED_VOTE_ROUNDS = 200  # rounds in which missing votes are counted
 MAX_EVENTS = 50  # cluster events that are kept
 DEFAULT_ROUNDS = 20  # rounds that are kept by default
+_NODE_ID = re.compile(r"-?[0-9]{1,18}")
 
 
 class _FinishedRound(NamedTuple):
@@ -88,7 +91,7 @@ class NodeSnapshot:
 
     node: int
     service: str
-    state: str
+    state: State
     role: str
     term: int | None
     leader: int | None
@@ -112,15 +115,6 @@ class NodeSnapshot:
             "vote": vote,
             **pick_attributes(self, "queue", "lag", "last", "healthy", "why"),
         }
-
-
-class CurrentTurn(NamedTuple):
-    """The current turn; `attempt` counts how often it was granted again."""
-
-    round: int
-    turn: int
-    writer: int
-    attempt: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -243,54 +237,49 @@ def build_snapshot(
     project: str, nodes: tuple[NodeStatus, ...], meter: RoundMeter, now: float, idle_hint: str = ""
 ) -> ClusterSnapshot:
     """Combine the status of the nodes with the statistics; `now` is in Unix seconds."""
-    statuses = [(node.node, node.status) for node in nodes if node.status]
-    leader, status = find_leader(nodes)
-    turn = None
-    waiting: tuple[int, ...] = ()
-    if holder := status.get("holder"):
-        turn = CurrentTurn(holder["round"], holder["turn"], holder["writer"], holder.get("attempt", 0))
-        waiting = tuple(status.get("waiting", ()))
+    leader, report = find_leader(nodes)
     recent = meter.recent_rounds(now)
     return ClusterSnapshot(
         project=project,
         ts=now,
-        term=status.get("term"),
+        term=report.term,
         leader=leader,
-        written=max((answer["written"] for _, answer in statuses if "written" in answer), default=None),
-        round=max((answer["decided"] for _, answer in statuses if "decided" in answer), default=None),
-        turn=turn,
-        waiting=waiting,
+        written=max((node.report.written for node in nodes if node.report.written is not None), default=None),
+        round=max((node.report.decided for node in nodes if node.report.decided is not None), default=None),
+        turn=report.turn,
+        waiting=report.waiting if report.turn else (),
         nodes=tuple(_build_node_line(node, count_lag(node, nodes), meter) for node in nodes),
         rounds_per_second=sum(finished.rounds for finished in recent) / RATE_WINDOW,
         messages_per_second=sum(finished.messages for finished in recent) / RATE_WINDOW,
         quorum=compute_distribution(finished.quorum_us for finished in recent if finished.quorum_us is not None),
         latency_history=meter.latency_history(now),
         missed_votes=meter.count_missed_votes(),
-        faults=tuple((node.node, FaultRule.parse(row)) for node in nodes for row in node.faults),
+        faults=tuple((node.node, rule) for node in nodes for rule in node.faults),
         cluster_events=tuple(meter.cluster_events),
         rounds=tuple(meter.rounds),
         idle_hint=idle_hint,
         advice=advise_on_cluster(nodes),
-        has_details=bool(meter.rounds) or any(node.kind.answers_status or node.get("role") for node in nodes),
+        has_details=bool(meter.rounds) or any(node.kind.answers_status or node.report.role_name for node in nodes),
     )
 
 
 def _build_node_line(node: NodeStatus, lag: int | None, meter: RoundMeter) -> NodeSnapshot:
-    status: Mapping[str, Any] = node.status or {}
+    report = node.report
+    role = "unknown" if report.role_name is None else report.role_name
     return NodeSnapshot(
         node=node.node,
         service=node.service,
         state=node.state,
-        role=status.get("role", "unknown") if status else "-",
-        term=status.get("term"),
-        leader=status.get("leader"),
+        role=role if node.has_answered else "-",
+        term=report.term,
+        leader=report.leader,
         vote=meter.votes.get(node.node),
-        queue=status.get("queue"),
+        queue=report.queue,
         lag=lag,
-        last=status.get("last"),
-        written=status.get("written"),
-        healthy=bool(status.get("healthy")) if status else None,
-        why=explain_health(node) if status else node.problem,
-        links={int(peer): bool(link.get("connected")) for peer, link in status.get("peers", {}).items()},
-        shown_role=describe_role(status),
+        last=report.last,
+        written=report.written,
+        healthy=node.is_healthy if node.has_answered else None,
+        why=explain_health(node) if node.has_answered else node.problem,
+        links={int(peer): link.is_connected for peer, link in report.peers.items() if _NODE_ID.fullmatch(peer)},
+        shown_role=describe_role(report.role_name, is_pre_candidate=report.is_pre_candidate),
     )

@@ -11,10 +11,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import PurePath, PurePosixPath
-from typing import Any
+from typing import Any, cast
 
 from node_runtime.file_system import is_same_path
-from votesync_cli.cluster.engines.base import EXITED_STATES, ContainerFacts, ServiceState
+from votesync_cli.cluster.engines.base import EXITED_STATES, ContainerFacts, ServiceState, State
 from votesync_cli.cluster.engines.cluster_id import cluster_id_variables
 from votesync_cli.cluster.engines.docker import labels
 from votesync_cli.cluster.engines.docker.container_facts import is_mounted
@@ -28,6 +28,7 @@ from votesync_cli.cluster.project.services import (
     Healthcheck,
     Logging,
     Port,
+    Role,
     Service,
 )
 from votesync_cli.cluster.project.spec import CLIENT_PORT, LOOPBACK
@@ -225,9 +226,9 @@ def parse_container_state(
         is_misplaced |= has_other_files or _is_replaced(service.environment.get("SHARED_DIR", "/shared"), facts)
     return ServiceState(
         service=str(container_labels.get(labels.SERVICE, "")),
-        role=role,
+        role=cast(Role, role),
         id=int(service_id),
-        state="dead" if status == "removing" else status,
+        state="dead" if status == "removing" else cast(State, status),
         health=_health_status(state),
         config_hash=config_hash,
         pid=state.get("Pid") or None,

@@ -27,6 +27,7 @@ import psutil
 
 from node_runtime.file_system import ignore_refusal
 from votesync_cli.advice import format_command, format_retry
+from votesync_cli.cluster.engines.base import State
 from votesync_cli.cluster.engines.local.processes import (
     MAIN_PROCESS_VARIABLE,
     MARKER_VARIABLE,
@@ -79,7 +80,7 @@ echo "supervisor=$!"
 class ProcessState(NamedTuple):
     """A snapshot of a service: its `state` in Docker's terms, its main process, its supervisor, and its exit code."""
 
-    state: str
+    state: State
     main: MarkedProcess | None = None
     supervisor: MarkedProcess | None = None
     exit_code: int | None = None
@@ -146,7 +147,7 @@ class Lifecycle:
         """Return the size that the log of a user's program had when that was last restarted."""
         return _read_number(self._log_directory / f"{name}.offset") or 0
 
-    def require_state(self, name: str, state: str) -> None:
+    def require_state(self, name: str, state: State) -> None:
         """Check that a service is in this state: running or paused.
 
         Raises: CommandFailed.
@@ -213,7 +214,7 @@ class Lifecycle:
                 return
             signal_children(children, signal.SIGKILL)
 
-    def change_state(self, name: str, from_state: str, signal_number: signal.Signals) -> None:
+    def change_state(self, name: str, from_state: State, signal_number: signal.Signals) -> None:
         """Pause or resume a service with a signal, and wait until it is no longer in `from_state`.
 
         Raises: CommandFailed if it is not in `from_state` to begin with.

@@ -18,6 +18,7 @@ from typing import Any
 from node_runtime.file_system import is_same_path
 from votesync_cli.advice import format_command, format_retry
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, file_error, translate_os_errors
+from votesync_cli.cluster.project.services import Role
 from votesync_cli.errors import EnvironmentFault
 
 _FORMAT = 1
@@ -35,7 +36,7 @@ class ServiceRecord:
     """
 
     service: str
-    role: str
+    role: Role
     id: int
     config_hash: str
     environment: Mapping[str, str]

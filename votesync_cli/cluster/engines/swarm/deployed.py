@@ -7,9 +7,11 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from votesync_cli.advice import quote_word
+from votesync_cli.cluster.engines.base import State
 from votesync_cli.cluster.engines.docker.labels import HASH, ID, ROLE
 from votesync_cli.cluster.engines.swarm import labels
 from votesync_cli.cluster.engines.swarm.labels import Host
+from votesync_cli.cluster.project.services import Role
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,13 +23,13 @@ class SwarmService:
     """
 
     service: str
-    role: str
+    role: Role
     id: int
     config_hash: str
     host: str
     address: str
     port: int
-    state: str
+    state: State
     authority: str = ""
     client_port: str = ""
     problem: str = ""
@@ -46,12 +48,13 @@ class SwarmService:
         volume_id = spec["TaskTemplate"]["Placement"]["Constraints"][0].partition("==")[2]
         if host is not None and volume_id not in host.labels.values():
             host = None  # it was placed again after its host had been removed, but the service still names the old one
-        state, problem = _state_and_problem(tasks, host, str(container["Image"]), str(service_labels[ROLE]))
+        role: Role = service_labels[ROLE]
+        state, problem = _state_and_problem(tasks, host, str(container["Image"]), role)
         status = tasks[0]["Status"] if tasks else {}
         container_id = str((status.get("ContainerStatus") or {}).get("ContainerID") or "")
         return cls(
             service=str(service_labels[labels.SERVICE]),
-            role=str(service_labels[ROLE]),
+            role=role,
             id=int(service_labels[ID]),
             config_hash=str(service_labels[HASH]),
             host=host.name if host is not None else "",
@@ -82,14 +85,14 @@ def _read_record(container: Mapping[str, Any]) -> dict[str, str]:
     return cluster | {labels.TOKENS: tokens, labels.KEY: secrets["key.pem"]}
 
 
-def _state_and_problem(tasks: Sequence[Mapping[str, Any]], host: Host | None, image: str, role: str) -> tuple[str, str]:
+def _state_and_problem(tasks: Sequence[Mapping[str, Any]], host: Host | None, image: str, role: Role) -> tuple[State, str]:
     if host is None:
         return "dead", "its host is no longer in the swarm."
     if tasks and tasks[0]["Status"]["State"] == "running":
         return "running", ""
     if host.availability != "active":
         command = f"docker node update --availability active {quote_word(host.name)}"
-        state = "dead" if role == "node" else "restarting"  # `wait` would take a dead client for one that has ended
+        state: State = "dead" if role == "node" else "restarting"  # `wait` would take a dead client for one that has ended
         return state, f"{host.name} is set to {host.availability}. To use that host again, run `{command}`."
     failure = next((str(task["Status"]["Err"]) for task in tasks if task["Status"].get("Err")), "")
     if "No such image" in failure:

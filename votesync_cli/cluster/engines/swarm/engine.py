@@ -351,10 +351,10 @@ class SwarmEngine(Engine):
             try:
                 with self.supervisors.connect(project, service.service) as link:
                     info = link.ask("look").header
-                    state = str(info["state"])
+                    state = info["state"]
                     if state == "created" and self.first_starts.has_had_journal(project, service.service):
                         info = link.ask("look").header  # ask again: its first start may have just completed
-                        state = str(info["state"])
+                        state = info["state"]
                         if state == "created":
                             state = "dead"
                             problem = f"{JOURNAL_LOST}."

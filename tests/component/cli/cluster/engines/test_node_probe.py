@@ -17,7 +17,9 @@ REFUSAL = b'{"ok":false}\n'
         ([b'{"ok":true,"role":"voter"}\n', b'{"ok":true,"last_seq":0}\n'], {"role": "voter", "healthy": True, "why": ""}),
         ([REFUSAL, b'{"ok": true, "last_seq": 0}\r\n'], {"healthy": True, "why": ""}),
         ([None, b'{"ok":true,"last_seq":0}\n'], {"healthy": True, "why": ""}),
-        ([REFUSAL, b'{"ok":false,"retry":true}\n'], {"healthy": False, "why": REDIRECTS, "redirects": True}),
+        ([REFUSAL, b'{"ok":false,"retry":true}\n'], {"healthy": False, "why": REDIRECTS}),
+        ([b'{"ok":true,"healthy":false,"redirects":true}\n'], {"healthy": False, "why": "", "redirects": True}),
+        ([b'{"ok":true,"healthy":true,"speaks_text":true}\n'], {"healthy": True, "why": "", "speaks_text": True}),
         ([b"committed"], {"healthy": False, "why": SPEAKS_TEXT}),
         ([REFUSAL, b"[1]\n"], {"healthy": False, "why": "its reply to a client is not a JSON object"}),
         ([None, None], {"healthy": False, "why": "it closes a client's connection without an answer"}),
@@ -39,5 +41,7 @@ def test_the_replies_of_a_node_decide_its_status(replies, expected):
                 theirs.sendall(reply)
             return ours
 
-        assert probe_status(connect, 0.05) == {"ok": True, **expected}
+        answer = probe_status(connect, 0.05)
+    assert answer.status == {"ok": True, **expected}
+    assert answer.redirects == (expected["why"] == REDIRECTS)
     assert unused == []

@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from votesync_cli.cluster.engines.node_report import NodeReport
 from votesync_cli.lab.demo.figure_8 import FIGURE_8
 from votesync_cli.lab.demo.steps import Command, Focus, Setup
 from votesync_cli.lab.live.lesson import LESSONS, select_evidence
@@ -57,9 +58,9 @@ def test_no_half_of_a_split_vote_is_a_majority(size, links):
 def test_figure_8_asks_the_nodes_who_has_won_and_whether_the_cut_came_before_the_ballot():
     *_, timeout, partition = FIGURE_8.plan(Setup("0", ["1", "2", "3", "4"]))[2].commands
     assert (timeout.line, partition.line) == ("votesync fault timeout 4", "votesync fault partition 0,1/4")
-    statuses = {str(node): {"role": "follower", "leader": None} for node in range(5)}
-    assert not timeout.status_check(statuses | {"4": {"role": "candidate", "leader": None}})
-    statuses["4"] = {"role": "leader", "leader": 4}
+    statuses = {str(node): NodeReport(role="follower") for node in range(5)}
+    assert not timeout.status_check(statuses | {"4": NodeReport(role="candidate")})
+    statuses["4"] = NodeReport(role="leader", leader=4)
     assert timeout.status_check(statuses)
     assert partition.status_check(statuses)
-    assert not partition.status_check(statuses | {"2": {"role": "follower", "leader": 4}})
+    assert not partition.status_check(statuses | {"2": NodeReport(role="follower", leader=4)})
