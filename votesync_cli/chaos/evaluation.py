@@ -111,7 +111,7 @@ def wait_for_recovery(engine: Engine, project: ComposeProject, traffic: ClientTr
         reports = [node.report for node in statuses() if node.has_answered]
         if len(reports) != len(project.nodes):
             return False
-        if not project.node_kind.answers_status and all(report.written is None for report in reports):
+        if not project.node_kind.is_built_in and all(report.written is None for report in reports):
             return True  # custom nodes need not report their progress
         positions = {(report.decided, report.written, report.queue or 0) for report in reports}
         return positions == {(reports[0].decided, file_size(), 0)}

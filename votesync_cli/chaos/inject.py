@@ -204,7 +204,7 @@ def _check_support(engine: Engine, project: ComposeProject, kind: str) -> None:
         )
     if not FAULT_KINDS[kind].controls_timer:
         return
-    if not project.node_kind.answers_status:
+    if not project.node_kind.is_built_in:
         raise CommandFailed(
             "votesync cannot control the election timers of your own nodes.",
             f"To make the others time out, cut a node off: {format_command('fault cut 0')}.",
@@ -470,7 +470,7 @@ def _ask_running(
     down = {
         name: f"{no_response_reason(state)}."
         for name, state in states.items()
-        if state == "absent" or (state != "running" and project.node_kind.answers_status)
+        if state == "absent" or (state != "running" and project.node_kind.is_built_in)
     }
     for node in project.nodes:
         if is_healed is not None and node.name in down and node.data_dir is not None:

@@ -67,7 +67,7 @@ def access(global_options: GlobalOptions, host: HostOption = None, here: HereOpt
             f"Start them with {format_command('up')},"
             f" or publish them on this machine: {format_command_line('up --publish 5100')}",
         )
-    if not is_open and not here and not project.node_kind.answers_status:  # they have no TLS, which `--listen` would turn on
+    if not is_open and not here and not project.node_kind.is_built_in:  # they have no TLS, which `--listen` would turn on
         print_progress("These addresses work on this machine only.")
     elif not is_open and not here:
         print_progress(

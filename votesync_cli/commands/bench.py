@@ -62,7 +62,7 @@ def bench(
             result = _generate_load(engine, project, nodes, plan)
     report = parse_load_report(result.code, result.stdout, result.stderr)
     writer = nodes[0].environment.get("WRITER", "turns")
-    return build_bench_result(project.name, len(nodes), writer, report, has_writer=project.node_kind.logs_votes)
+    return build_bench_result(project.name, len(nodes), writer, report, has_writer=project.node_kind.is_built_in)
 
 
 def _generate_load(engine: Engine, project: ComposeProject, nodes: Sequence[Service], plan: LoadPlan) -> ExecResult:

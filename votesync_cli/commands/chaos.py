@@ -108,7 +108,7 @@ def chaos(
             f"Start it with {format_command('up --faults')}, or use --kinds kill,pause,stop,client.",
         )
     with open_engine(global_options, project) as engine:
-        if not project.node_kind.answers_status:
+        if not project.node_kind.is_built_in:
             # These faults are injected inside a node, which is impossible with custom nodes.
             fault_kinds = tuple(kind for kind in fault_kinds if kind not in LOCAL_KINDS)
             if not fault_kinds:
@@ -193,7 +193,7 @@ def _run_chaos(
         project_files.write_file(record / "votes.jsonl", "".join(f"{line}\n" for _, line in logs))
     counts = evaluation.count_activity(traffic, outcomes, events)
     stuck = [f"{name} could not be restarted: {reason}" for name, reason in run.start_errors.items()]
-    unchecked = evaluation.rules_without_evidence(report) if project.node_kind.logs_votes else []
+    unchecked = evaluation.rules_without_evidence(report) if project.node_kind.is_built_in else []
     doubts = (*stuck, *find_inconclusive_reasons(outcomes, counts, len(project.clients), unchecked))
     result = ChaosResult(
         seed,

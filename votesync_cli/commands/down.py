@@ -51,7 +51,7 @@ def down(
     if removed:
         outcome = f"removed {plural(len(removed), 'service')}"
     elif has_removed_data:
-        outcome = "removed the journals" if project.node_kind.keeps_journals else "removed the nodes' data"
+        outcome = "removed the journals" if project.node_kind.is_built_in else "removed the nodes' data"
     text = f"{project.name}: {outcome}."
     if project.services and project.output.exists():
         text += f" {project.output.relative_to(project.shared_dir.parent)} was kept."
@@ -67,7 +67,7 @@ def _describe_remaining_data(project: ComposeProject) -> str:
     """Return a sentence about what is left of the nodes' data after `down -v`, and about how to go on with the file."""
     has_data = not all(map(journals.is_fresh, project.nodes))
     start_over = format_command("up --fresh")
-    if project.node_kind.keeps_journals:
+    if project.node_kind.is_built_in:
         if has_data:
             return "Journals that lie outside of .votesync were kept too."
         return f"The journals are gone: continue it with {format_command('recover')}, or start again with {start_over}."

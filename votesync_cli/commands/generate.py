@@ -55,7 +55,7 @@ def generate(
     lines = [f"{project.file.name} describes {plural(count, 'node')} and {plural(len(project.clients), 'client')}."]
     lines += _suggest_next_steps(global_options, project)
     if project.source_dir is None:
-        if "logs" not in cluster and project.node_kind.logs_votes:
+        if "logs" not in cluster and project.node_kind.is_built_in:
             lines.append("Compose shows the votes as JSON. For sentences, generate with --logs text.")
         lines.append("For a project that needs only Docker, also in a clone, add --standalone.")
     return Said("generate", "\n".join(lines), {"file": str(project.file), "nodes": count, "written": draft.needs_write})

@@ -67,7 +67,7 @@ def recover(global_options: GlobalOptions, yes: YesOption = False) -> CommandRes
     if yes:
         warn_of_project_above(global_options)
     project, options = read_or_draft_project(global_options)
-    if not project.node_kind.keeps_journals:
+    if not project.node_kind.is_built_in:
         raise UsageError("Only votesync's own nodes can be recovered.", f"To start over, run {format_command('up --fresh')}.")
     if not platform.IS_POSIX:
         raise EnvironmentFault(

@@ -38,7 +38,7 @@ def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutO
     warn_of_project_above(global_options)
     with open_project(global_options) as (engine, project):
         service = project.find_node(node)
-        if not project.node_kind.keeps_journals:
+        if not project.node_kind.is_built_in:
             raise UsageError(
                 "Only votesync's own nodes can be replaced.",
                 f"To start {service.display_name} again, run {format_command(f'restart {service.id}')}.",

@@ -69,7 +69,7 @@ def status_table(project: str, nodes: Sequence[NodeStatus], warning: str = "", p
 
 def _tabulate_nodes(nodes: Sequence[NodeStatus]) -> Table:
     """Return the table. That of custom nodes has only the columns that one of them reports."""
-    reports_all = all(node.kind.answers_status for node in nodes)
+    reports_all = all(node.kind.is_built_in for node in nodes)
     figures = [_collect_figures(node, nodes) for node in nodes]
     numbers = [name for name in _NUMBERS if reports_all or any(row[name] is not None for row in figures)]
     has_roles = reports_all or any(node.report.role_name is not None for node in nodes)
@@ -89,7 +89,7 @@ def _collect_figures(node: NodeStatus, nodes: Sequence[NodeStatus]) -> dict[str,
 def _describe_node(node: NodeStatus) -> str:
     if not node.has_answered:
         return "unreachable" if node.state == "running" else node.state
-    if not node.kind.answers_status and node.report.role_name is None:
+    if not node.kind.is_built_in and node.report.role_name is None:
         return "ready" if node.is_healthy else "not ready"
     return describe_role(node.report.role_name, is_pre_candidate=node.report.is_pre_candidate)
 

@@ -77,7 +77,7 @@ def who(global_options: GlobalOptions, timeout: TimeoutOption = 2.0) -> CommandR
       votesync who
     """
     with open_project(global_options) as (engine, project):
-        if not project.node_kind.answers_status:
+        if not project.node_kind.is_built_in:
             nodes = query_node_statuses(engine, project, timeout)
             if not any(node.report.reports_turns for node in nodes):  # only nodes that are built on votesync's have turns
                 outputs = {node.node: last_lines(engine, project, node.service, _SEARCHED_LINES) for node in nodes}

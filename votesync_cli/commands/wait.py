@@ -58,7 +58,7 @@ def wait(global_options: GlobalOptions, timeout: TimeoutOption = None) -> Comman
         ended = await_clients(engine, project, deadline)
         failed = [client.service for client in ended if client.exit_code != 0]
         last_output = {name: add_project_flags("".join(last_lines(engine, project, name, 1))) for name in failed}
-        if not project.node_kind.keeps_journals and (resent := sum(map(_count_resent_messages, project.own_clients))):
+        if not project.node_kind.is_built_in and (resent := sum(map(_count_resent_messages, project.own_clients))):
             print_progress(
                 f"note: The clients got no answer to {plural(resent, 'message')}, which they sent again, perhaps to another"
                 " node. If your nodes are only slow, raise ANSWER_TIMEOUT in the clients' environment (default: 3 seconds)."
@@ -131,7 +131,7 @@ def _timeout_error(project: ComposeProject, running: Sequence[ServiceState], rea
     names = ", ".join(f"{client.service} ({client.state})" for client in running[:4])
     if len(running) > 4:
         names += " …"
-    command = format_command("status" if project.node_kind.answers_status else "tail --no-follow")
+    command = format_command("status" if project.node_kind.is_built_in else "tail --no-follow")
     return TimedOut("\n".join([f"Timed out waiting for {names}.", *reasons]), f"See {command}, or wait longer with --timeout.")
 
 

@@ -18,7 +18,7 @@ printed_warnings: list[str] = []  # the pytest plugin repeats them, since pytest
 
 def warn_of_unused_source(started: ComposeProject) -> None:
     """Warn once if the `started` nodes are the installed ones, and the program has a `node_runtime` that differs."""
-    if started.source_dir is not None or not started.node_kind.keeps_journals:
+    if started.source_dir is not None or not started.node_kind.is_built_in:
         return
     spec = PathFinder.find_spec(PACKAGE, ["", *sys.path])
     if spec is None or spec.origin is None or is_same_path(spec.origin, _INSTALLED_FILE):

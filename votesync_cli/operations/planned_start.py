@@ -208,7 +208,7 @@ def heal_before_update(
     """
     nodes = {each.service for each in before if each.role == "node"}
     replaced = {step.service for step in steps if step.kind in {"recreate", "remove"}}
-    if not nodes or not nodes <= replaced or not project.node_kind.answers_status:
+    if not nodes or not nodes <= replaced or not project.node_kind.is_built_in:
         return
     if faults := name_active_faults(query_node_statuses(engine, project, 2.0)):
         print_progress(f"Healing {faults} first, because recreating the nodes ends all faults.")

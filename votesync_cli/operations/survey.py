@@ -57,7 +57,7 @@ def diagnose_project(
     if observed is None:
         observed = engine.observe_with_hashes(project)
     if statuses is None:
-        can_answer = project.node_kind.answers_status and _find_nodes(observed, {"running"})
+        can_answer = project.node_kind.is_built_in and _find_nodes(observed, {"running"})
         statuses = query_node_statuses(engine, project, _STATUS_TIMEOUT) if can_answer else ()
     survey = _survey_files(project, observed)
     survey = _survey_other_users(survey, engine, project, observed, statuses)
@@ -105,7 +105,7 @@ def _survey_files(project: ComposeProject, observed: Sequence[ServiceState]) -> 
         name=project.name,
         nodes=len(project.nodes),
         is_saved=is_saved,
-        keeps_journals=project.node_kind.keeps_journals,
+        keeps_journals=project.node_kind.is_built_in,
         has_copies=project.has_copies,
         is_resized=project.members_changed,
         generation_hint=generation_hint,
@@ -118,7 +118,7 @@ def _survey_files(project: ComposeProject, observed: Sequence[ServiceState]) -> 
         members=journals.count_members(project),
         has_majority=quorum.is_reached,
         lost=lost,
-        is_compacted=project.node_kind.keeps_journals and journals.is_compacted(project.state_dir),
+        is_compacted=project.node_kind.is_built_in and journals.is_compacted(project.state_dir),
     )
 
 
@@ -148,7 +148,7 @@ def _survey_other_users(
     active = [each for each in observed if each.state in ACTIVE_STATES]
     refusing = tuple(node.node for node in statuses if node.report.role == REFUSING)
     writers = {each.id for each in active if each.role == "node"}.difference(refusing)
-    file_in_use = journals.find_other_writer(project, writers) if project.node_kind.keeps_journals else None
+    file_in_use = journals.find_other_writer(project, writers) if project.node_kind.is_built_in else None
     return replace(
         survey,
         file_in_use=str(relative_to_cwd(file_in_use)) if file_in_use else "",
@@ -268,7 +268,7 @@ def _looks_incomplete(survey: Survey, project: ComposeProject) -> bool:
 
 def can_read_journals(engine: Engine, project: ComposeProject) -> bool:
     """Return whether the nodes are votesync's, and their journals are on this machine and belong to this user."""
-    if not project.node_kind.keeps_journals or engine.capabilities.has_remote_files:
+    if not project.node_kind.is_built_in or engine.capabilities.has_remote_files:
         return False
     paths = [node.data_dir for node in project.nodes]
     return all(path is not None and (os.access(path, os.R_OK | os.W_OK) or not os.path.exists(path)) for path in paths)

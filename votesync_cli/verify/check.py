@@ -82,7 +82,7 @@ class _Checker:
         self._sessions = SessionOrderChecker()
         self._histories = None
         if evidence.histories:
-            self._histories = HistoryChecker(evidence.histories, allows_any_node=not evidence.node_kind.keeps_journals)
+            self._histories = HistoryChecker(evidence.histories, allows_any_node=not evidence.node_kind.is_built_in)
         self._votes = VotesChecker(evidence.votes) if evidence.votes else None
         self._notes = list(evidence.notes)
 
@@ -152,7 +152,7 @@ class _Checker:
         evidence = self._evidence
         results = [self._framing.finish(), self._order.finish()]
         recorded_size = evidence.recorded_size or 0
-        hint = RESTART_HINT if evidence.node_kind.keeps_journals else evidence.unfinished_hint or STOP_HINT
+        hint = RESTART_HINT if evidence.node_kind.is_built_in else evidence.unfinished_hint or STOP_HINT
         results.append(self._framing.check_end(end, is_growing=is_growing, recorded_size=recorded_size, hint=hint))
         if histories := self._histories:
             results += histories.finish()
@@ -199,7 +199,7 @@ class _Checker:
         """Return the verdicts in the order of `RULES`. A rule without a result is NOT CHECKED."""
         verdicts = {}
         for name, rule in RULES.items():
-            custom_needs = "" if self._evidence.node_kind.logs_votes else rule.needs_of_custom_nodes
+            custom_needs = "" if self._evidence.node_kind.is_built_in else rule.needs_of_custom_nodes
             if rule.is_always_listed or any(result.rule == name for result in results):
                 verdicts[name] = Verdict(name, Status.NOT_CHECKED, "", custom_needs or rule.needs)
         for result in results:

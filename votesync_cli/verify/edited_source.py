@@ -51,7 +51,7 @@ def explain_failure(report: Report, path: Path, evidence: Evidence, edits: Sourc
 
 def withdraw_form_failures(report: Report, path: Path, evidence: Evidence, edits: SourceEdits) -> Report:
     """Return the report without the failures that only another form of the lines causes; `report` itself if they have none."""
-    if not report.failed or not path.is_file() or not evidence.node_kind.keeps_journals:
+    if not report.failed or not path.is_file() or not evidence.node_kind.is_built_in:
         return report
     may_differ = LINE_FORM_FILE in edits.files
     other_messages = _find_other_messages(report, path, evidence, may_differ=may_differ)

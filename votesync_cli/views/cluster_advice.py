@@ -51,7 +51,7 @@ def _advise_on_faults(kinds: set[str]) -> Iterator[str]:
 
 
 def _may_need_recovery(nodes: Sequence[NodeStatus]) -> bool:
-    return all(node.kind.keeps_journals and node.report.leader is None for node in nodes)
+    return all(node.kind.is_built_in and node.report.leader is None for node in nodes)
 
 
 def _reaches_majority(node: NodeStatus, nodes: Sequence[NodeStatus], cuts: Container[frozenset[int]]) -> bool:

@@ -88,12 +88,12 @@ def _format_next_steps(project: ComposeProject) -> list[str]:
     """Return `NEXT_STEPS` as aligned lines that can be pasted for this project."""
     output_name = f"*/{OUTPUT_FILE}" if project.has_copies else OUTPUT_FILE
     # Custom nodes need not report which of them is the leader, so suggest an id for them.
-    node = "leader" if project.node_kind.answers_status else project.nodes[-1].id
+    node = "leader" if project.node_kind.is_built_in else project.nodes[-1].id
     values = {"node": node, "file": f"{project.shared_dir.name}/{output_name}", "duration": _describe_duration(project)}
     steps = [(command.format(**values), description.format(**values)) for command, description in NEXT_STEPS]
     if project.node_kind.is_hand_written:
         steps = [step for step in steps if step[0] != "wait" or project.clients]
-    if not project.node_kind.logs_votes:
+    if not project.node_kind.is_built_in:
         steps[0] = "tail", "watch what the nodes print; Ctrl-C ends only the view"
         steps[1] = "live", "watch the nodes in the browser"
     return format_command_list(steps, replace(get_project_flags(), engine=None))  # `up` has recorded the engine

@@ -56,17 +56,17 @@ def find_failed_starts(engine: Engine, project: ComposeProject, names: Collectio
     Nodes are watched until they answer, and other services for a moment.
     """
     silent = {node.name for node in project.nodes if node.name in names}
-    answers_status = project.node_kind.answers_status  # otherwise a node has started only when it serves clients
-    watch_until = time.monotonic() + (0 if answers_status and len(silent) == len(names) else _WATCH_SECONDS)
+    is_built_in = project.node_kind.is_built_in  # otherwise a node has started only when it serves clients
+    watch_until = time.monotonic() + (0 if is_built_in and len(silent) == len(names) else _WATCH_SECONDS)
     failed: list[ServiceState] = []
-    for _ in poll_for(_ANSWER_SECONDS if answers_status else _CUSTOM_ANSWER_SECONDS, _POLL_SECONDS):
+    for _ in poll_for(_ANSWER_SECONDS if is_built_in else _CUSTOM_ANSWER_SECONDS, _POLL_SECONDS):
         failed = [service for service in engine.observe(project) if service.service in names and _has_failed(service)]
         silent -= {service.service for service in failed}
         # Checked before the nodes are asked, so that they are observed once more: a node answers before it opens its ports.
         if not silent and time.monotonic() >= watch_until:
             break
         answers, _errors = query_in_parallel(silent, lambda name: ask_if_started(engine, project, name, 2.0))
-        silent -= {name for name, answer in answers.items() if answers_status or answer.is_healthy}
+        silent -= {name for name, answer in answers.items() if is_built_in or answer.is_healthy}
     return failed
 
 
@@ -119,7 +119,7 @@ def read_failures(
 def await_cause(engine: Engine, project: ComposeProject, observed: Sequence[ServiceState]) -> list[Failure]:
     """Return the same, but if a client has only just failed, give a node of the user's the time to print its error and exit."""
     failures = read_failures(engine, project, observed)
-    while not project.node_kind.keeps_journals and may_lack_cause(failures, time.time()):
+    while not project.node_kind.is_built_in and may_lack_cause(failures, time.time()):
         time.sleep(_CAUSE_POLL_SECONDS)
         others = [each for each in engine.observe(project) if each.role != "client"]
         failures = read_failures(engine, project, [*others, *(each for each in observed if each.role == "client")])

@@ -196,7 +196,7 @@ def transfer_leadership(engine: Engine, project: ComposeProject, name: str) -> N
 
     If no node takes over within a second, the others elect a leader after this one has stopped.
     """
-    if not project.node_kind.keeps_journals:
+    if not project.node_kind.is_built_in:
         return
 
     def is_leader() -> bool:

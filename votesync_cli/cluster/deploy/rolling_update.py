@@ -24,7 +24,7 @@ def disruptive_steps(run: Rollout, steps: Sequence[Operation], observed: Sequenc
     Empty for custom nodes, which cannot report that they have caught up.
     """
     recreated = [step for step in steps if (step.role, step.kind) == ("node", "recreate")]
-    if not recreated or not run.project.node_kind.answers_status:
+    if not recreated or not run.project.node_kind.is_built_in:
         return []
     working = _find_working_nodes(run, observed)
     return [step for step in recreated if step.service in working]

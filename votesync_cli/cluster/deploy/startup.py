@@ -144,19 +144,19 @@ class Startup(ABC):
 
         Raises: CommandFailed if a node exited, CheckFailed if a majority lost part of their journals, TimedOut.
         """
-        keeps_journals = self.project.node_kind.keeps_journals
+        is_built_in = self.project.node_kind.is_built_in
         progress = ""
         began = time.monotonic()
         for _ in self.poll():
             nodes = self.query_nodes()
             unmet = unmet_conditions(nodes)
-            if not keeps_journals or any(node.state in EXITED_STATES for node in nodes):
+            if not is_built_in or any(node.state in EXITED_STATES for node in nodes):
                 self.check_alive("node")
             _report_readiness(nodes, unmet)
             if not unmet or self._give_up_on_default_ports(unmet, began):
                 report_activity("")
                 return nodes
-            if keeps_journals and (damaged := unrepairable_nodes(nodes)):
+            if is_built_in and (damaged := unrepairable_nodes(nodes)):
                 raise CheckFailed(
                     f"The journals of {', '.join(damaged)} are incomplete, which takes a majority of others to repair."
                     " Perhaps they were copied while the nodes were writing (a backup, `git stash`).",
@@ -212,7 +212,7 @@ class Startup(ABC):
     def _advise_on_timeout(self, nodes: Sequence[NodeStatus], unmet: UnmetCondition) -> str:
         retry = format_retry("up --no-wait", has_started=True)
         hint = f"Allow more time with --timeout, or run {retry} and see {format_command('status')}."
-        if not self.project.node_kind.keeps_journals:
+        if not self.project.node_kind.is_built_in:
             return f"{hint} {format_command('tail --no-follow')} then shows what the nodes print."
         silent = self.project.service(unmet.nodes[0].service)
         if unmet.condition == "answer" and silent.command and not names_runtime(silent.command):

@@ -42,7 +42,7 @@ def read_cluster_id(project: ComposeProject, observed: Sequence[ServiceState] = 
 
 def do_nodes_tell_id(project: ComposeProject, observed: Iterable[ServiceState]) -> bool | None:
     """Return whether all nodes tell their clients the identity. None if their image may be of a release that does not."""
-    if not project.node_kind.answers_status or any(service.role == "node" and not service.cluster_id for service in observed):
+    if not project.node_kind.is_built_in or any(service.role == "node" and not service.cluster_id for service in observed):
         return False
     return True if all(is_generated_name(project, node.image) for node in project.nodes) else None
 

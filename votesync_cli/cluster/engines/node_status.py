@@ -26,7 +26,7 @@ def ask_node(
     """
     if links := project.links:
         return engine.admin_request(project, links.name, request | {"node": project.service(name).id}, timeout)
-    if project.node_kind.answers_status:
+    if project.node_kind.is_built_in:
         return engine.admin_request(project, name, request, timeout)
     if request.get("op") in {"faults", "heal"}:  # without links, there are no faults
         return {"ok": True, "faults": [], "healed": []}
@@ -94,7 +94,7 @@ def query_node_statuses(
             raise CommandFailed(f"{name} does not respond: {answer.status.get('error')}", f"See {format_command('ps')}.")
         return answer
 
-    if not project.node_kind.answers_status:  # the links would also answer for nodes that are down
+    if not project.node_kind.is_built_in:  # the links would also answer for nodes that are down
         observed = observe_nodes(engine, project)
         running = [node.service for node in observed if node.state == "running" and not node.problem]
         answers, errors = query_in_parallel(running, ask)

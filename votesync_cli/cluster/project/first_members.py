@@ -28,7 +28,7 @@ def load_project(
 def _resolve_fresh_peers(project: ComposeProject, *, starts_over: bool) -> ComposeProject:
     """Return the project without FRESH_PEERS. They replace PEERS if the cluster is new, or has started with them."""
     fresh_peers = project.nodes[0].environment.get(FRESH_PEERS)
-    if not fresh_peers or not project.node_kind.keeps_journals:
+    if not fresh_peers or not project.node_kind.is_built_in:
         return project
     started = initial_member_count(project.state_dir)
     has_never_run = started is None and not has_votesync_data(project)

@@ -40,7 +40,7 @@ def find_lost_journals(project: ComposeProject) -> tuple[int, ...]:
     Custom nodes write no marker files. All of them count as lost if there is a file, and nothing is left of the cluster that
     wrote it.
     """
-    if not project.node_kind.keeps_journals and file_size(project.output) and not _has_custom_cluster(project):
+    if not project.node_kind.is_built_in and file_size(project.output) and not _has_custom_cluster(project):
         return tuple(node.id for node in project.nodes)
     marked = _marked_nodes(project)
     return tuple(node.id for node in project.nodes if is_fresh(node) and f"node_{node.id}" in marked)

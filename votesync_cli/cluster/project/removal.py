@@ -72,7 +72,7 @@ def _list_roots(project: ComposeProject) -> list[Path]:
 
 def _links_to_unknown_files(project: ComposeProject, path: Path) -> bool:
     """Return whether a data directory of votesync's node is a link to one that has more than such a node writes."""
-    is_journal = project.node_kind.keeps_journals and path in journals.list_data_dirs(project).values()
+    is_journal = project.node_kind.is_built_in and path in journals.list_data_dirs(project).values()
     if not is_journal or not path.is_symlink() or not os.access(path, os.R_OK):
         return False
     return any(name.partition(".")[0] not in _NODE_FILE_STEMS for name in list_entries(path))
@@ -259,7 +259,7 @@ def remove_journals(project: ComposeProject) -> list[str]:
 
     Raises: EnvironmentFault.
     """
-    if not project.node_kind.keeps_journals and all(map(journals.is_fresh, project.nodes)):
+    if not project.node_kind.is_built_in and all(map(journals.is_fresh, project.nodes)):
         return []  # their empty directories show that they can continue the file
     directories = [*journals.list_data_dirs(project).values(), RecoveryDir(project).path]
     removed = [path for path in directories if path.exists() and is_inside(path.resolve().parent, project.state_dir)]

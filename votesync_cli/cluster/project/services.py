@@ -43,25 +43,25 @@ DERIVED_FIELDS = "other_volumes", "runs_votesync", "owns_data_dir", "has_ignored
 
 @dataclass(frozen=True, slots=True)
 class NodeKind:
-    """What is known of a cluster's nodes. A node of the user's may log votes and answer `status` too, but need not.
+    """What is known of a cluster's nodes.
 
+    Built-in nodes keep journals and marker files, have a leader and members that can change, log their votes, and answer on an
+    admin socket. A node of the user's may log votes and answer `status` too, but only its output and its answer show that.
     `node_kinds` declares the kinds other than `BUILT_IN`, and chooses one.
     """
 
     name: str
-    keeps_journals: bool = False  # and with them marker files, a leader, and members that can change
-    logs_votes: bool = False
-    answers_status: bool = False  # on an admin socket
+    is_built_in: bool = False
     has_links: bool = False  # the service `links` carries their messages, and answers for them
     is_hand_written: bool = False  # the user has written both the nodes and their compose file
 
     @property
     def has_admin_socket(self) -> bool:
         """Whether the nodes or their links have an admin socket, without which there are no faults."""
-        return self.answers_status or self.has_links
+        return self.is_built_in or self.has_links
 
 
-BUILT_IN = NodeKind("built-in", keeps_journals=True, logs_votes=True, answers_status=True)
+BUILT_IN = NodeKind("built-in", is_built_in=True)
 
 
 @dataclass(frozen=True, slots=True)

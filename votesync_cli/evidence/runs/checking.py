@@ -100,7 +100,7 @@ def _check_once(
         return Report(str(file), size=0, blocks=0, rounds=0, sessions=0, seconds=0.0, verdicts=())
     run_evidence.require_file()
     report = check(file, evidence, run_evidence.size if file.is_file() else None, progress, observers)
-    if not evidence.node_kind.logs_votes and not evidence.votes:
+    if not evidence.node_kind.is_built_in and not evidence.votes:
         return report
     if any(verdict.rule == "majority" for verdict in report.unchecked) and not (report.failed and evidence.votes):
         return replace(report, notes=(*report.notes, *run_evidence.lost_vote_notes))
@@ -180,7 +180,7 @@ def read_for_checker(run_evidence: RunEvidence, *, keep_logs: bool = False) -> E
         is_original=run_evidence.is_original,
         is_project=run_evidence.is_live and not run_evidence.overrides.journals,
         node_kind=run_evidence.node_kind,
-        sections=None if run_evidence.node_kind.logs_votes else read_printed_sections(run_evidence),
+        sections=None if run_evidence.node_kind.is_built_in else read_printed_sections(run_evidence),
     )
 
 
@@ -202,7 +202,7 @@ def _read_votes(run_evidence: RunEvidence, notes: list[str], keep_logs: bool) ->
         if cluster and keep_logs:
             cluster.take_snapshot()
         votes = load_votes(_chain_vote_logs(run_evidence))
-        if cluster and not run_evidence.node_kind.logs_votes and not votes.event_count:
+        if cluster and not run_evidence.node_kind.is_built_in and not votes.event_count:
             notes.append("These nodes print no vote-log events (docs/reference/vote-log.md), so their votes cannot be checked.")
             return votes
         if not (cluster and cluster.is_growing) or votes.written_size >= run_evidence.size or time.monotonic() > deadline:

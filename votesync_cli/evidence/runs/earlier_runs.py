@@ -39,7 +39,7 @@ def find_project_history(project: ComposeProject, file: Path, *, cluster_exists:
     current = store.current_run(project)
     if current is None:
         known = [] if cluster_exists else store.runs_of_removed_cluster(project)
-        if known and not project.node_kind.keeps_journals and not store.has_recorded(known[-1], project.output):
+        if known and not project.node_kind.is_built_in and not store.has_recorded(known[-1], project.output):
             known = []  # without journals, nothing tells a damaged file from a new one
         return _extend_history(known, store.project_runs(project), file, current_generation(project))
     history = find_runs_before(current, file)

@@ -16,7 +16,7 @@ from votesync_cli.verify.verdict import Report, Verdict
 
 def describe_earlier_violations(report: Report, run_evidence: RunEvidence, evidence: Evidence) -> list[str]:
     """Return a note for each rule whose first violation is from an earlier start, and how to start over. Raises: OSError."""
-    if run_evidence.node_kind.keeps_journals:
+    if run_evidence.node_kind.is_built_in:
         return []
     notes = list(_describe_rules(report, run_evidence, evidence))
     if notes and evidence.is_project:

@@ -348,7 +348,7 @@ class RunEvidence:
 
     def _vote_lines(self, since: float | None) -> Iterator[str | bytes]:
         try:
-            if since is None and self.node_kind.logs_votes:
+            if since is None and self.node_kind.is_built_in:
                 yield from self.logs.lines_by_node()
             else:
                 yield from (line.line for line in self.logs.lines_by_time(since))

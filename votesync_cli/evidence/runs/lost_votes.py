@@ -17,7 +17,7 @@ def explain_lost_votes(project: ComposeProject, logs: ClusterLogs, used_runs: Se
     if not logs.nodes and runs and runs[-1] not in used_runs and any((runs[-1].path / store.VOTES).glob("*.log")):
         path = quote_word(shorten_path(runs[-1].path / store.VOTES))
         yield f"The vote logs of run {runs[-1].name} do not cover this file. To use them anyway: --votes {path}"
-    elif not project.node_kind.logs_votes:
+    elif not project.node_kind.is_built_in:
         return
     elif cause := _find_cause(runs, logs, has_used_runs=bool(used_runs)):
         yield cause

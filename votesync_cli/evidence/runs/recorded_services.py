@@ -49,7 +49,7 @@ def read_recorded_output(run: store.Run, node_kind: NodeKind, service: ServiceSt
     """Return the lines that may show why a service has failed. Raises: OSError."""
     path = recorded_log_path(run.path, service)
     lines: Sequence[str]
-    if node_kind.keeps_journals:
+    if node_kind.is_built_in:
         lines = read_last_lines(path, LAST_LINES) if has_crashed(service) else ()
     else:
         lines = excerpt_from_offset(read_file_lines(path), service.log_offset) if path.is_file() else ()

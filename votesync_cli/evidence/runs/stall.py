@@ -83,7 +83,7 @@ def describe_run(
 ) -> Iterator[Statement]:
     """Yield what keeps a run from being finished; nothing if it has finished without a failure. Raises: OSError."""
     services = run_evidence.services
-    are_ours = run_evidence.node_kind.keeps_journals
+    are_ours = run_evidence.node_kind.is_built_in
     read_output = cache(run_evidence.read_output)
     yield from describe_unanswered(unanswered)
     has_trouble = unanswered or any(each.restarts or (has_ended(each) and not has_finished(each)) for each in services)

@@ -15,7 +15,7 @@ _EVENTS_OF_OTHERS = "fault", "heal", "thinned"  # the links log these in the nam
 def logs_votes(kind: NodeKind, lines: Iterable[str | bytes]) -> bool:
     """Return whether nodes that have these lines in their logs log votes. The lines are read only as far as needed."""
     events = filter(None, map(LogReader().read, lines))
-    return kind.logs_votes or any(event.kind not in _EVENTS_OF_OTHERS for event in events)
+    return kind.is_built_in or any(event.kind not in _EVENTS_OF_OTHERS for event in events)
 
 
 def cluster_logs_votes(engine: Engine, project: ComposeProject) -> bool:

@@ -105,7 +105,7 @@ class RunWatch:
         except OSError as error:
             return [Statement(f"The file does not grow, and {error.filename} cannot be read: {error.strerror}.")]
         statements = list(describe_unanswered(stalled))
-        if project.node_kind.keeps_journals:
+        if project.node_kind.is_built_in:
             return statements
         read_lines = partial(read_output, self._engine, project)
         seconds = self._measure_quiet_seconds(services, now)

@@ -171,7 +171,7 @@ def _render_page(engine: Engine, watcher: ClusterWatcher, hub: EventHub) -> str:
     feed = watcher.feed
     lessons = [(name, lesson.summary) for name, lesson in LESSONS.items()]
     data = feed.builder.describe(feed.diagram, project.name) | watcher.describe_axis()
-    live = {"lessons": lessons, "engine": engine.name, "isForeign": not project.node_kind.answers_status, "cursor": cursor}
+    live = {"lessons": lessons, "engine": engine.name, "isForeign": not project.node_kind.is_built_in, "cursor": cursor}
     live |= {"openedAt": time.time(), "timing": _read_timing(project), "offersFaults": project.node_kind.has_admin_socket}
     data |= {
         "path": str(relative_to_cwd(project.output)),
@@ -184,7 +184,7 @@ def _render_page(engine: Engine, watcher: ClusterWatcher, hub: EventHub) -> str:
 
 def _read_timing(project: ComposeProject) -> dict[str, float] | None:
     """Return the configured heartbeat interval; None if the nodes may have another."""
-    if not project.node_kind.answers_status:
+    if not project.node_kind.is_built_in:
         return None
     try:
         tunables = read_tunables(project.nodes[0].environment)

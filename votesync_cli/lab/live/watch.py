@@ -188,7 +188,7 @@ class ClusterWatcher(threading.Thread):
         A node is left out if its disk cannot be read here, or if its faults have no ids, as up to 0.6.0.
         """
         listed = {node for fault in self.feed.state.stored_faults for node in fault.nodes}
-        if not listed or not self.project.node_kind.keeps_journals:
+        if not listed or not self.project.node_kind.is_built_in:
             return {}
         observed = self._engine.observe_with_hashes(self.project)
         stopped = {service.service for service in observed if service.state == "exited"}

@@ -158,9 +158,9 @@ class ProjectRoute:
         if self._engine.capabilities.has_remote_files and not self._has_tunnels(nodes):
             return CommandRoute(self._engine, self._project, self._choose_nodes, self._job)
         job = self._job
-        if not self._project.node_kind.keeps_journals:
+        if not self._project.node_kind.is_built_in:
             job = replace(job, timeout_hint=f"your nodes may be waiting for one that has ended; see {format_command('ps')}")
-        if not self._project.node_kind.keeps_journals and job.is_new:
+        if not self._project.node_kind.is_built_in and job.is_new:
             # Fix the sequence numbers. Otherwise a custom node that reports a wrong last number for the session would make the
             # sender renumber its messages.
             job = replace(job, first=1, is_new=False)
@@ -234,7 +234,7 @@ class ProjectRoute:
         """
         cluster_id = read_cluster_id(self._project)
         addresses = {node.id: states[node.name].client_address if node.name in states else None for node in nodes}
-        if not self._project.node_kind.answers_status or cluster_id is None or None in addresses.values():
+        if not self._project.node_kind.is_built_in or cluster_id is None or None in addresses.values():
             return None
         listed = tuple((node, parse_peers("nodes", f"0={address}")[0]) for node, address in addresses.items())
         access = Access(self._project.cluster, listed, credentials._replace(cluster_id=cluster_id))

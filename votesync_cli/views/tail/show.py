@@ -120,7 +120,7 @@ def show_cluster(engine: Engine, project: ComposeProject, display: DisplayOption
 
 def _look_at_nodes(engine: Engine, project: ComposeProject) -> Sequence[NodeStatus]:
     """Return the status of votesync's nodes, and only the state of the user's, which must not get a request from `tail`."""
-    if project.node_kind.answers_status:
+    if project.node_kind.is_built_in:
         return query_node_statuses(engine, project, 1.0)
     return [
         NodeStatus(each.service, each.id, each.state, None, kind=project.node_kind) for each in observe_nodes(engine, project)
@@ -174,7 +174,7 @@ def _wants_rounds(selection: Selection) -> bool:
 
 def _add_current_voters(voters: VoterHistory, engine: Engine, project: ComposeProject, nodes: Sequence[NodeStatus]) -> None:
     """Ask the node with the longest log who votes, since the part of the logs that is read may not contain that."""
-    if not project.node_kind.keeps_journals:  # the members of a cluster of custom nodes never change
+    if not project.node_kind.is_built_in:  # the members of a cluster of custom nodes never change
         voters.add(0, (node.id for node in project.nodes))
         return
     most_advanced = max(nodes, key=lambda node: node.report.decided or -1)

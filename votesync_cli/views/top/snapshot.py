@@ -259,7 +259,7 @@ def build_snapshot(
         rounds=tuple(meter.rounds),
         idle_hint=idle_hint,
         advice=advise_on_cluster(nodes),
-        has_details=bool(meter.rounds) or any(node.kind.answers_status or node.report.role_name for node in nodes),
+        has_details=bool(meter.rounds) or any(node.kind.is_built_in or node.report.role_name for node in nodes),
     )
 
 

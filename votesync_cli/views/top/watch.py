@@ -57,7 +57,7 @@ def take_cluster_snapshot(engine: Engine, project: ComposeProject, history_secon
 def _start_of_history(engine: Engine, project: ComposeProject, seconds: float) -> float:
     """Return the time `seconds` ago, or an earlier one if the last rounds are older than that. 0 stands for the whole logs."""
     recently = time.time() - seconds
-    if not project.node_kind.logs_votes:  # they may log no rounds at all, and all of their output would be searched for some
+    if not project.node_kind.is_built_in:  # they may log no rounds at all, and all of their output would be searched for some
         return recently
     return min(recently, start_of_last_rounds(engine, project, DEFAULT_ROUNDS))
 

@@ -367,7 +367,7 @@ class DockerEngine(Engine):
 
     def connect_to_node(self, project: ComposeProject, node: Service) -> socket.socket:
         summary = self._containers.find(project, node.name)
-        if project.node_kind.answers_status:
+        if project.node_kind.is_built_in:
             return connect_through_exec(self._api, str(summary["Id"]), node, node.client_address)
         links = self._containers.find_replicas(project, project.links.name) if project.links else []
         running_links = next((str(each["Id"]) for each in links if each.get("State") == "running"), None)

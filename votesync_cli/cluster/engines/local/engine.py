@@ -299,9 +299,7 @@ class LocalEngine(Engine):
             ) from None
 
     def _assign_ports(self, project: ComposeProject, previous: PortMap) -> PortMap:
-        take = partial(
-            self._reservations.choose, str(_engine_dir(project)), avoid_time_wait=not project.node_kind.keeps_journals
-        )
+        take = partial(self._reservations.choose, str(_engine_dir(project)), avoid_time_wait=not project.node_kind.is_built_in)
         return services.assign_ports([separate_links(project, service) for service in project.services], previous, take)
 
     def _reserve_ports(self, project: ComposeProject, recorded: LocalState, name: str) -> list[int]:
@@ -353,7 +351,7 @@ class LocalEngine(Engine):
 
 def _record_line_times(project: ComposeProject, state: LocalState, started: ServiceRecord) -> None:
     """Have it recorded when a program of the user's prints, unless the links do that."""
-    if not (project.node_kind.logs_votes or project.node_kind.has_links or names_runtime(started.command)):
+    if not (project.node_kind.is_built_in or project.node_kind.has_links or names_runtime(started.command)):
         restart_time_recorder(_engine_dir(project), state, started.role, started.user)
 
 

@@ -19,7 +19,7 @@ from votesync_cli.result import plural
 
 def check_swarm_project(project: ComposeProject) -> None:
     """Raise EnvironmentFault unless the compose file suits several hosts."""
-    if not project.node_kind.keeps_journals or not all(service.runs_votesync for service in project.services):
+    if not project.node_kind.is_built_in or not all(service.runs_votesync for service in project.services):
         raise EnvironmentFault(
             "Only votesync's own nodes run on several hosts.", "Use --engine docker or --engine local for this cluster."
         )

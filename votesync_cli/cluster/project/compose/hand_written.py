@@ -24,7 +24,7 @@ def mark_custom_nodes(services: Sequence[Service], kind: NodeKind, directory: Pa
     """Return the services of the project in `directory`, with what is known of the nodes that run a program of the user's."""
     marked = []
     for service in services:
-        if service.role == "node" and not kind.keeps_journals and not names_runtime(service.command):
+        if service.role == "node" and not kind.is_built_in and not names_runtime(service.command):
             marked.append(replace(service, runs_votesync=False, owns_data_dir=_owns_data_dir(service, services, directory)))
         else:
             marked.append(service)

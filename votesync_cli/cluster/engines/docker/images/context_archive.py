@@ -55,7 +55,7 @@ def list_data_patterns(project: ComposeProject, context: Path) -> Iterator[str]:
         yield from [state_dir] if data == names else (f"{state_dir}/{glob.escape(name)}" for name in data)
     if shared_dir := find_relative_path(project.shared_dir, context):
         yield from (Path(glob.escape(shared_dir), name).as_posix() for name in _SHARED_FILES)
-    for node in project.nodes if project.node_kind.keeps_journals else ():
+    for node in project.nodes if project.node_kind.is_built_in else ():
         if node.data_dir and (data_dir := _find_inner_path(node.data_dir, context)):
             yield f"{glob.escape(data_dir)}/*"
 
