@@ -101,7 +101,8 @@ def _node_problems(node: NodeStatus) -> Iterator[str]:
         return
     if not node.is_healthy:
         yield explain_health(node) or "not healthy"
-    for damage in node.report.damage:
-        yield f"damaged, not repaired yet: {describe_damaged_part(*damage)}"
+    for part, start, end in node.report.damage:
+        place = part if start is None or end is None else describe_damaged_part(part, start, end)
+        yield f"damaged, not repaired yet: {place}"
     if node.report.role == "leader" and (waited_for := node.report.level_waits_for):
         yield f"journals are not compacted until {format_nodes(waited_for)} can follow"

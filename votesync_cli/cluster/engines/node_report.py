@@ -30,8 +30,8 @@ class Damage(NamedTuple):
     """A part of a node's data that is not repaired yet."""
 
     part: str
-    start: int
-    end: int
+    start: int | None
+    end: int | None
 
 
 class CurrentTurn(NamedTuple):
@@ -150,10 +150,9 @@ def _decode_turn(holder: Mapping[str, Any]) -> CurrentTurn | None:
 
 
 def _decode_damage(value: object) -> Damage | None:
-    match value:
-        case {"part": str(part), "start": int(start), "end": int(end)}:
-            return Damage(part, start, end)
-    return None
+    damage = _decode_object(value)
+    part = _decode_text(damage.get("part"))
+    return None if part is None else Damage(part, _decode_integer(damage.get("start")), _decode_integer(damage.get("end")))
 
 
 def _decode_fault(value: object) -> FaultRule | None:

@@ -60,7 +60,4 @@ def test_invariant_103_a_healthy_node_is_replaced_only_while_the_others_are_soun
     assert risk(healthy, healthy, healthy) == ""
     assert risk(None, healthy, None) == ""
     assert risk(healthy, healthy, None) == "node 2 is not (not running)"
-    assert (
-        risk(healthy, healthy | {"damage": [{"part": "journal", "start": 1, "end": 2}]}, healthy)
-        == "node 1 has damage that is not repaired yet"
-    )
+    assert risk(healthy, healthy | {"damage": [{"part": "journal"}]}, healthy) == "node 1 has damage that is not repaired yet"
