@@ -6,7 +6,8 @@ import re
 from collections import Counter
 from pathlib import Path
 
-from tests.test_tidy import CODE, ROOT
+from tests.support.cli import ROOT
+from tests.support.sources import CODE
 
 PAGE = ROOT / "docs/internals/invariants.md"
 ROW = re.compile(r"^\| (\d+) \| (.*) \|(.*)\|$", re.MULTILINE)

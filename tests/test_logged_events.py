@@ -9,7 +9,7 @@ from dataclasses import MISSING, fields
 import pytest
 
 from node_runtime.protocol.events import EVENT_TYPES
-from tests.test_tidy import CODE, none
+from tests.support.sources import CODE, none
 
 # The functions that log an event: the position of its name among their arguments, and the fields that they add.
 LOGGERS = {

@@ -5,13 +5,13 @@ import shutil
 
 import pytest
 
-from tests.e2e import test_recover
+from tests.support import recovery_project
 from tests.support.waiting import until
 
 COMMAND = re.compile(r"`votesync ((?:up|recover|replace|stop)\b[^`]*)`")
 MAX_STEPS = 4
 
-project = test_recover.project
+project = recovery_project.project
 
 
 def advised_commands(output):

@@ -8,8 +8,8 @@ from node_runtime.protocol.messages import Ballot, Grant, Policy, Written
 from node_runtime.protocol.round_codec import file_bytes_of
 from node_runtime.status import check_health
 from tests.scenarios.harness import Group
-from tests.scenarios.test_file import three, truth
 from tests.scenarios.transcript import dedent_transcript, turn_transcript
+from tests.support.file_scenarios import three, truth
 from tests.support.node_builders import make_message
 
 

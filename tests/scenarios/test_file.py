@@ -11,6 +11,7 @@ from node_runtime.protocol.round_codec import file_bytes_of
 from node_runtime.status import check_health
 from tests.scenarios.harness import MILLISECOND, Group, heartbeat, single_node, step
 from tests.scenarios.transcript import turn_transcript
+from tests.support.file_scenarios import three, truth
 from tests.support.node_builders import chain_rounds, make_log, make_message, make_noops
 
 
@@ -21,17 +22,6 @@ def group_with_leader(nodes: int = 3) -> Group:
     group.advance(50)
     group.sent.clear()
     return group
-
-
-def three(group: Group, base: int = 0) -> None:
-    """One message of each node, 2 before 1 before 0."""
-    for place, node in enumerate((2, 1, 0)):
-        group.submit(node, make_message(f"s{node}", base + 1, base * 10 + place, node))
-
-
-def truth(group: Group, node: int = 0) -> bytes:
-    log = group.peers[node].state.log
-    return b"".join(file_bytes_of(log.round(index)) for index in range(1, log.decided + 1))
 
 
 def test_invariant_41_a_file_that_is_too_short_is_reported_and_compared_again():

@@ -7,7 +7,7 @@ from node_runtime.core.steps import Compared, FileShort
 from node_runtime.protocol.messages import Grant, HardState
 from node_runtime.protocol.round_codec import file_bytes_of
 from tests.scenarios.harness import Group
-from tests.scenarios.test_file import three, truth
+from tests.support.file_scenarios import three, truth
 from tests.support.node_builders import chain_rounds, make_message
 
 

@@ -25,19 +25,7 @@ from tests.simulation.membership import KEY
 from tests.simulation.node_disk import COPY, OUTPUT, NodeDisk, PlannedDeath
 from tests.simulation.plan import SECOND
 from tests.simulation.rot import flip_first_frame
-
-
-def running(messages=60, **changes):
-    world = CheckpointingWorld(**changes)
-    world.write(messages)
-    return world
-
-
-def harm(node, offset):
-    node.world.file_was_cut = True
-    node.world.damaged_copies.add(node.id)
-    node.disk.flip(COPY, offset)
-
+from tests.support.damaged_copies import harm, running
 
 # --- making them, and starting from them ---
 

@@ -19,7 +19,7 @@ from tests.simulation.long_lived import files, restart
 from tests.simulation.membership import KEY
 from tests.simulation.node_disk import COPY, PlannedDeath
 from tests.simulation.plan import SECOND
-from tests.simulation.test_checkpoints import harm, running
+from tests.support.damaged_copies import harm, running
 
 NO_CHECKPOINTS = {"keep": "all", "checkpoint_bytes": 1 << 24}
 

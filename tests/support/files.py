@@ -1,7 +1,9 @@
 """Finding and removing the files of a test."""
 
 import errno
+import os
 import shutil
+import subprocess
 
 from tests.support.waiting import until
 
@@ -26,3 +28,10 @@ def remove_directory_in_use(directory):
         return True
 
     until(try_to_remove, f"{directory} is removed")
+
+
+def give_to(directory, uid):
+    """Give a directory to a user if we are root. Return its owner."""
+    if os.geteuid() == 0:
+        subprocess.run(["chown", "-R", f"{uid}:{uid}", directory], check=True)
+    return directory.stat().st_uid

@@ -56,3 +56,8 @@ def free_port():
 def free_ports(count):
     """Return several different unused ports."""
     return [free_port() for _ in range(count)]
+
+
+def listens(port):
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0

@@ -9,9 +9,9 @@ from contextlib import ExitStack
 import pytest
 
 from node_runtime.protocol.blocks import SEPARATOR
-from tests.component.examples.test_example_nodes import EXAMPLES, environment
 from tests.support.assignment import EDITS, FOLDER, add_second_file, copy_quick_assignment, edit_line, substitute
 from tests.support.cli import ROOT
+from tests.support.example_nodes import EXAMPLES, environment
 from tests.support.ports import free_ports
 from tests.support.verify_builders import blocks
 from tests.support.waiting import LIMIT

@@ -5,15 +5,12 @@ import sys
 from asyncio.subprocess import PIPE, Process
 from pathlib import Path
 
-from node_runtime.protocol.blocks import SEPARATOR
 from node_runtime.protocol.config import Address
-from tests.component.node.client.test_client import Relay, texts
 from tests.support.cli import ROOT
-from tests.support.gateway_node import FakeNode
+from tests.support.client_histories import verified
+from tests.support.gateway_node import FakeNode, Relay, texts
 from tests.support.waiting import eventually
-from votesync_cli.verify.check import Evidence, check
-from votesync_cli.verify.history import read_histories
-from votesync_cli.verify.verdict import Report, Status
+from votesync_cli.verify.verdict import Status
 
 EXAMPLE = ROOT / "examples" / "client.py"
 
@@ -22,13 +19,6 @@ async def start(*nodes: Address, history: Path | None = None) -> Process:
     words = ["--history", str(history)] if history is not None else []
     words += [f"{node.host}:{node.port}" for node in nodes]
     return await asyncio.create_subprocess_exec(sys.executable, str(EXAMPLE), *words, stdin=PIPE, stdout=PIPE, stderr=PIPE)
-
-
-def verified(directory: Path, blocks: list[bytes]) -> Report:
-    """What `verify` says about these blocks by the history in the directory."""
-    output = directory / "output.txt"
-    output.write_bytes(b"".join(blocks) + SEPARATOR)
-    return check(output, Evidence(read_histories(directory.glob("*.jsonl"))))
 
 
 async def test_promise_2_each_line_is_written_once_although_a_node_dies_with_its_replies(tmp_path):

@@ -2,7 +2,6 @@
 
 import ast
 import asyncio
-import importlib.util
 import json
 import os
 import random
@@ -18,7 +17,7 @@ import pytest
 from node_runtime.client.client import Client
 from node_runtime.client.history import History
 from node_runtime.protocol.config import Address
-from tests.support.cli import ROOT
+from tests.support.example_nodes import EXAMPLES, environment, load
 from tests.support.files import find_files
 from tests.support.ports import free_ports
 from tests.support.waiting import eventually, run
@@ -26,22 +25,7 @@ from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import read_histories
 from votesync_cli.verify.verdict import Report
 
-EXAMPLES = ROOT / "examples" / "nodes"
 SOUND = ("central_lock", "token_ring", "ricart_agrawala", "maekawa")
-
-
-def environment(node: int, ports: list[int], shared: Path) -> dict[str, str]:
-    """What a node is started with: half of the ports are for clients, half for the nodes."""
-    count = len(ports) // 2
-    return {
-        "ID": str(node),
-        "BIND": "127.0.0.1",
-        "PORT": str(ports[node]),
-        "CLUSTER_PORT": str(ports[count + node]),
-        "PEERS": ",".join(f"{peer}=127.0.0.1:{ports[count + peer]}" for peer in range(count)),
-        "SHARED_DIR": str(shared),
-        "DATA_DIR": str(shared),
-    }
 
 
 class Nodes:
@@ -160,18 +144,6 @@ class Network:
                     for task in tasks:
                         task.cancel()
                     return
-
-
-def load(program: str, node: int, count: int, monkeypatch: pytest.MonkeyPatch) -> Any:
-    """The module of an example, with variables of its own."""
-    for name, value in environment(node, list(range(2 * count)), Path()).items():
-        monkeypatch.setenv(name, value)
-    spec = importlib.util.spec_from_file_location(f"{program}_{node}", EXAMPLES / f"{program}.py")
-    assert spec is not None
-    assert spec.loader is not None
-    module = importlib.util.module_from_spec(spec)
-    spec.loader.exec_module(module)
-    return module
 
 
 @pytest.mark.parametrize(

@@ -8,9 +8,8 @@ from asyncio.subprocess import PIPE, Process
 import pytest
 
 from node_runtime.protocol.config import Address
-from tests.component.node.client.test_client import Relay, texts
 from tests.support.cli import ROOT
-from tests.support.gateway_node import FakeNode
+from tests.support.gateway_node import FakeNode, Relay, texts
 from tests.support.waiting import eventually
 
 EXAMPLES = ROOT / "examples" / "clients"

@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from tests.component.examples.test_example_nodes import load
+from tests.support.example_nodes import load
 from tests.support.waiting import run
 
 SEPARATOR = "#" * 56 + "\n"

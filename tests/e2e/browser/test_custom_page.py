@@ -10,7 +10,7 @@ from playwright.sync_api import expect
 
 from node_runtime.protocol.blocks import SEPARATOR, native_block
 from tests.support.cli import ROOT, votesync
-from tests.unit.cli.views.timeline.test_custom_nodes import NOW, message_record, record
+from tests.support.link_records import NOW, message_record, record
 from votesync_cli import Cluster
 
 RAFT_WORDS = re.compile(r"\b(raft|term|leader|ballots?|votes?|elections?)\b", re.IGNORECASE)

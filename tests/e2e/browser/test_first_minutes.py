@@ -5,7 +5,7 @@ import os
 import pytest
 from playwright.sync_api import expect
 
-from tests.e2e.browser.test_live_page import PATIENCE, click_action, open_as_presenter, serve
+from tests.support.live_page import PATIENCE, click_action, open_as_presenter, serve
 from tests.support.waiting import until
 from votesync_cli import Cluster
 

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from tests.e2e.browser.test_live_page import open_as_presenter, serve
+from tests.support.live_page import open_as_presenter, serve
 from votesync_cli import Cluster
 
 CHANGES = ("down", "paused", "fault", "up", "heal")

@@ -7,9 +7,8 @@ import sys
 
 import pytest
 
-from tests.e2e.browser.test_lessons import play_lesson
-from tests.e2e.browser.test_live_page import PATIENCE, click_action, expect_held_timers, open_as_presenter, serve
-from tests.e2e.browser.test_timer_controls import choose
+from tests.support.lessons import play_lesson
+from tests.support.live_page import PATIENCE, choose, click_action, expect_held_timers, open_as_presenter, serve
 from tests.support.waiting import until
 from votesync_cli import Cluster
 

@@ -4,8 +4,9 @@ import os
 
 import pytest
 
-from tests.e2e.browser.test_lessons import play_lesson, start_lesson
-from tests.e2e.browser.test_live_page import (
+from tests.support.lessons import play_lesson, start_lesson
+from tests.support.live_page import (
+    choose,
     click_action,
     expect_caption,
     expect_held_timers,
@@ -23,13 +24,6 @@ FIELDS = """() => Object.fromEntries([...document.querySelectorAll('#logs [data-
 LOGS = """() => [...document.querySelectorAll('#logs [data-log]')].map((row) =>
   [...row.querySelectorAll('.cell')].map((cell) =>
     cell.querySelector('text').textContent + (cell.classList.contains('decided') ? '' : '?')).join(' '))"""
-
-
-def choose(page, node, text):
-    page.locator(f'#ring [data-node="{node}"]').click()
-    with page.expect_response("**/act") as order:
-        page.locator("#menu").get_by_text(text).click()
-    assert order.value.ok, order.value.text()
 
 
 def statuses(cluster):

@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from tests.e2e.local.test_readme import clone
+from tests.support.checkout import clone
 from tests.support.cli import ROOT
 from tests.support.rules import PASSES_ALL
 from tests.support.waiting import LIMIT, until

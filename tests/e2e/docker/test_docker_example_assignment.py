@@ -7,8 +7,7 @@ import subprocess
 import pytest
 
 from tests.compose.real import require_compose
-from tests.e2e.docker.docker_cluster import containers, docker
-from tests.e2e.docker.test_docker_standalone import give_to
+from tests.e2e.docker.docker_cluster import containers
 from tests.support.assignment import (
     EDITS,
     NODES,
@@ -21,10 +20,10 @@ from tests.support.assignment import (
     run_with_votesync,
     undeclare_clients,
 )
+from tests.support.docker_assignment import UP, remove_images
+from tests.support.files import give_to
 from tests.support.rules import BUILT_IN_RULES, name_unchecked, passes_all_but
 from tests.support.waiting import LIMIT, until
-
-UP = "--engine", "docker", "--timeout", "180"
 
 
 def find_old_compose():
@@ -95,9 +94,3 @@ def test_without_that_line_up_starts_only_the_nodes_and_suggests_compose(quick_c
     assert "up --build -d --no-deps client_1 client_2 client_3 client_4 client_5" in started
     assert list_services(quick_copy) == NODES
     assert len(containers(quick_copy.name)) == 5
-
-
-def remove_images(cluster):
-    """Remove the tags that Compose gave the images. Their names begin with that of the project."""
-    for tag in docker("images", "--format", "{{.Repository}}:{{.Tag}}", f"{cluster.name}*").split():
-        docker("rmi", "--force", "--no-prune", tag)  # other tests may be using the same layers

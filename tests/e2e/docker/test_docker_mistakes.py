@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.e2e.docker.test_docker_example_assignment import UP, remove_images
+from tests.support.docker_assignment import UP, remove_images
 from tests.support.mistakes import MISTAKES, check_commands
 
 # Each case builds an image. These two run for every change: one for `up`, and one for the commands after it.

@@ -1,12 +1,11 @@
 """Projects that are handed in, and edits of the node's source: what runs, as which user, and in which project."""
 
-import os
 import shutil
-import subprocess
 
 import pytest
 
 from tests.e2e.docker.docker_cluster import docker
+from tests.support.files import give_to
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.skipif(not shutil.which("docker-compose"), reason="needs docker-compose")
@@ -25,13 +24,6 @@ def read_node_log(cluster):
 
 def wait_for_messages(cluster, count):
     until(lambda: cluster.output.exists() and cluster.output.read_bytes().count(b"Mensagem") == count, "the clients write")
-
-
-def give_to(directory, uid):
-    """Give a directory to a user if we are root. Return its owner."""
-    if os.geteuid() == 0:
-        subprocess.run(["chown", "-R", f"{uid}:{uid}", directory], check=True)
-    return directory.stat().st_uid
 
 
 @pytest.mark.parametrize("uid", [1501, pytest.param(0, marks=pytest.mark.long)])

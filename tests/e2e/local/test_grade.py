@@ -15,6 +15,7 @@ import pytest
 
 from tests.e2e.local.raft_bugs import CAUGHT_BY, SCENARIOS, breaks_a_promise, raft_with
 from tests.support.cli import ROOT, votesync
+from tests.support.grading import graded
 from tests.support.long import mostly_long
 from tests.support.ports import free_port
 from votesync_cli.cluster.engines.local.ports import PortReservations
@@ -30,19 +31,6 @@ def faulty(mistakes=""):
 
 def printed_commands(page):
     return [shlex.split(line)[1:] for line in page.splitlines() if line.startswith("  votesync ")]
-
-
-def graded(directory, node, scenario, *words, code):
-    """Return the grade of each promise in one run, the counterexamples and breaches of the contract, and the last row."""
-    command = ["--json", "grade", *filter(None, [node]), "--scenario", scenario, "--seed", "1", *words]
-    done = votesync(directory, *command, code=code)
-    assert done.stdout, done.stderr
-    *rows, total = map(json.loads, done.stdout.splitlines())
-    grades = {row["promise"]: row["grade"] for row in rows if "means" in row}
-    stories = {row["promise"]: row["counterexample"] for row in rows if "counterexample" in row}
-    if total["contract"]:
-        stories["contract"] = total["contract"][0]
-    return grades, {name: json.dumps(story).replace('\\"', '"') for name, story in stories.items()}, total
 
 
 CLASSIC_MISTAKES = [

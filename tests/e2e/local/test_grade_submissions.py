@@ -1,9 +1,7 @@
 """examples/grade_submissions.py gives each student a row and a report, whatever the submission does."""
 
-import csv
 import json
 import runpy
-import shutil
 import subprocess
 import sys
 
@@ -11,9 +9,9 @@ import psutil
 import pytest
 
 from tests.support.cli import ROOT
+from tests.support.grading import SCRIPT, grade_folder, submit
 from tests.support.waiting import until
 
-SCRIPT = ROOT / "examples" / "grade_submissions.py"
 # The keys and types that Gradescope's "Autograder Specifications" allow in results.json, as far as they are of use here.
 NUMBER = (int, float)
 RESULT_KEYS = {"score": NUMBER, "output": str, "output_format": str, "test_output_format": str, "tests": list}
@@ -27,21 +25,6 @@ def read_scores(results):
     assert results["output_format"] == results["test_output_format"] == "text"  # what a node prints is never read as HTML
     assert all(test["status"] == ("passed" if test["score"] == test["max_score"] else "failed") for test in results["tests"])
     return [test["score"] for test in results["tests"]]
-
-
-def grade_folder(directory, *options):
-    command = [sys.executable, SCRIPT, "submissions", "results", "--engine", "local", *options]
-    done = subprocess.run(command, cwd=directory, capture_output=True, text=True)
-    with (directory / "results" / "grades.csv").open(encoding="utf-8-sig", newline="") as file:
-        return done, {row["student"]: row for row in csv.DictReader(file)}
-
-
-def submit(directory, student, example=None):
-    folder = directory / "submissions" / student
-    folder.mkdir(parents=True)
-    if example:
-        shutil.copy(ROOT / "examples" / "nodes" / example, folder / "node.py")
-    return folder
 
 
 @pytest.mark.long

@@ -4,8 +4,8 @@ import shlex
 
 import pytest
 
-from tests.e2e.local.test_grade import graded
 from tests.support.cli import ROOT
+from tests.support.grading import graded
 
 NODE = shlex.join(["python", f"{ROOT}/examples/nodes/timestamp_vote.py"])
 

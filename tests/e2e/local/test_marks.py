@@ -8,8 +8,8 @@ from itertools import pairwise
 
 import pytest
 
-from tests.e2e.local.test_grade_submissions import grade_folder, submit
 from tests.support.cli import ROOT
+from tests.support.grading import grade_folder, submit
 
 EXAMPLES = ROOT / "examples" / "nodes"
 AUTOGRADER = (ROOT / "examples/gradescope/run_autograder").read_text("utf-8")

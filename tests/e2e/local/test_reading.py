@@ -12,8 +12,9 @@ import pytest
 
 import votesync
 from tests.e2e.local.cluster import use_own_ports
-from tests.e2e.local.test_older_versions import NODES, ROOT, mixed  # noqa: F401 - mixed is a fixture
 from tests.released.versions import code_of
+from tests.support.cli import ROOT
+from tests.support.mixed_versions import NODES, mixed  # noqa: F401 - mixed is a fixture
 from tests.support.waiting import LIMIT, LOOPS, run, until
 from votesync.entries import EntryParser
 

@@ -3,12 +3,11 @@
 import os
 import re
 import shlex
-import shutil
-import subprocess
 
 import pytest
 
 from tests.e2e.local.tour import ROOT, Shell
+from tests.support.checkout import clone
 from tests.support.rules import PASSES_ALL
 from tests.support.waiting import LIMIT
 
@@ -20,15 +19,6 @@ AWAITED = {
     "votesync tail": "of 5: majority",
     "votesync tail --event leader": r"(?s)with the votes of.*with the votes of",  # the elections before and after the kill
 }
-
-
-def clone(target):
-    """What git has of this directory, with its changes."""
-    listed = subprocess.run(["git", "ls-files", "-z"], cwd=ROOT, capture_output=True, check=True, text=True).stdout
-    for name in filter(None, listed.split("\0")):
-        if (ROOT / name).is_file():
-            (target / name).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy2(ROOT / name, target / name)
 
 
 def list_project_files(directory):

@@ -7,7 +7,7 @@ import pytest
 
 from node_runtime.protocol.sentences import VOTE_EXPLANATION
 from node_runtime.text_log import Narrator
-from tests.unit.cli.evidence.votelog.test_events import SAMPLES, sample_fields
+from tests.support.event_samples import SAMPLES, sample_fields
 from votesync_cli.evidence.votelog.events import CLUSTER_EVENT_KINDS, LogReader
 from votesync_cli.evidence.votelog.stream import VoteStream
 from votesync_cli.evidence.votelog.text import spell_out_symbols

@@ -7,8 +7,8 @@ from dataclasses import replace
 
 import pytest
 
-from tests.component.cli.commands.test_unfinished_runs import COMPOSE, ROUNDS, TRACEBACK, open_nodes
 from tests.support.cli import votesync
+from tests.support.printing_nodes import COMPOSE, ROUNDS, TRACEBACK, open_nodes
 from votesync_cli.cluster.deploy.exits import check_services, explain_timeout
 from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.errors import CommandFailed, TimedOut

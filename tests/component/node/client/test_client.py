@@ -16,53 +16,9 @@ from node_runtime.client.client import Ack, Client, OutcomeUnknownError
 from node_runtime.client.history import History
 from node_runtime.errors import ClientProtocolError
 from node_runtime.load.batch import run_batch
-from node_runtime.protocol.config import Address, LoadConfig
-from tests.support.gateway_node import FakeNode
+from node_runtime.protocol.config import LoadConfig
+from tests.support.gateway_node import FakeNode, Relay, texts
 from tests.support.waiting import LIMIT, eventually
-
-
-def texts(node: FakeNode) -> list[str]:
-    return [message.block.decode().rstrip("\n").rpartition("message: ")[2] for message in node.file]
-
-
-class Relay:
-    """Acts as a second node of the same cluster, or as a failing network: forwards to a node until it is cut."""
-
-    def __init__(self, node: FakeNode) -> None:
-        self.node = node
-        self.is_mute = False  # forwards requests but holds back the replies
-        self.connections = 0
-        self._writers: list[asyncio.StreamWriter] = []
-
-    async def __aenter__(self) -> Relay:
-        self._server = await asyncio.start_server(self._serve, "127.0.0.1", 0)
-        self.address = Address("127.0.0.1", self._server.sockets[0].getsockname()[1])
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        self.cut()
-        self._server.close()
-
-    def cut(self) -> None:
-        for writer in self._writers:
-            writer.transport.abort()
-        self._writers.clear()
-
-    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self.connections += 1
-        there, back = await asyncio.open_connection(self.node.address.host, self.node.address.port)
-        self._writers += [writer, back]
-        await asyncio.gather(self._pass(reader, back, mute=False), self._pass(there, writer, mute=True))
-
-    async def _pass(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, *, mute: bool) -> None:
-        try:
-            while data := await reader.read(65536):
-                if not (mute and self.is_mute):
-                    writer.write(data)
-        except ConnectionError:
-            return
-        finally:
-            writer.close()
 
 
 async def test_append_waits_for_the_ack():

@@ -6,8 +6,7 @@ import pytest
 
 from node_runtime.client.async_driver import ask_last_seq
 from node_runtime.client.client import Client
-from tests.component.node.client.test_client import texts
-from tests.support.gateway_node import FakeNode
+from tests.support.gateway_node import FakeNode, texts
 from tests.support.waiting import eventually
 
 

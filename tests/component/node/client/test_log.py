@@ -16,6 +16,7 @@ import votesync
 from node_runtime.protocol.blocks import find_text_problem
 from tests.support.cli import ROOT
 from tests.support.cli import votesync as votesync_in
+from tests.support.log_programs import run
 from tests.support.waiting import LIMIT, until
 from votesync.log_handler import to_single_line
 from votesync_cli import Cluster
@@ -31,21 +32,6 @@ def cluster(tmp_path_factory):
 def log(cluster):
     with votesync.open(cluster.directory) as log:
         yield log
-
-
-def run(program: str, directory: Path) -> str:
-    """What a program prints that knows nothing but `import votesync`."""
-    done = subprocess.run(
-        [sys.executable, "-c", program],
-        cwd=directory,
-        env={**os.environ, "PYTHONPATH": str(ROOT)},
-        capture_output=True,
-        text=True,
-        timeout=300,
-        check=False,
-    )
-    assert done.returncode == 0, done.stderr
-    return done.stdout
 
 
 def test_an_entry_says_where_it_is_and_everybody_reads_the_same_order(log, cluster):

@@ -16,8 +16,7 @@ from node_runtime.client.credentials import NO_CREDENTIALS, Access
 from node_runtime.client.places import ClusterLocation
 from node_runtime.load.sender import Sender, SendJob
 from node_runtime.protocol.config import Address
-from tests.component.node.client.test_client import texts
-from tests.support.gateway_node import FakeNode
+from tests.support.gateway_node import FakeNode, texts
 from tests.support.ports import free_port
 from tests.support.waiting import LIMIT, eventually
 from votesync import drain

@@ -10,9 +10,9 @@ import pytest
 
 import votesync
 from node_runtime.client import background, writer
-from tests.component.node.client.test_log import run as run_program
 from tests.support.cli import votesync as votesync_in
 from tests.support.gateway_node import FakeNode
+from tests.support.log_programs import run as run_program
 from tests.support.ports import free_ports
 from tests.support.waiting import LIMIT, run, until
 from votesync_cli import Cluster

@@ -10,9 +10,8 @@ import pytest
 
 import votesync
 from node_runtime.load.sender import SendJob
-from tests.component.node.client.test_client import texts
-from tests.component.node.net.clients.test_gateway_tls import guarded
-from tests.support.gateway_node import FakeNode
+from tests.support.gateway_node import FakeNode, texts
+from tests.support.gateway_tls import guarded
 from tests.support.ports import free_port
 from tests.support.waiting import LIMIT, eventually
 from votesync_cli.cluster.project.certificates import open_authority

@@ -3,8 +3,6 @@
 import asyncio
 import json
 import pickle
-import subprocess
-import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -12,36 +10,21 @@ import pytest
 import votesync
 from node_runtime.client import background
 from node_runtime.errors import ConfigError
+from tests.support import log_programs
 from tests.support.gateway_node import FakeNode
+from tests.support.log_programs import texts
 from tests.support.ports import free_port
-from tests.support.waiting import LIMIT, until
+from tests.support.waiting import until
 from votesync_cli import Cluster
 from votesync_cli.errors import TimedOut
+
+written_by = log_programs.written_by
 
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     with Cluster(1, directory=tmp_path_factory.mktemp("log") / "embedded") as cluster:
         yield cluster
-
-
-@pytest.fixture
-def written_by(cluster, tmp_path):
-    """Runs a program that has nothing to complain of; returns the entries that it has added to the file."""
-
-    def run(program):
-        log = votesync.open(cluster.directory)
-        before = len([*log.read()])
-        (tmp_path / "main.py").write_text(f"import logging, votesync\n{program}")
-        done = subprocess.run([sys.executable, tmp_path / "main.py"], cwd=cluster.directory, timeout=LIMIT, capture_output=True)
-        assert (done.returncode, done.stderr) == (0, b"")
-        return [*log.read()][before:]
-
-    return run
-
-
-def texts(entries):
-    return [entry.text for entry in entries]
 
 
 @pytest.mark.parametrize("before", [[], ["before"]])

@@ -14,11 +14,13 @@ import votesync
 from node_runtime.client import background, places
 from node_runtime.client.credentials import Access, Credentials
 from node_runtime.client.places import ClusterLocation
-from tests.component.node.client.test_client import Relay
-from tests.component.node.client.test_client import texts as texts_of_node
-from tests.component.node.client.test_log_embedded import texts, written_by  # noqa: F401 - a fixture
-from tests.component.node.net.clients.test_gateway_tls import credentials_of, guarded
-from tests.support.gateway_node import FakeNode
+from tests.support.gateway_node import FakeNode, Relay
+from tests.support.gateway_node import texts as texts_of_node
+from tests.support.gateway_tls import credentials_of, guarded
+from tests.support.log_programs import (
+    texts,
+    written_by,  # noqa: F401 - a fixture
+)
 from tests.support.ports import free_port
 from tests.support.waiting import LIMIT, eventually
 from votesync_cli import Cluster

@@ -11,9 +11,8 @@ import urllib.request
 import pytest
 
 import votesync
-from tests.component.node.client.test_log_servers import listens
 from tests.support.cli import ROOT
-from tests.support.ports import free_port
+from tests.support.ports import free_port, listens
 from tests.support.waiting import LIMIT, until
 from votesync import log_handler
 from votesync_cli import Cluster

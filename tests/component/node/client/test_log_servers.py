@@ -4,7 +4,6 @@ import contextlib
 import os
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import urllib.request
@@ -16,7 +15,7 @@ import pytest
 
 import votesync
 from node_runtime.client.writer import WINDOW
-from tests.support.ports import free_port
+from tests.support.ports import free_port, listens
 from tests.support.waiting import LIMIT, until
 from votesync_cli import Cluster
 
@@ -130,11 +129,6 @@ def running(command, directory, where):
             os.killpg(server.pid, signal.SIGKILL)
         server.wait()
         print((directory / "server.log").read_text())
-
-
-def listens(port):
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
 def assert_all_records(texts):

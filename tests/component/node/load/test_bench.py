@@ -13,8 +13,8 @@ import pytest
 from node_runtime.load import bench, bench_clients, bench_history
 from node_runtime.load.bench_clients import BenchPlan
 from node_runtime.load.bench_history import SessionRecord
-from tests.component.examples.test_example_client import verified
 from tests.support.cli import python
+from tests.support.client_histories import verified
 from tests.support.gateway_node import FakeNode
 from tests.support.waiting import eventually
 from votesync_cli.verify.verdict import Status

@@ -16,8 +16,7 @@ from node_runtime.client.queries import IdentityQuery
 from node_runtime.client.sockets import run_query
 from node_runtime.load.sender import LineBatch, Sender, SendJob
 from node_runtime.protocol.config import Address
-from tests.component.node.client.test_client import texts
-from tests.support.gateway_node import FakeNode
+from tests.support.gateway_node import FakeNode, texts
 from tests.support.ports import free_port
 from tests.support.waiting import LIMIT, eventually
 from votesync_cli.cluster.engines.base import ExecResult

@@ -11,44 +11,14 @@ import socket
 import stat
 import time
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from node_runtime.net import admin_client
 from node_runtime.net.admin import MAX_CONNECTIONS, MAX_LINE, AdminServer
-from node_runtime.net.faults.rules import FaultController, LinkFaults
-from node_runtime.protocol.config import Address, NodeConfig
+from tests.support.admin_node import Driver, config_in
 from tests.support.peers import each_loop
 from tests.support.waiting import LIMIT, eventually, run
-
-
-class Driver:
-    """A node that answers."""
-
-    def __init__(self, allowed: bool = True) -> None:
-        self.healthy = True
-        self.error: Exception | None = None
-        self.panel = FaultController(LinkFaults(0, range(3)), range(3), allowed=allowed, on_change=lambda _: None)
-
-    def status(self) -> dict[str, Any]:
-        if self.error is not None:
-            raise self.error
-        return {"node": 0, "role": "leader", "why": "héllo"}
-
-    def members(self, request: dict[str, Any]) -> dict[str, Any]:
-        return {"ok": True, "asked": request}
-
-    def health(self) -> tuple[bool, str]:
-        return self.healthy, "" if self.healthy else "no leader"
-
-    def fault(self, request: dict[str, Any]) -> dict[str, Any]:
-        return self.panel.handle(request, 0)
-
-
-def config_in(directory: Path) -> NodeConfig:
-    address = Address("127.0.0.1", 0)
-    return NodeConfig(0, "c", address, address, {0: address}, "", str(directory))
 
 
 def socket_of(directory: Path) -> str:

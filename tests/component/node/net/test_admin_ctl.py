@@ -12,7 +12,7 @@ import pytest
 
 from node_runtime.net import admin_client
 from node_runtime.net.admin import AdminServer
-from tests.component.node.net.test_admin import Driver, config_in
+from tests.support.admin_node import Driver, config_in
 from tests.support.waiting import run
 
 

@@ -14,9 +14,9 @@ from node_runtime.protocol.config import Address
 from node_runtime.relay import sockets
 from node_runtime.relay.proxy import Relay
 from node_runtime.relay.traffic import TrafficLog
-from tests.component.node.relay.test_relay import Link
 from tests.support import network_checks
 from tests.support.peers import free_addresses
+from tests.support.relay_link import Link
 from tests.support.waiting import eventually
 
 on_linux = pytest.mark.skipif(sys.platform != "linux", reason="needs socket options of Linux")

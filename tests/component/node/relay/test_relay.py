@@ -1,79 +1,16 @@
 """The links between nodes that are not votesync's own: real connections, bent by real faults."""
 
 import asyncio
-import contextlib
 import socket
-from collections.abc import AsyncIterator
 from typing import Any
 
 import pytest
 
 from node_runtime.clock import steady_ticks
-from node_runtime.net.faults.rules import FaultRequest
 from node_runtime.protocol.config import Address
 from node_runtime.relay import sockets
-from node_runtime.relay.proxy import Relay
-from tests.support.peers import free_addresses
+from tests.support.relay_link import HTTP_REQUEST, Link
 from tests.support.waiting import eventually
-
-Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
-
-
-class Link:
-    """Node 0 calls node 1, which sends back what it hears."""
-
-    def __init__(self, log=None) -> None:
-        self.peers = free_addresses(3)
-        self.begin = self.peers.pop(2)
-        self.relay = Relay(self.peers, {(0, 1): self.begin}, log)
-        self.heard = bytearray()
-        self.ends = 0
-        self.writers = []
-
-    async def __aenter__(self):
-        self.relay.start()
-        return self
-
-    async def __aexit__(self, *_):
-        await self.relay.close()
-
-    @contextlib.asynccontextmanager
-    async def node(self) -> AsyncIterator[None]:
-        """Node 1 is up."""
-        server = await asyncio.start_server(self._serve, "127.0.0.1", self.peers[1].port)
-        yield
-        server.close()
-
-    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self.writers.append(writer)
-        while data := await reader.read(65536):
-            self.heard += data
-            writer.write(data)
-        self.ends += 1
-        writer.close()
-
-    def hang_up(self) -> None:
-        """Node 1 closes its last connection, whatever still comes."""
-        self.writers[-1].transport.abort()
-
-    async def call(self) -> Streams:
-        """Connect as soon as the link lets node 0."""
-        while True:
-            with contextlib.suppress(ConnectionRefusedError):
-                return await asyncio.open_connection(self.begin.host, self.begin.port)
-            await asyncio.sleep(0.01)
-
-    def fault(self, kind: str, source: int, target: int, **more: Any) -> None:
-        wanted = FaultRequest.parse(
-            {"op": "fault", "kind": kind, "from": [source], "to": [target], "seed": 1, **more}, self.peers
-        )
-        self.relay.faults[source].add(wanted, steady_ticks())
-        self.relay.resume_streams()
-
-    def heal(self) -> None:
-        for faults in self.relay.faults.values():
-            faults.heal()
-        self.relay.resume_streams()
 
 
 async def test_a_link_refuses_connections_while_its_node_is_down():
@@ -205,9 +142,6 @@ async def test_the_only_message_of_a_connection_is_repeated_on_another_one():
         await eventually(lambda: link.ends == 2)
         assert (link.heard, link.relay.traffic[0, 1].duplicated) == (b"vote 1\n" * 2, 1)
         assert link.relay.traffic[0, 1].line_faults == 1
-
-
-HTTP_REQUEST = b"POST /vote HTTP/1.1\r\nContent-Length: 8\r\n\r\n<a>\n</a>"
 
 
 @pytest.mark.parametrize("kind", ["dup", "reorder"])

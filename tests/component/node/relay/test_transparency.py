@@ -5,8 +5,8 @@ import asyncio
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from tests.component.node.relay.test_relay import Link
 from tests.support.byte_streams import reads_of_any_stream
+from tests.support.relay_link import Link
 
 PATIENCE = 30  # seconds after which bytes count as stuck
 IDLE_FAULTS = st.lists(st.tuples(st.sampled_from(["drop", "dup", "reorder"]), st.booleans()), max_size=3)

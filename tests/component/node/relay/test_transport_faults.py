@@ -6,7 +6,7 @@ import socket
 
 import pytest
 
-from tests.component.node.relay.test_relay import HTTP_REQUEST, Link
+from tests.support.relay_link import HTTP_REQUEST, Link
 from tests.support.waiting import eventually
 
 # A message, and whether the fault has to say `transport` to leave its lines alone.

@@ -7,9 +7,9 @@ from dataclasses import replace
 
 import pytest
 
+from tests.support.journal_builders import chain, write
 from tests.support.verify_builders import blocks, file_of, good_rounds, write_histories, write_output
 from tests.support.vote_builders import NODES, load_logs, logs_of
-from tests.unit.cli.verify.test_journals import chain, write
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.diagnosis import diagnose
 from votesync_cli.verify.history import read_histories

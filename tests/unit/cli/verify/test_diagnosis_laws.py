@@ -10,8 +10,8 @@ from random import Random
 
 import pytest
 
+from tests.support.journal_builders import chain, write
 from tests.support.verify_builders import file_of, write_output
-from tests.unit.cli.verify.test_journals import chain, write
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.diagnosis import diagnose
 

@@ -2,17 +2,15 @@
 
 import os
 import stat
-from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
 
-from node_runtime.disk.journal import Journal
-from node_runtime.protocol.messages import GENESIS, Member, Policy, Round, RoundMessage
-from node_runtime.protocol.round_codec import encode_member_round, encode_round
+from node_runtime.protocol.messages import Member, Round
+from node_runtime.protocol.round_codec import encode_member_round
 from tests.support.files import find_files
-from tests.support.portable_storage import PortableStorage
-from tests.support.verify_builders import blocks, closed_round, file_of, good_rounds, report, verdicts, write_output
+from tests.support.journal_builders import chain, write
+from tests.support.verify_builders import closed_round, file_of, good_rounds, report, verdicts, write_output
 from tests.support.vote_builders import load_logs, logs_of
 from votesync_cli.result import CommandResult
 from votesync_cli.verify.check import Evidence, check
@@ -20,39 +18,7 @@ from votesync_cli.verify.rules_journal import find_journal_dirs
 from votesync_cli.verify.self_test import self_test
 from votesync_cli.verify.verdict import Report, Status, Verdict
 
-TAG = b"verifier"
 ROUNDS = good_rounds(10)
-
-
-def chain(contents: Sequence[Sequence[tuple[int, str, int, str]]], after: Round | None = None, term: int = 1) -> list[Round]:
-    """Rounds that follow one another."""
-    made: list[Round] = []
-    last = after
-    for rows in contents:
-        messages = [RoundMessage(row[2], row[0], row[1], 1, blocks(row)) for row in rows]
-        parent, index, offset = (last.digest, last.index + 1, last.end) if last else (GENESIS, 1, 0)
-        last = encode_round(index, term, parent, Policy.TURNS, offset, messages)
-        made.append(last)
-    return made
-
-
-def write(
-    directory: Path,
-    node: int,
-    rounds: Sequence[Round],
-    decided: int,
-    synced: int = 0,
-    cut: Sequence[Round] = (),
-    nodes: int = 5,
-) -> Path:
-    """A journal with these rounds; with `cut`, those were there first and are replaced."""
-    place = directory / f"cluster_sync_{node + 1}"
-    journal = Journal.open(PortableStorage(), str(place), TAG, node, 65536, lambda *_: None, range(nodes))
-    if cut:
-        journal.append(0, list(cut), 0, 0)
-    journal.append(0, list(rounds), decided, synced)
-    journal.close()
-    return place
 
 
 def judged(directory: Path, data: bytes) -> Verdict:

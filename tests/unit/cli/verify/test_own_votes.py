@@ -2,26 +2,13 @@
 
 from node_runtime.protocol.votelog import encode
 from tests.support.cli import votesync
+from tests.support.journal_builders import chain, make_logs, write
 from tests.support.verify_builders import file_of, good_rounds, write_output
-from tests.support.vote_builders import NODES, events, logs_of, number_lines
-from tests.unit.cli.verify.test_journals import chain, write
+from tests.support.vote_builders import NODES, events, number_lines
 
 ROUNDS = good_rounds(6, sessions=NODES)
 IN_BACKUP = 3
 GIVEN_UP = [*ROUNDS[:IN_BACKUP], *([(0, "0", 5000 + number, "only in the original")] for number in range(5))]
-
-
-def make_logs(rounds, first=1, **options):
-    """Logs with the digests of the journals, of processes that start before round `first`."""
-    made = chain(rounds)
-    logs = logs_of(rounds, **options)
-    for log in logs.values():
-        log[:] = [event for event in log if event.get("round", first) >= first]
-        log[0]["last"] = first - 1
-        for event in log:
-            if "digest" in event:
-                event["digest"] = made[event["round"] - 1].digest.hex()[:16]
-    return logs
 
 
 def verify(directory, *runs, code=0):

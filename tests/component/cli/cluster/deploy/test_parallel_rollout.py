@@ -10,9 +10,9 @@ import pytest
 
 from node_runtime.load.common_start import take_group_size
 from node_runtime.protocol.config import LoadConfig
-from tests.component.cli.cluster.deploy.test_rollout import up
 from tests.support.memory_engine import MemoryEngine
 from tests.support.projects import generated
+from tests.support.rollouts import up
 from tests.support.waiting import LIMIT
 from votesync_cli.cluster.deploy.plan import plan
 from votesync_cli.cluster.deploy.rollout import Rollout

@@ -8,8 +8,8 @@ import pytest
 
 from tests.support.memory_engine import MemoryEngine
 from tests.support.projects import generated
+from tests.support.rollouts import members, up
 from tests.support.waiting import LIMIT
-from tests.unit.cli.cluster.deploy.test_membership import members
 from votesync_cli.chaos.inject import inject_fault
 from votesync_cli.cluster.deploy import membership, rolling_update
 from votesync_cli.cluster.deploy.plan import effective_operations, plan
@@ -17,7 +17,7 @@ from votesync_cli.cluster.deploy.rollout import Rollout
 from votesync_cli.cluster.engines.base import ContainerFacts, ServiceState
 from votesync_cli.commands.wait import await_clients
 from votesync_cli.errors import CommandFailed, EnvironmentFault, Interrupted, TimedOut, VotesyncError
-from votesync_cli.operations.planned_start import PlannedStart, heal_before_update, refuse_outage
+from votesync_cli.operations.planned_start import heal_before_update, refuse_outage
 
 
 @pytest.fixture
@@ -28,16 +28,6 @@ def project(tmp_path):
 @pytest.fixture
 def engine():
     return MemoryEngine()
-
-
-def up(engine, project, *, limit=LIMIT, **settings):
-    before = engine.observe(project)
-    steps = plan(project, before)
-    start = PlannedStart(engine, project, time.monotonic() + limit, before=before, previous=project, steps=steps, **settings)
-    with start.undo_on_failure():
-        start.start_nodes()
-        start.wait_for_nodes()
-        start.start_clients()
 
 
 def test_clients_start_after_the_nodes_are_ready(engine, project):

@@ -6,8 +6,8 @@ import shutil
 
 import pytest
 
-from tests.component.cli.evidence.runs.test_earlier_runs import NOON, Lab
 from tests.support.cli import votesync
+from tests.support.successive_runs import NOON, Lab
 from tests.support.verify_builders import write_histories
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.evidence import RunEvidence

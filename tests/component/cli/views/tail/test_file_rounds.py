@@ -11,8 +11,8 @@ import pytest
 from node_runtime.protocol.link_records import describe_printed_line
 from node_runtime.protocol.votelog import encode
 from tests.support.cli import votesync
+from tests.support.tables import cells
 from tests.support.terminal import Terminal
-from tests.unit.cli.views.tail.test_round_table import cells
 from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.votelog.stream import Selection

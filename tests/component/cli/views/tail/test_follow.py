@@ -9,42 +9,16 @@ from collections.abc import Iterator
 
 import pytest
 
-from node_runtime.protocol.votelog import encode
 from tests.support.cli import ROOT, python
 from tests.support.following import follower_of
-from tests.support.run_builders import FakeCluster, sample_run
+from tests.support.run_builders import sample_run
+from tests.support.tail_pipeline import Kept, made, show_to
 from tests.support.waiting import LIMIT, until
 from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.evidence.votelog.rounds import RoundView
 from votesync_cli.evidence.votelog.sampling import Sampler
 from votesync_cli.evidence.votelog.stream import Selection, VoteStream
 from votesync_cli.views.tail.follow import Backlog, TailPipeline, follow_logs, print_logs_to_end
-
-
-def made(rounds: int = 3) -> list[LogLine]:
-    maker = FakeCluster(3)
-    maker.run_overlapping_rounds(rounds)
-    return [LogLine(f"cluster_sync_{event['node'] + 1}", encode(event).decode()) for event in maker.merged_events()]
-
-
-class Kept(list):
-    """An output that keeps what it is told."""
-
-    print_items = list.extend
-
-    def print_sampling_note(self, sampler: Sampler) -> None:
-        raise AssertionError("a few rounds are not sampled")
-
-    def finish(self) -> None:
-        pass
-
-    def rounds(self) -> list[int]:
-        return [item.round for item in self if isinstance(item, RoundView)]
-
-
-def show_to(output: Kept, keep: int | None = None) -> TailPipeline:
-    return TailPipeline(VoteStream(range(3)), Selection(), output, Backlog(keep))
 
 
 def test_all_events_are_read_and_other_lines_are_skipped():
@@ -125,7 +99,7 @@ def test_an_endless_stream_of_lines_does_not_block_the_output():
 
 FOLLOWER = """
 import json, sys, threading
-from tests.component.cli.views.tail.test_follow import made
+from tests.support.tail_pipeline import made
 from tests.support.following import follower_of
 from votesync_cli import streams
 from votesync_cli.commands import typer_adapter

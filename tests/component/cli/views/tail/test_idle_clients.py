@@ -2,10 +2,10 @@
 
 import threading
 
-from tests.component.cli.views.tail.test_follow import Kept, made, show_to
 from tests.support.following import follower_of
 from tests.support.memory_engine import MemoryEngine
 from tests.support.projects import generated
+from tests.support.tail_pipeline import Kept, made, show_to
 from tests.support.waiting import LIMIT
 from votesync_cli.advice import ProjectFlags, advise_for
 from votesync_cli.cluster.engines.idle_clients import idle_clients_hint, idle_clients_line, idle_clients_reason

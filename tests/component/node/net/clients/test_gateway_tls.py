@@ -15,23 +15,15 @@ from node_runtime.net.clients import gateway
 from node_runtime.protocol.client_lines import append_requests, hello_request
 from node_runtime.tls import client_context, load_token
 from tests.support.gateway_node import FakeNode
+from tests.support.gateway_tls import credentials_of, guarded
 from tests.support.peers import each_loop
-from tests.support.waiting import LIMIT, eventually
-from votesync_cli.cluster.project.certificates import CertificateAuthority, open_authority
+from tests.support.waiting import eventually
+from votesync_cli.cluster.project.certificates import open_authority
 
 
 @pytest.fixture(scope="module")
 def authority(tmp_path_factory):
     return open_authority(tmp_path_factory.mktemp("doors"), "test")
-
-
-def guarded(authority: CertificateAuthority, patience: float = LIMIT) -> FakeNode:
-    """A node that waits so many seconds for the rest of a handshake or of a request."""
-    return FakeNode(half_line_s=patience, tls=authority.node_certificate(0), token_file=str(authority.token_file))
-
-
-def credentials_of(authority: CertificateAuthority) -> Credentials:
-    return Credentials.from_env({"TLS_CA": str(authority.ca_file), "CLIENT_TOKEN_FILE": str(authority.token_file)})
 
 
 async def say(node: FakeNode, context: ssl.SSLContext | None, *requests: bytes) -> list[dict[str, Any]]:

@@ -1,18 +1,10 @@
 """Which change of members `up` asks for next."""
 
+from tests.support.rollouts import members
 from votesync_cli.cluster.deploy.membership import next_member_change, replacement_risk
 from votesync_cli.cluster.engines.base import NodeStatus
 
 WANTED = {node: f"node:{node}" for node in range(3)}
-
-
-def members(*voters, learner=None, leader=0):
-    nodes = [{"node": node, "voter": True} for node in voters]
-    return {
-        "members": nodes + ([] if learner is None else [{"node": learner, "voter": False}]),
-        "joining": None,
-        "leader": leader,
-    }
 
 
 def asked(*args, **more):

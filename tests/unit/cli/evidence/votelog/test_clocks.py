@@ -5,8 +5,8 @@ import json
 import pytest
 
 from tests.support.cli import votesync
+from tests.support.round_listener import Listener
 from tests.support.run_builders import FakeCluster
-from tests.unit.cli.lab.live.test_live import Listener
 from votesync_cli.evidence.votelog.recording import parse_manual_actions
 from votesync_cli.evidence.votelog.stream import VoteStream
 

@@ -1,39 +1,23 @@
 """Lines of the vote log become typed events with correct times, and can be converted back to the same JSON."""
 
 import json
-from collections.abc import Mapping
-from typing import get_type_hints
 
 import pytest
 
 from node_runtime.protocol import votelog
-from node_runtime.protocol.faults import FaultRule
+from tests.support.event_samples import sample_fields
 from votesync_cli.evidence.votelog.events import (
     EVENT_TYPES,
     ClusterEvent,
     LogPosition,
     LogReader,
-    NodeMessages,
     PeerDown,
-    TurnView,
 )
 from votesync_cli.evidence.votelog.wording import (
     describe_event,
     merge_reports,
 )
 
-SAMPLES = {
-    int: 1,
-    str: "{x}",
-    tuple[int, ...]: [1],
-    tuple[tuple[int, ...], ...]: [[1]],
-    tuple[tuple[int, int], ...]: [[1, 1]],
-    tuple[TurnView, ...]: [[1, 1, 0, 9]],
-    Mapping[int, int]: {"1": 1},
-    Mapping[int, NodeMessages]: {"1": [1, 1]},
-    FaultRule: {"kind": "cut"},
-    FaultRule | None: {"kind": "cut"},
-}
 BROKEN = ("", "{}", "Traceback", '{"ts":1,"node":0,"event":"peer_down"}', '{"ts":1,"node":0,"event":"restored","last":"x"}')
 
 
@@ -43,11 +27,6 @@ def line(ts: float, event: str, term: int = 1, **more: object) -> str:
 
 def start(ts: float, last: int = 9, term: int = 1) -> str:
     return line(ts, "start", term, nodes=3, pid=1, last=last)
-
-
-def sample_fields(kind, samples=SAMPLES):
-    types = get_type_hints(EVENT_TYPES[kind])
-    return {name: samples.get(types[name]) for name in EVENT_TYPES[kind].own_fields}
 
 
 @pytest.mark.parametrize("kind", sorted(EVENT_TYPES))

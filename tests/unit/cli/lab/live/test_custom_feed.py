@@ -1,7 +1,7 @@
 """How the live page gets the exchanges of custom nodes. Times are in milliseconds."""
 
 from node_runtime.protocol.blocks import SEPARATOR, native_block
-from tests.unit.cli.views.timeline.test_custom_nodes import NOW, message_record, record
+from tests.support.link_records import NOW, message_record, record
 from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.evidence.votelog.blocks import parse_file_rounds
 from votesync_cli.lab.live.custom_feed import ExchangeFeed

@@ -9,6 +9,7 @@ import pytest
 
 from node_runtime.protocol.votelog import encode
 from tests.support.pages import page_data
+from tests.support.round_listener import Listener
 from tests.support.run_builders import EPOCH, FakeCluster, sample_run, verdict_rows
 from votesync_cli.commands.app import app
 from votesync_cli.evidence.votelog.events import LogReader
@@ -129,21 +130,6 @@ def test_a_quoted_event_is_not_shown_as_json():
 
 
 # --- a running cluster ---
-
-
-class Listener(RoundFeed):
-    """A round feed that follows the logs of a fictitious cluster."""
-
-    def __init__(self, maker: FakeCluster, lines=lambda *_: [], nodes=()) -> None:
-        super().__init__(lines, nodes)
-        self._maker, self._reader, self._read = maker, LogReader(), dict.fromkeys(maker.logs, 0)
-
-    def listen(self, now: float) -> None:
-        """Hear what the nodes have logged since the last time."""
-        for node, log in self._maker.logs.items():
-            for event in log[self._read[node] :]:
-                self.add_event(self._reader.read(encode(event), now))
-            self._read[node] = len(log)
 
 
 def test_each_round_is_told_once_and_only_when_late_votes_have_had_their_time():

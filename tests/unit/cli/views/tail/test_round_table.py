@@ -12,6 +12,7 @@ from rich.console import Console
 from tests.support import snapshots
 from tests.support.cli import votesync
 from tests.support.run_builders import EPOCH, FakeCluster, sample_run
+from tests.support.tables import cells
 from tests.support.vote_logs import make_cluster_event, make_round_view, only_rounds, read_stream
 from votesync_cli.evidence.runs.round_messages import read_messages
 from votesync_cli.evidence.votelog.voters import VoterHistory
@@ -34,12 +35,6 @@ def render(maker, width=120, file=None):
     output.print_items(read_stream(maker))
     output.finish()
     return stream.getvalue()
-
-
-def cells(text, column):
-    """The non-empty lines of a column."""
-    rows = [line.split("│")[1:-1] for line in text.splitlines() if line.startswith("│")]
-    return [row[column].strip() for row in rows if row[column].strip()]
 
 
 def test_the_table_fits_and_matches_its_snapshot():

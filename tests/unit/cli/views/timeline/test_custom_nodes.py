@@ -5,13 +5,11 @@ import json
 import pytest
 
 from node_runtime.protocol.blocks import SEPARATOR, native_block
-from node_runtime.protocol.votelog import encode
 from tests.support.cli import votesync
+from tests.support.link_records import NOW, message_record, record
 from votesync_cli.evidence.votelog.activity import label_message
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.lab.live.command import render_recorded_page
-
-NOW = 1_800_000_000
 
 
 @pytest.fixture
@@ -77,17 +75,6 @@ def test_explain_names_what_went_wrong_with_a_message(run):
     assert "Message c0:2 was acknowledged, but it is not in the file." in lost
     assert "Node 0 printed KeyError: 'b'" in lost
     assert "has no block or round r9" in votesync(run, "explain", "r9", "--run", ".", code=3).stderr
-
-
-def record(at, **fields):
-    """A line of the links' log at this millisecond."""
-    return encode({"ts": round(NOW + at / 1000, 6), "mono": at * 1000, **fields})
-
-
-def message_record(at, text, *, sent=None, arrives=None, **fields):
-    arrivals = [at * 1000] if arrives is None else [time * 1000 for time in arrives]
-    route = {"message": at, "from": 0, "to": 1}
-    return record(at, **route, sent=(sent or at) * 1000, arrives=arrivals, size=len(text), text=text, **fields)
 
 
 @pytest.mark.parametrize(
