@@ -9,9 +9,11 @@ import sys
 import pytest
 from hypothesis import HealthCheck, Phase, settings
 
-from tests.support.waiting import LIMIT
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.progress import redirect_progress
+
+# A failed assertion in a shared helper shows its values too. This has to come before the first import from there.
+pytest.register_assert_rewrite("tests.support")
 
 # The time for an example depends on the load of the machine, so neither running nor generating it has a deadline.
 settings.register_profile("votesync", deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -60,6 +62,7 @@ def unavailable(reason):
 @pytest.fixture(scope="session")
 def engine():
     """The engine of this machine; without one, these tests are skipped, or fail if one is required."""
+    from tests.support.waiting import LIMIT
     from votesync_cli.cluster.engines.docker.engine import DockerEngine
 
     try:

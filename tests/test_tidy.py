@@ -54,6 +54,23 @@ def test_tests_of_the_core_neither_sleep_nor_mock():
     none((f"{source.name}:{trick}" for source in quick for trick in tricks(source)), "wait for nothing, replace nothing:")
 
 
+def find_imported_tests(text: str) -> list[str]:
+    """Return the imports of `test_*` modules, also those in the text of a program that a test starts."""
+    statements = re.findall(r"^ *((?:from [\w.]+ )?import (?:\([^)]*\)|[\w., ]+))", text, re.MULTILINE)
+    return [statement for statement in statements if re.search(r"\btest_", statement)]
+
+
+def test_an_import_of_a_test_module_is_found():
+    wrong = ["from tests.test_a import b", "from tests import (\n    a,\n    test_b,\n)", "import tests.test_a"]
+    right = ["from tests.support.cli import ROOT  # as in test_a", "import pytest_asyncio"]
+    assert find_imported_tests("\n".join(wrong + right)) == wrong
+
+
+def test_no_test_module_is_imported():
+    found = (f"{source.name}: {statement}" for source in TESTS for statement in find_imported_tests(source.text))
+    none(found, "move what tests share to tests/support:")
+
+
 def lines(pattern: str) -> Iterator[tuple[str, str]]:
     """Lines of the code that match, each with its place."""
     for source in CODE:
