@@ -46,7 +46,7 @@ async def test_promises_1_and_2_acknowledged_messages_are_written_once_while_nod
         assert line.endswith(f"m{ack.seq}"), "the ack has the offset of the message"
 
 
-async def test_five_clients_and_the_seeds_client_at_the_same_time(tmp_path):
+async def test_five_clients_and_the_assignments_client_at_the_same_time(tmp_path):
     with Nodes(tmp_path, 3) as cluster:
         cluster.start_all()
         nodes = [*enumerate(cluster.addresses)]

@@ -1,4 +1,4 @@
-"""The seed's text protocol, without sockets: one message at a time, one reply per request, no duplicates."""
+"""The assignment's text protocol, without sockets: one message at a time, one reply per request, no duplicates."""
 
 from collections.abc import Callable
 

@@ -94,7 +94,7 @@ def test_a_native_body_is_read_back(session, time, text):
         ("", None),
     ],
 )
-def test_the_seeds_bodies_are_parsed_and_nothing_else(body, wanted):
+def test_the_assignments_bodies_are_parsed_and_nothing_else(body, wanted):
     assert records.parse_body(body) == wanted
 
 

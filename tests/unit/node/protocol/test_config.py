@@ -15,7 +15,7 @@ NUMBERS = {variable: tunable for variable, tunable in TUNABLES.items() if tunabl
 LEAST = {"ID": "1", "PEERS": PEERS}
 
 
-def test_the_seeds_variables_are_enough_and_the_ports_follow_the_id():
+def test_the_assignments_variables_are_enough_and_the_ports_follow_the_id():
     config = NodeConfig.from_env(LEAST)
     assert (config.node, config.cluster, config.policy) == (1, "votesync", Policy.TURNS)
     assert (config.client_address, config.peer_address) == (Address("0.0.0.0", 5001), Address("0.0.0.0", 6001))

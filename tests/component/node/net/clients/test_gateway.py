@@ -1,4 +1,4 @@
-"""The client port with real sockets: limits, deadlines, back-pressure, half-closed clients, the seed's own client."""
+"""The client port with real sockets: limits, deadlines, back-pressure, half-closed clients, the assignment's own client."""
 
 import asyncio
 import contextlib
@@ -452,8 +452,8 @@ async def test_invariant_61_who_comes_back_with_many_others_is_limited_until_its
         writer.close()
 
 
-def seed_client(number: int, messages: int, address: tuple[str, int], asleep: threading.Event) -> list[str]:
-    """What the seed's client does: send, recv(1024), next on `committed`, the same again on `sleep`, then nothing more."""
+def run_assignment_client(number: int, messages: int, address: tuple[str, int], asleep: threading.Event) -> list[str]:
+    """Act as the assignment's client: send, recv(1024), next on `committed`, the same again on `sleep`, then nothing more."""
     answers: list[str] = []
     with socket.create_connection(address, timeout=LIMIT) as connection:
         done = 0
@@ -474,12 +474,12 @@ def seed_client(number: int, messages: int, address: tuple[str, int], asleep: th
     return answers
 
 
-async def test_five_of_the_seeds_clients_at_once():
+async def test_five_of_the_assignments_clients_at_once():
     async with FakeNode() as node:
         node.leader = False
         asleep = threading.Event()
         address = (node.address.host, node.address.port)
-        clients = [asyncio.to_thread(seed_client, number, 20, address, asleep) for number in range(5)]
+        clients = [asyncio.to_thread(run_assignment_client, number, 20, address, asleep) for number in range(5)]
         results = asyncio.gather(*clients)
         await eventually(asleep.is_set)
         node.leader = True
