@@ -49,7 +49,7 @@ def load_with_compose(sources: ComposeSources, name: str | None, text: str | Non
     obstacle = project.start_obstacle
     if obstacle is None or not project.node_kind.is_hand_written or not _has_unread_keys(sources, text):
         return project
-    whole = _ask_compose(sources, name, project)
+    whole = _ask_compose(sources, name, None if project.has_assumed_roles else project)
     if whole is None:
         return replace(project, is_partly_read=obstacle.is_left_to_compose)
     has_more_services = len(whole.services) > len(project.services)

@@ -34,7 +34,7 @@ def decide_node_kind(services: Sequence[Service], settings: Mapping[str, Any], s
     if is_generated and names_custom_node(settings):  # somebody has taken the service `links` out
         return EDITED
     nodes = [service for service in services if service.role == "node"]
-    if not nodes or any(_is_built_in(node, state_dir) for node in nodes):
+    if not nodes or any(_is_built_in(node, state_dir) for node in nodes if not node.has_assumed_role):
         return BUILT_IN
     return EDITED if is_generated else HAND_WRITTEN
 

@@ -15,6 +15,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any, Literal
 
+from node_runtime.file_system import find_relative_path, is_inside, is_same_path
 from node_runtime.protocol.config import CLUSTER_NAME
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.advice import format_compose_command, name_compose
@@ -38,7 +39,8 @@ _NEWER_FIELDS = frozenset(
     {"working_dir", "logging", "userns_mode", "disables_healthcheck", "published_up_to", "dockerfile", "stage", "network"}
     | {"aliases", "extra_hosts", "cap_add", "source_hash"}
 )
-DERIVED_FIELDS = "other_volumes", "runs_votesync", "owns_data_dir", "has_ignored_keys"  # no container has these
+# No container has these.
+DERIVED_FIELDS = "other_volumes", "runs_votesync", "owns_data_dir", "has_ignored_keys", "has_assumed_role", "found_shared_path"
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +73,10 @@ class Mount:
     source: Path
     target: str
     read_only: bool = False
+
+    def is_of(self, directory: Path) -> bool:
+        """Return whether it mounts exactly this directory of the host."""
+        return is_same_path(self.source, directory)
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,6 +173,8 @@ class Service:
     runs_votesync: bool = True  # False for a program of the user's, to which votesync's defaults do not apply
     owns_data_dir: bool = True  # False if what it has at DATA_DIR may be more than its own data
     has_ignored_keys: bool = False  # then a container that votesync creates differs from one of Compose
+    has_assumed_role: bool = False  # the file has no ID and PEERS, so its variables mean nothing to votesync
+    found_shared_path: str = ""  # where it has the project's `shared_data`, if SHARED_DIR does not say so
 
     @property
     def display_name(self) -> str:
@@ -221,10 +229,27 @@ class Service:
         mounts = [mount for mount in self.volumes if _is_within(posixpath.normpath(target), mount.target)]
         return max(mounts, key=lambda mount: len(mount.target), default=None)
 
+    def find_mount_of(self, directory: Path) -> Mount | None:
+        """Return the innermost mount that has a directory of the host, and a writable one if there is a choice."""
+        mounts = [mount for mount in self.volumes if is_inside(directory, mount.source)]
+        return max(mounts, key=lambda mount: (not mount.read_only, len(mount.source.parts)), default=None)
+
+    def find_path_of(self, directory: Path) -> str:
+        """Return where this service sees a directory of the host, or "" if it has not mounted that."""
+        mount = self.find_mount_of(directory)
+        if mount is None:
+            return ""
+        return posixpath.normpath(posixpath.join(mount.target, find_relative_path(directory, mount.source) or ""))
+
+    @property
+    def shared_path(self) -> str:
+        """Where the service has the directory of the shared file."""
+        return self.found_shared_path or self.environment.get("SHARED_DIR", "/shared")
+
     @property
     def shared_dir(self) -> Path | None:
-        """Where SHARED_DIR is on the host; with copies, each node has one of its own."""
-        return self.host_path(self.environment.get("SHARED_DIR", "/shared"))
+        """Where that directory is on the host; with copies, each node has one of its own."""
+        return self.host_path(self.shared_path)
 
     @property
     def data_dir(self) -> Path | None:
@@ -234,7 +259,7 @@ class Service:
     @property
     def mounted_data_dir(self) -> Path | None:
         """What a node has mounted at DATA_DIR, or else at /data, whatever that contains; None for a client."""
-        if self.role == "client":
+        if self.role == "client" or self.has_assumed_role:
             return None
         return self.host_path(self.environment.get("DATA_DIR", "/data"))
 
@@ -321,6 +346,11 @@ class ComposeProject:
         return str(self.settings.get("node_protocol") or ("" if self.node_kind.is_hand_written else "json"))
 
     @property
+    def has_assumed_roles(self) -> bool:
+        """Whether its nodes were recognized by their mounts. Such a project has agreed to no convention of votesync's."""
+        return any(node.has_assumed_role for node in self.nodes)
+
+    @property
     def leaves_clients_to_compose(self) -> bool:
         """Whether its clients, if it has any, are among the `other_services`, which only Compose starts and observes."""
         return self.node_kind.is_hand_written and bool(self.other_services) and not self.clients
@@ -361,6 +391,8 @@ class ComposeProject:
         """The warning for a cluster that other machines can use without TLS. Empty for any other cluster."""
         if self.exposed_service is None or self.is_secured:
             return ""
+        if self.node_kind.is_hand_written:
+            return f"Other machines can reach {self.exposed_service.name}, because {self.file.name} publishes its ports."
         return (
             f"INSECURE: anybody who reaches {self.exposed_service.name} can read and write, "
             "and nothing is encrypted (--insecure)."
@@ -406,7 +438,7 @@ class ComposeProject:
     @property
     def has_copies(self) -> bool:
         """Whether each node has a copy of the file, instead of one that all share."""
-        return self.nodes[0].environment.get("FILE") == "copies"
+        return not self.has_assumed_roles and self.nodes[0].environment.get("FILE") == "copies"
 
     @property
     def shared_dir(self) -> Path:

@@ -223,7 +223,7 @@ def parse_container_state(
     is_misplaced = service is not None and _was_created_elsewhere(project, inspected)
     if service is not None:
         has_other_files = _is_replaced(environment.get("DATA_DIR", "/data"), facts) and os.path.isdir(service.data_dir or "")
-        is_misplaced |= has_other_files or _is_replaced(service.environment.get("SHARED_DIR", "/shared"), facts)
+        is_misplaced |= has_other_files or _is_replaced(service.shared_path, facts)
     return ServiceState(
         service=str(container_labels.get(labels.SERVICE, "")),
         role=cast(Role, role),
@@ -256,8 +256,8 @@ def _identify_container(config: Mapping[str, Any], environment: Mapping[str, str
     container_labels = config.get("Labels") or {}
     if labels.ROLE in container_labels:
         return container_labels[labels.ROLE], container_labels.get(labels.ID) or environment.get("ID", "")
-    if service is not None and service.role == "client" and not service.runs_votesync:  # it need not have an ID
-        return service.role, str(service.id)
+    if service is not None and (service.has_assumed_role or (service.role == "client" and not service.runs_votesync)):
+        return service.role, str(service.id)  # it need not have an ID
     role: str = role_of_command(config.get("Cmd") or ()) or (service.role if service else "")
     if not role and "PEERS" in environment:  # a custom node that Compose has created, and that the file no longer names
         role = "node"

@@ -77,6 +77,7 @@ class LocalEngine(Engine):
         self._reservations.release()
 
     def check_start(self, project: ComposeProject) -> None:
+        services.require_declared_paths(project)
         Engine.check_start(self, project)
         if any(not service.command for service in project.services):
             raise EnvironmentFault(

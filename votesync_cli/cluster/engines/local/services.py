@@ -23,7 +23,7 @@ from votesync_cli.cluster.engines.local.state import PortMap, ServiceRecord
 from votesync_cli.cluster.project.node_kinds import is_runtime_command
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import LOOPBACK
-from votesync_cli.errors import EnvironmentFault, advise_on_taken_port
+from votesync_cli.errors import EnvironmentFault, UsageError, advise_on_taken_port
 
 _DEFAULT_PORTS = {"PORT": 5000, "CLUSTER_PORT": 6000}  # plus the node's id
 _SECRET_PATH_VARIABLES = (*TLS_VARIABLES, "CLIENT_TOKEN_FILE")
@@ -32,6 +32,21 @@ _SECRET_PATH_VARIABLES = (*TLS_VARIABLES, "CLIENT_TOKEN_FILE")
 _INHERITED_VARIABLES = ("PATH", "HOME", "USER", "LOGNAME", "LANG", "LC_ALL", "LC_CTYPE", "TZ", "TMPDIR")
 _LIBRARY_VARIABLES = ("LD_LIBRARY_PATH", "DYLD_LIBRARY_PATH", "PYTHONUSERBASE")
 _MAX_TMPDIR = 70  # bytes; programs put UNIX sockets there, whose whole path may have about 100
+
+
+def require_declared_paths(project: ComposeProject) -> None:
+    """Refuse nodes that would use the paths and names of their containers on this machine. Raises: UsageError."""
+    if project.has_assumed_roles:
+        raise UsageError(
+            f"The nodes of {project.file.name} have no PEERS, so they run only on Docker.",
+            "Use --engine docker, or let them read ID, PEERS, PORT and SHARED_DIR (docs/reference/node-contract.md).",
+        )
+    for node in project.nodes:
+        if node.found_shared_path:
+            raise UsageError(
+                f"{node.name} has the shared file in {node.found_shared_path}, a path that exists only in its container.",
+                f"Use --engine docker, or give it SHARED_DIR={node.found_shared_path} and let it read that variable.",
+            )
 
 
 def _listening_ports(service: Service) -> list[int]:

@@ -16,6 +16,7 @@ from typing import Literal, get_args
 
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.advice import format_command
+from votesync_cli.cluster.project.compose.assumed_roles import assume_roles
 from votesync_cli.cluster.project.compose.document import ComposeDocument, advise_to_flatten
 from votesync_cli.cluster.project.compose.hand_written import find_start_obstacle, mark_custom_nodes
 from votesync_cli.cluster.project.compose.ignored_keys import has_ignored_keys, notes_on_service
@@ -177,7 +178,7 @@ def load(sources: ComposeSources, project: str | None = None, text: str | None =
     try:
         files = zip((path.name for path in sources.files), texts, strict=True)
         source = ComposeDocument(*files, environment=environment)
-        built = mark_images(source, _build_project(source, sources, name, environment))
+        built = mark_images(source, _build_project(source, sources, name, environment, authorship(texts[0])))
         return _add_source_hash(_disable_faults_if_exposed(built))
     except ComposeFileError as error:
         if not error.has_own_hint and error.file == sources.main.name:  # `generate` rewrites only the first file
@@ -197,7 +198,7 @@ def load_flattened(sources: ComposeSources, name: str, text: str, others: Collec
     peers = " ".join(str((each.get("environment") or {}).get("PEERS")) for each in services.values())
     hosts = set(re.findall(r"[\w.-]+", peers))
     excluded = [other for other in others if hosts.isdisjoint({other, services.get(other, {}).get("container_name")})]
-    return _build_project(source, sources, name, environment, excluded)
+    return _build_project(source, sources, name, environment, "foreign", excluded)
 
 
 def read_project_name(sources: ComposeSources, project: str | None = None) -> str:
@@ -257,7 +258,12 @@ def read_text(path: Path) -> str:
 
 
 def _build_project(
-    source: ComposeDocument, sources: ComposeSources, name: str, environment: Mapping[str, str], excluded: Collection[str] = ()
+    source: ComposeDocument,
+    sources: ComposeSources,
+    name: str,
+    environment: Mapping[str, str],
+    author: Authorship,
+    excluded: Collection[str] = (),
 ) -> ComposeProject:
     obstacles: list[ComposeFileError] = []
     with collect_error(obstacles):
@@ -266,7 +272,7 @@ def _build_project(
     if not isinstance(source.data.get("services"), dict) or not source.data["services"]:
         raise obstacles[0] if obstacles else ComposeFileError(*source.locate(("services",)), "the file has no services.", "")
     active = [service for service in source.data["services"] if is_active(source, service, environment)]
-    by_name = {service: read_service(source, service, sources.directory, environment, obstacles) for service in active}
+    by_name = _read_services(source, active, sources.directory, environment, obstacles, author)
     by_name |= {service: None for service in active if service in excluded}
     services = [service for service in by_name.values() if service is not None]
     others = tuple(service for service in active if by_name[service] is None)
@@ -299,6 +305,26 @@ def _build_project(
         node_kind=kind,
         start_obstacle=start_obstacle,
     )
+
+
+def _read_services(
+    source: ComposeDocument,
+    names: Sequence[str],
+    directory: Path,
+    environment: Mapping[str, str],
+    obstacles: list[ComposeFileError],
+    author: Authorship,
+) -> dict[str, Service | None]:
+    """Return these services by name, with None for each that is neither a node nor a client."""
+    by_name = {name: read_service(source, name, directory, environment, obstacles) for name in names}
+    others = [name for name in names if by_name[name] is None]
+    if any(service is not None and service.role != "client" for service in by_name.values()):
+        return by_name | {
+            name: read_service(source, name, directory, environment, obstacles, has_nodes=True) for name in others
+        }
+    if author == "foreign" and "nodes" not in source.settings:
+        by_name.update(assume_roles(source, others, directory, environment, obstacles))
+    return by_name
 
 
 def _check_project(

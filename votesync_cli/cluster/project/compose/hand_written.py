@@ -9,6 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from node_runtime.file_system import find_relative_path, is_inside, is_same_path
+from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.parser import CLUSTER_SERVICE, collect_error
 from votesync_cli.cluster.project.compose.validation import find_hand_written_problems
@@ -22,6 +23,8 @@ KEYS_FOR_COMPOSE = ("entrypoint", "network_mode", "networks", "links", "volumes_
 
 def mark_custom_nodes(services: Sequence[Service], kind: NodeKind, directory: Path) -> list[Service]:
     """Return the services of the project in `directory`, with what is known of the nodes that run a program of the user's."""
+    if kind.is_hand_written:
+        services = [_find_shared_path(service, directory / SHARED_DIR_NAME) for service in services]
     marked = []
     for service in services:
         if service.role == "node" and not kind.is_built_in and not names_runtime(service.command):
@@ -29,6 +32,15 @@ def mark_custom_nodes(services: Sequence[Service], kind: NodeKind, directory: Pa
         else:
             marked.append(service)
     return marked
+
+
+def _find_shared_path(service: Service, shared_dir: Path) -> Service:
+    """Return the service with the place where it mounts the project's `shared_data`, unless it declares another directory."""
+    if not service.has_assumed_role:
+        is_mounted = any(mount.is_of(shared_dir) for mount in service.volumes)
+        if not is_mounted or service.shared_dir or "SHARED_DIR" in service.environment or names_runtime(service.command):
+            return service
+    return replace(service, found_shared_path=service.find_path_of(shared_dir))
 
 
 def _owns_data_dir(node: Service, services: Sequence[Service], directory: Path) -> bool:

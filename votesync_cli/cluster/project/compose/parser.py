@@ -35,6 +35,7 @@ _QUOTED = re.compile(r"""\\.|'[^']*'|"(?:[^"\\]|\\.)*\"""", re.DOTALL)
 _MOUNT = re.compile(r"((?:[./~]|[A-Za-z]:[\\/])[^:]*):(/[^:]*)(?::([^:]*))?\Z")
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*\Z")
 _NO_IMAGE = "has no `image` and no `build`"
+_DECLARED_ROLES = "node", "client", "other"
 _UNLIMITED = -1
 _LONGEST_DURATION = 2**63 / 1e9  # seconds; the Docker Engine counts nanoseconds in 64 bits
 
@@ -242,12 +243,19 @@ def collect_error(errors: list[ComposeFileError]) -> Iterator[None]:
 
 
 def read_service(
-    source: ComposeDocument, name: str, directory: Path, environment: Mapping[str, str], obstacles: list[ComposeFileError]
+    source: ComposeDocument,
+    name: str,
+    directory: Path,
+    environment: Mapping[str, str],
+    obstacles: list[ComposeFileError],
+    *,
+    has_nodes: bool = False,
 ) -> Service | None:
     """Read one service. Return None if it is not part of the cluster.
 
     Relative paths start from `directory`; `environment` supplies variables that have no value. Only its ID is needed to look
-    at a service. Whatever else cannot be read is left out, and its error is added to `obstacles`.
+    at a service. Whatever else cannot be read is left out, and its error is added to `obstacles`. `role: node` counts only if
+    the project `has_nodes` already, since `assumed_roles` numbers the nodes of any other.
 
     Raises: ComposeFileError.
     """
@@ -257,8 +265,8 @@ def read_service(
         source.fail(path, f"{name} is {_describe_value(raw)}, but a service has to be a mapping.")
     fields = _Fields(source, name, path, raw)
     own_role = role_of_command(_read_command_words(fields))
-    is_users_client = own_role is None and _is_declared_client(fields)
-    role = "client" if is_users_client else own_role or _find_node_role(fields, directory, environment)
+    declared = None if own_role else read_declared_role(source, name)
+    role = own_role or _find_users_role(fields, declared, directory, environment, has_nodes=has_nodes)
     has_program = not raw.keys().isdisjoint({"image", "build", "extends", "provider"})
     if role is None:
         if not has_program:  # such as an override for a node that is gone
@@ -266,22 +274,31 @@ def read_service(
         return None
     if not _NAME.match(name):
         source.fail(path, f"{name!r} is not a valid service name.", "Use letters, digits, _ . and -.")
-    with collect_error(obstacles):
-        source.require_valid_values(name)
     fields = _Fields(source, name, path, source.merge_service(name, CLUSTER_SERVICE))
     if not (fields.raw.get("image") or fields.raw.get("build") not in (None, "") or "extends" in raw):
         fields.fail(_NO_IMAGE)
     values = _read_values(fields, directory, environment, obstacles)
     if obstacles and own_role in ("node", "links"):  # only votesync starts these
         raise obstacles[0]
-    separator = "_" if environment.get("COMPOSE_COMPATIBILITY", "").lower() in {"1", "t", "true"} else "-"
-    values["image"] = values.get("image") or f"{environment['COMPOSE_PROJECT_NAME']}{separator}{name}"
-    values.setdefault("environment", _fill_from(environment, fields.pairs("environment")))
-    values.setdefault("command", ())
-    if is_users_client:
-        text = values["environment"].get("ID", "")
-        return Service(name, role, int(text) if _is_id(text) else 0, runs_votesync=False, **values)
+    if declared == "client":
+        return _make_users_client(name, values)
     return Service(name, role, 0 if role == "links" else _read_id(fields, values["environment"]), **values)
+
+
+def read_as_client(
+    source: ComposeDocument, name: str, directory: Path, environment: Mapping[str, str], obstacles: list[ComposeFileError]
+) -> Service:
+    """Read a service that has no role as if it were a client of the user's. The arguments are those of `read_service`.
+
+    Raises: ComposeFileError.
+    """
+    fields = _Fields(source, name, ("services", name), source.merge_service(name, CLUSTER_SERVICE))
+    return _make_users_client(name, _read_values(fields, directory, environment, obstacles))
+
+
+def _make_users_client(name: str, values: Mapping[str, Any]) -> Service:
+    text = values["environment"].get("ID", "")
+    return Service(name, "client", int(text) if is_id(text) else 0, runs_votesync=False, **values)
 
 
 def _read_values(
@@ -300,7 +317,9 @@ def _read_values(
         "depends_on": lambda: _read_depends_on(fields, environment),
         "aliases": lambda: _read_aliases(fields),
     }
-    values = {}
+    with collect_error(obstacles):
+        fields.source.require_valid_values(fields.service)
+    values: dict[str, Any] = {}
     for key, read in readers.items():
         with collect_error(obstacles):
             values[key] = read()
@@ -308,6 +327,10 @@ def _read_values(
         mounts, other_volumes = _read_mounts(fields, directory, environment, obstacles)
         values["volumes"] = tuple({mount.target: mount for mount in mounts}.values())
         values["other_volumes"] = tuple(other_volumes)
+    separator = "_" if environment.get("COMPOSE_COMPATIBILITY", "").lower() in {"1", "t", "true"} else "-"
+    values["image"] = values.get("image") or f"{environment['COMPOSE_PROJECT_NAME']}{separator}{fields.service}"
+    values.setdefault("environment", _fill_from(environment, fields.pairs("environment")))
+    values["command"] = values.get("command") or ()
     return {key: value for key, value in values.items() if value is not None}
 
 
@@ -366,30 +389,42 @@ def _read_command_words(fields: _Fields) -> tuple[str, ...]:
         return tuple(re.findall(r"\w+", str(fields.raw["command"])))
 
 
-def _is_declared_client(fields: _Fields) -> bool:
-    """Return whether a service has `x-votesync: {role: client}`."""
+def read_declared_role(source: ComposeDocument, name: str) -> str | None:
+    """Return the `role` under a service's `x-votesync`: node, client, or other for a service that is left to Compose.
+
+    Raises: ComposeFileError.
+    """
+    fields = _Fields(source, name, ("services", name), source.merge_service(name, {"x-votesync": True}))
     if not isinstance(fields.raw.get("x-votesync"), dict):
-        return False
+        return None
     declaration = fields.inner("x-votesync")
     role = declaration.get("role", _parse_string)
-    if role not in (None, "client"):
-        declaration.fail(f"its `role` is {role!r}", "role", hint="The only role that can be declared is `client`.")
-    if role == "client":
-        _require_one_container(fields)
-    return role == "client"
+    if role not in (None, *_DECLARED_ROLES):
+        declaration.fail(f"its `role` is {role!r}", "role", hint="A role is `node`, `client` or `other`.")
+    if role in ("node", "client") and (count := count_containers(source, name)) != 1:
+        hint = f"Write a service for each {role}, or remove `role: {role}`, so that the service is left to Compose."
+        fields.fail(f"a declared {role} has one container, not {count}", "x-votesync", hint=hint)
+    return role
 
 
-def _require_one_container(fields: _Fields) -> None:
-    raw = fields.source.merge_service(fields.service, {"scale": True, "deploy": {"replicas": True}})
+def count_containers(source: ComposeDocument, name: str) -> int:
+    """Return how many containers Compose gives a service. It is left to Compose to refuse a value that is no number."""
+    raw = source.merge_service(name, {"scale": True, "deploy": {"replicas": True}})
     deploy = raw.get("deploy")
-    for count in raw.get("scale"), deploy.get("replicas") if isinstance(deploy, dict) else None:
-        if count not in (None, 1, "1"):
-            hint = "Write a service for each client, or remove `role: client`, so that the service is left to Compose."
-            fields.fail(f"a declared client has one container, not {count}", "x-votesync", hint=hint)
+    counts = raw.get("scale"), deploy.get("replicas") if isinstance(deploy, dict) else None
+    return next((int(str(count)) for count in counts if is_id(str(count))), 1)
 
 
-def _find_node_role(fields: _Fields, directory: Path, environment: Mapping[str, str]) -> Role | None:
-    """Return "node" for any program with ID and PEERS, or else None."""
+def _find_users_role(
+    fields: _Fields, declared: str | None, directory: Path, environment: Mapping[str, str], *, has_nodes: bool
+) -> Role | None:
+    """Return the role of a program of the user's: the `declared` one, or else "node" if it has ID and PEERS."""
+    if declared == "other":
+        return None
+    if declared == "client":
+        return "client"
+    if declared == "node" and has_nodes:
+        return "node"
     variables = set(fields.pairs("environment"))
     with contextlib.suppress(VotesyncError):  # reported later, if the service is a node
         variables.update(_read_environment(fields, directory, environment))
@@ -398,14 +433,15 @@ def _find_node_role(fields: _Fields, directory: Path, environment: Mapping[str, 
 
 def _read_id(fields: _Fields, variables: Mapping[str, str]) -> int:
     text = variables.get("ID", "")
-    if not _is_id(text):
+    if not is_id(text):
         fields.source.require_valid_values(fields.service)  # a variable that is not set may be the reason
         problem = f"its ID is {text!r}" if "ID" in variables else "it has no ID"
         fields.fail(problem, "environment", "ID", hint="Give each service a unique whole number, starting from 0.")
     return int(text)
 
 
-def _is_id(text: str) -> bool:
+def is_id(text: str) -> bool:
+    """Return whether the value of a variable can be the number of a node or a client."""
     return text.isascii() and text.isdigit() and len(text) < 10
 
 

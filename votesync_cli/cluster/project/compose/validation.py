@@ -12,6 +12,7 @@ from typing import NoReturn, TypeVar
 from node_runtime.errors import ConfigError
 from node_runtime.file_system import identify_path
 from node_runtime.protocol.config import TUNABLES, Address, LinksConfig, LoadConfig, NodeConfig, format_peers, parse_peers
+from votesync_cli.cluster.project.compose.assumed_roles import NODE_RULE
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.parser import collect_error
 from votesync_cli.cluster.project.services import Service
@@ -49,7 +50,7 @@ def check_nodes(source: ComposeDocument, services: Sequence[Service]) -> None:
     """
     nodes = [service for service in services if service.role == "node"]
     if not nodes:
-        hint = "Name the cluster's file with --file. A node has ID and PEERS in its environment."
+        hint = f"{NODE_RULE} If the cluster is in another file, name that with --file."
         raise NoNodeService(*source.locate(("services",)), "the file has no node service.", hint)
     _check_unique(source, nodes, "ID")
     for node in nodes:
@@ -66,9 +67,10 @@ def find_hand_written_problems(
     limits: list[ComposeFileError] = []
     for node in nodes:
         with collect_error(mistakes):
-            _check_own_peers(source, node, nodes, limits)
+            if not node.has_assumed_role:
+                _check_own_peers(source, node, nodes, limits)
             if node.shared_dir is None:
-                _fail_without_mount(source, node, "SHARED_DIR", node.environment.get("SHARED_DIR", "/shared"))
+                _fail_without_mount(source, node, "SHARED_DIR", node.shared_path)
             _check_same_shared_dir(source, node, nodes[0])
     with collect_error(limits):  # the service may come from `include`
         _check_dependencies(source, services, others)

@@ -1,0 +1,77 @@
+"""Finds the nodes and clients of a hand-written file in which no service has ID and PEERS, as the assignment describes it.
+
+The services that can write to the project's `shared_data` are the nodes. The other services that the project builds are the
+clients, except those that a node depends on. A `role` under a service's `x-votesync` takes precedence.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from node_runtime.protocol.layout import SHARED_DIR_NAME
+from votesync_cli.cluster.project.compose.document import ComposeDocument
+from votesync_cli.cluster.project.compose.parser import count_containers, is_id, read_as_client, read_declared_role
+from votesync_cli.cluster.project.services import Service
+from votesync_cli.errors import ComposeFileError
+
+NODE_RULE = (
+    f"A node has ID and PEERS in its environment. Without those, two or more services that can write to ./{SHARED_DIR_NAME}"
+    " are the nodes."
+)
+
+
+def assume_roles(
+    source: ComposeDocument,
+    names: Sequence[str],
+    directory: Path,
+    environment: Mapping[str, str],
+    obstacles: list[ComposeFileError],
+) -> dict[str, Service]:
+    """Return the nodes and clients among these services, which have no role so far. Empty if the rule finds no nodes.
+
+    What cannot be read of them is added to `obstacles`. Raises: ComposeFileError.
+    """
+    roles = {name: read_declared_role(source, name) for name in names}
+    unread: dict[str, list[ComposeFileError]] = {name: [] for name in names}
+    services = {name: read_as_client(source, name, directory, environment, unread[name]) for name in names}
+    undeclared = [services[name] for name in names if roles[name] is None and count_containers(source, name) == 1]
+    writers = _find_writers(undeclared, directory / SHARED_DIR_NAME)
+    nodes = [services[name] for name in names if roles[name] == "node" or name in writers]
+    if len(nodes) < 2 and "node" not in roles.values():
+        return {}
+    assumed = {node.name: replace(node, role="node", id=number) for node, number in zip(nodes, _number(nodes), strict=True)}
+    needed = list_dependencies(assumed, {name: service.depends_on for name, service in services.items()})
+    for service in undeclared:
+        if service.name not in (*assumed, *needed) and source.merge_service(service.name, {"build": True}).get("build"):
+            assumed[service.name] = service
+    obstacles += [error for name in assumed for error in unread[name]]
+    return {name: replace(service, has_assumed_role=True, owns_data_dir=False) for name, service in assumed.items()}
+
+
+def _find_writers(services: Sequence[Service], shared_dir: Path) -> list[str]:
+    """Return the services that can write to a directory.
+
+    A mount of a directory above it is usually there for the source code, which the clients need too. So it counts only if no
+    service mounts the directory itself, and if that exists.
+    """
+    mounts = {service.name: mount for service in services if (mount := service.find_mount_of(shared_dir))}
+    direct = {name: mount for name, mount in mounts.items() if mount.is_of(shared_dir)}
+    candidates = mounts if not direct and shared_dir.is_dir() else direct
+    return [name for name, mount in candidates.items() if not mount.read_only]
+
+
+def _number(nodes: Sequence[Service]) -> Sequence[int]:
+    """Return the IDs of the nodes if each has one of its own, and otherwise their positions."""
+    ids = [int(text) for node in nodes if is_id(text := node.environment.get("ID", ""))]
+    return ids if len(set(ids)) == len(nodes) else range(len(nodes))
+
+
+def list_dependencies(names: Iterable[str], depends_on: Mapping[str, Iterable[str]]) -> list[str]:
+    """Return the other services of `depends_on` that these services depend on, directly or through others."""
+    needed = list(names)
+    count = len(needed)
+    for name in needed:
+        needed += [other for other in depends_on.get(name, ()) if other in depends_on and other not in needed]
+    return needed[count:]
