@@ -266,6 +266,27 @@ def test_as_released_the_steps_are_reported_and_recorded_and_other_services_are_
 
 
 @on_docker
+def test_an_image_that_exists_needs_neither_its_registry_nor_the_build_of_another_service_and_hooks_run(project):
+    loaded = "lab-loaded"
+    pulled = "localhost:1/lab"
+    for name in loaded, pulled:
+        docker("tag", project.variables["VOTESYNC_BASE_IMAGE"], name)
+    services = {"builder": {"image": loaded, "build": "./missing"}}
+    for number, keys in enumerate([{"image": loaded}, {"image": pulled, "pull_policy": "always"}]):
+        services["ab"[number]] = {
+            **declare_service(project, "python3 -m http.server 5000", **keys),
+            "environment": {"ID": str(number), "PORT": "5000", "PEERS": "a,b"},
+            "volumes": ["./shared_data:/shared"],
+            "pre_stop": [{"command": ["touch", f"/shared/hook-{number}"]}],
+        }
+    (project.directory / "compose.yml").write_text(json.dumps({"services": services}), "utf-8")
+    assert f"Continuing with the image that exists: {loaded} (from builder)." in project.cli(*UP).stderr
+    assert list_running(project) == ["lab-a-1", "lab-b-1"]
+    project.cli("down")
+    assert sorted(path.name for path in project.output.parent.glob("hook-*")) == ["hook-0", "hook-1"]
+
+
+@on_docker
 def test_only_commands_that_compare_settings_ask_compose(project, tmp_path, monkeypatch):
     write_project(project, "nothing special")
     project.cli(*UP)

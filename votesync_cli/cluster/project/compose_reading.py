@@ -26,11 +26,13 @@ def find_current_compose() -> tuple[str, ...]:
 
 
 def list_compose_options(name: str, files: Sequence[Path], *, is_found: bool) -> list[str]:
-    """Return the options with which Compose reads a project in the current directory.
+    """Return the options with which Compose reads a project in the current directory."""
+    return ["-p", name, *list_file_options(files, is_found=is_found)]
 
-    Files that it finds by itself are not named, because with `-f` it would not read the `.env` of this directory.
-    """
-    return ["-p", name, *(word for file in files if not is_found for word in ("-f", str(file)))]
+
+def list_file_options(files: Sequence[Path], *, is_found: bool) -> list[str]:
+    """Return `-f` for each file, unless Compose finds them by itself: with `-f` it would not read this directory's `.env`."""
+    return [word for file in files if not is_found for word in ("-f", str(file))]
 
 
 def load_with_compose(sources: ComposeSources, name: str | None, text: str | None) -> ComposeProject:

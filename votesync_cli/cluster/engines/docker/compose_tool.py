@@ -15,7 +15,7 @@ from votesync_cli.cluster.engines.docker.containers import ContainerFinder, get_
 from votesync_cli.cluster.engines.docker.labels import labelled_service
 from votesync_cli.cluster.engines.docker.sdk_errors import known_error
 from votesync_cli.cluster.engines.docker.tool_output import ToolOutput, print_last_lines, run_docker_tool
-from votesync_cli.cluster.project.compose_reading import QUERY_TIMEOUT, find_current_compose, list_compose_options
+from votesync_cli.cluster.project.compose_reading import QUERY_TIMEOUT, find_current_compose, list_file_options
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut, UsageError
 from votesync_cli.programs import find_compose
@@ -28,6 +28,7 @@ _VARIABLES = {
     "COMPOSE_REMOVE_ORPHANS": "0",
     "COMPOSE_IGNORE_ORPHANS": "1",
 }
+_PULLED_ONCE = frozenset({"missing", "if_not_present", "never", "build"})  # values of `pull_policy`
 _CONFIG = "config", "--format", "json"
 _UP = "up", "--no-deps", "--no-build"
 _FIRST_WITH_STABLE_HASH = 2, 29, 7  # the oldest one that was tried; 2.26.1 has none
@@ -76,7 +77,9 @@ class ComposeTool:
     """Compose for one project. `names` are services. Methods raise EnvironmentFault, and print each warning of Compose once."""
 
     def __init__(self, command: Sequence[str], project: ComposeProject, containers: ContainerFinder) -> None:
-        self._command = *command, *list_compose_options(project.name, project.files, is_found=project.is_found)
+        self._command = *command, *list_file_options(project.files, is_found=project.is_found)
+        # With `-p` and without `-f`, `stop` would not read the files, and so run no `pre_stop` hook.
+        self._variables = {**_VARIABLES, "COMPOSE_PROJECT_NAME": project.name}
         self._project = project
         self._containers = containers
         self._warnings: set[str] = set()
@@ -123,10 +126,14 @@ class ComposeTool:
         # Compose reads either the variables or the options.
         separator = 2 * os.pathsep  # a single one may be part of a path
         files = separator.join(map(str, (*self._project.files, override)))
-        variables = {**_VARIABLES, "COMPOSE_FILE": files, "COMPOSE_PATH_SEPARATOR": separator}
+        variables = {**self._variables, "COMPOSE_FILE": files, "COMPOSE_PATH_SEPARATOR": separator}
         options = () if self._project.is_found else ("-f", str(override))
         output = run_docker_tool([*self._command, *options, "build", *names], None, variables, on_line=on_line)
         return self._print_warnings(output)
+
+    def is_pulled_again(self, name: str) -> bool:
+        """Return whether the `pull_policy` of a service asks the registry even for an image that exists."""
+        return self.services.get(name, {}).get("pull_policy", "missing") not in _PULLED_ONCE
 
     def pull(self, names: Sequence[str]) -> None:
         """Pull the images of these services."""
@@ -176,15 +183,17 @@ class ComposeTool:
         action = f"start {', '.join(names)}"
         depends_on = {name: self.services.get(name, {}).get("depends_on") or () for name in planned}
         dependencies = list_hashed_dependencies(find_compose()[1], depends_on, names)
+        # The images were pulled before the forecast. If the registry did not answer then, the existing ones have to do.
+        up = (*_UP, "--pull", "never") if any(map(self.is_pulled_again, (*names, *dependencies))) else _UP
         try:
             if set(forced) == set(names) and not dependencies:
-                self._change(action, *_UP, "--detach", "--force-recreate", *names, timeout=timeout)
+                self._change(action, *up, "--detach", "--force-recreate", *names, timeout=timeout)
                 return
             if forced:
-                self._change(action, *_UP, "--no-start", "--force-recreate", *forced, timeout=timeout)
+                self._change(action, *up, "--no-start", "--force-recreate", *forced, timeout=timeout)
             if dependencies:
-                self._change(action, *_UP, "--no-start", *names, *dependencies, timeout=timeout)
-            self._change(action, *_UP, "--detach", *(["--no-recreate"] if dependencies else []), *names, timeout=timeout)
+                self._change(action, *up, "--no-start", *names, *dependencies, timeout=timeout)
+            self._change(action, *up, "--detach", *(["--no-recreate"] if dependencies else []), *names, timeout=timeout)
         finally:
             self._containers.record_started(self._project, names)
 
@@ -193,7 +202,7 @@ class ComposeTool:
         self._change("stop the services", "stop", *names)
 
     def _run(self, *words: str, timeout: float | None) -> ToolOutput:
-        return run_docker_tool([*self._command, *words], None, _VARIABLES, timeout)
+        return run_docker_tool([*self._command, *words], None, self._variables, timeout)
 
     def _change(self, action: str, *words: str, timeout: float | None = None) -> None:
         output = self._print_warnings(self._run(*words, timeout=timeout))

@@ -30,7 +30,6 @@ from votesync_cli.cluster.project.services import Build, ComposeProject
 from votesync_cli.errors import VotesyncError
 from votesync_cli.progress import Step, print_progress, report_activity, report_step
 
-_PULLED_ONCE = frozenset({"missing", "if_not_present", "never", "build"})  # values of `pull_policy`
 
 
 class _Target(NamedTuple):
@@ -56,7 +55,7 @@ def ensure_composed_images(
     targets = _list_targets(api, project, compose)
     images = EqualImages(api, project, {each.image: each.build for each in targets}, containers)
     with images.hold():
-        built = _build(api, project, compose, targets)
+        built = _build_what_is_needed(api, project, compose, targets)
         _record_images(project, built, images.inspect_results())
         images.restore()
     for title in dict.fromkeys(each.title for each in built):
@@ -95,6 +94,26 @@ def _read_build(section: Mapping[str, Any], directory: Path) -> Build | None:
     arguments = {name: value for name, value in (section.get("args") or {}).items() if value is not None}
     build = Build(directory / section.get("context", "."), arguments, section.get("dockerfile", ""))
     return build if not section.get("dockerfile_inline") and build.dockerfile_path.is_file() else None
+
+
+def _build_what_is_needed(
+    api: APIClient, project: ComposeProject, compose: ComposeTool, targets: Sequence[_Target]
+) -> Sequence[_Target]:
+    """Do what `_build` does. If only the builds of services outside of the cluster fail, use their images that exist."""
+    try:
+        return _build(api, project, compose, targets)
+    except VotesyncError as error:
+        declared = {service.image for service in project.services if compose.services.get(service.name, {}).get("build")}
+        optional = [each for each in targets if each.image not in declared and find_image(api, each.image)]
+        if not optional:
+            raise
+        failure = error
+    built = _build(api, project, compose, [each for each in targets if each not in optional])
+    images = ", ".join(f"{each.image} (from {each.service})" for each in optional)
+    print_progress(f"warning: {failure.message} Continuing with the image that exists: {images}.")
+    for each in optional:
+        report_step(Step("image", each.title, "not built", "done"))
+    return built
 
 
 def _build(api: APIClient, project: ComposeProject, compose: ComposeTool, targets: Sequence[_Target]) -> Sequence[_Target]:
@@ -177,8 +196,7 @@ def _record_images(project: ComposeProject, targets: Sequence[_Target], images: 
 def _pull(api: APIClient, compose: ComposeTool, services: Mapping[str, str]) -> None:
     """Pull what `compose up` would, so that it is known beforehand which containers that replaces. `services` are by image."""
     missing = [name for image, name in services.items() if find_image(api, image) is None]
-    policies = {name: compose.services.get(name, {}).get("pull_policy", "missing") for name in services.values()}
-    names = [name for name, policy in policies.items() if name in missing or policy not in _PULLED_ONCE]
+    names = [name for name in services.values() if name in missing or compose.is_pulled_again(name)]
     if not names:
         return
     report_activity("Pulling images", f"Pulling the images of {', '.join(names)}")
