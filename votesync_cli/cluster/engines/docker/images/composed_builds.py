@@ -31,7 +31,6 @@ from votesync_cli.errors import VotesyncError
 from votesync_cli.progress import Step, print_progress, report_activity, report_step
 
 
-
 class _Target(NamedTuple):
     """An `image` that a `service` builds. `build` is None unless its context and its Dockerfile are on this machine.
 

@@ -11,7 +11,8 @@ import contextlib
 import hashlib
 import re
 import tarfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from pathlib import Path, PurePosixPath
 from typing import Any
 
@@ -26,6 +27,8 @@ from votesync_cli.cluster.engines.docker.images.identity import find_image, find
 from votesync_cli.cluster.engines.docker.images.record import read_image_record, write_image_record
 from votesync_cli.cluster.engines.docker.labels import labelled_service
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
+from votesync_cli.cluster.engines.parallel import change_in_parallel
+from votesync_cli.cluster.engines.polling import query_in_parallel
 from votesync_cli.cluster.project.services import Build, ComposeProject
 from votesync_cli.progress import report_activity
 
@@ -33,6 +36,7 @@ _SETTINGS = "Env", "Cmd", "Entrypoint", "WorkingDir", "User", "Volumes", "Expose
 # Each builder writes these in its own way, and their results are compared as files and settings.
 _OTHER_INSTRUCTION = re.compile(r"(?!RUN |ARG |ENV )[A-Z]+ |\Z")
 _HOLDING_REPOSITORY = "votesync-previous"
+_PARALLEL_REQUESTS = 8  # each service may have an image of its own, and the containerd store answers slowly
 
 Image = Mapping[str, Any]  # as `docker image inspect` shows it
 ImageFiles = Mapping[PurePosixPath, object]  # for each path, what has to be equal: its type, mode, owner and content
@@ -57,37 +61,55 @@ class EqualImages:
         # For each name, its newest container. Without one, its image only shows whether the build changes anything.
         self._users = {name: each for each in oldest_first if (name := names.get(labelled_service(each)))}
         self._unused = {name: find_image(api, name) or {} for name in builds if name not in self._users}
+        self._restored: set[str] = set()  # the names that have their old images again
         self.current: dict[str, Image] = {}
 
     @contextlib.contextmanager
     def hold(self) -> Iterator[None]:
         """Return a context in which the images of the containers exist even if they lose their names."""
-        with contextlib.ExitStack() as held:
-            # The containerd image store, which has manifests, forgets an image when a build takes its last name.
-            for image_id in {each["ImageID"] for each in self._users.values() if _read_manifest(each)}:
-                held.enter_context(_hold_image(self._api, image_id))
+        # The containerd image store, which has manifests, forgets an image when a build takes its last name.
+        held = {each["ImageID"] for each in self._users.values() if _read_manifest(each)}
+        try:
+            change_in_parallel(held, partial(_hold_image, self._api), _PARALLEL_REQUESTS)
             yield
+        finally:
+            change_in_parallel(held, partial(_release_image, self._api), _PARALLEL_REQUESTS)
 
     def inspect_results(self) -> dict[str, Image]:
         """Look up the images that have the names after the builds, and return them."""
-        self.current = {name: image for name in self._builds if (image := find_image_with_manifests(self._api, name))}
+        self.current = self._inspect(self._builds)
         return self.current
 
     def restore(self) -> None:
         """Give each name the image of its container back, if the result is another image but equal."""
-        for name, container in self._users.items():
-            new = self.current.get(name)
-            if new is None or new["Id"] == container["ImageID"]:
-                continue
+        old_ids = {name: each["ImageID"] for name, each in self._users.items() if name in self.current}
+        old_ids = {name: image_id for name, image_id in old_ids.items() if image_id != self.current[name]["Id"]}
+        changed = [name for name in old_ids if self.has_changed(name)]
+        old_images = self._inspect({old_ids[name] for name in changed})
+        for name in changed:
+            old = old_images.get(old_ids[name])
+            is_equal = False
             with translate_sdk_errors(f"compare the image {name} with the one that its container has", ignore=[404]):
-                if self.has_changed(name):
-                    old = find_image_with_manifests(self._api, container["ImageID"])
-                    if old is None or not self._is_equal(name, old, new):
-                        continue
-                    self.current[name] = old
-                # Also if only the attestation is new, because Compose before 5.4 compares the IDs.
-                self._api.tag(container["ImageID"], *parse_repository_tag(name))
-                self._restore_record(name, container["ImageID"])
+                is_equal = old is not None and self._is_equal(name, old, self.current[name])
+            if old is not None and is_equal:
+                self.current[name] = old
+            else:
+                del old_ids[name]
+        # Also if only the attestation is new, because Compose before 5.4 compares the IDs.
+        change_in_parallel(old_ids, lambda name: self._move_name(name, old_ids[name]), _PARALLEL_REQUESTS)
+        self._restore_record(old_ids)
+
+    def _inspect(self, names: Iterable[str]) -> dict[str, Image]:
+        """Return those of these images that exist."""
+        images, errors = query_in_parallel(names, partial(find_image_with_manifests, self._api), _PARALLEL_REQUESTS)
+        if errors:
+            raise next(iter(errors.values()))
+        return {name: image for name, image in images.items() if image is not None}
+
+    def _move_name(self, name: str, image_id: str) -> None:
+        with translate_sdk_errors(f"keep the image that the container of {name} has", ignore=[404]):
+            self._api.tag(image_id, *parse_repository_tag(name))
+            self._restored.add(name)
 
     def has_changed(self, name: str) -> bool:
         """Return whether a name has another image to run than its container, or without one, than before the build."""
@@ -99,10 +121,11 @@ class EqualImages:
         old = self._unused[name]
         return list_layers(old) != list_layers(new) or _read_settings(old) != _read_settings(new)
 
-    def _restore_record(self, name: str, image_id: str) -> None:
-        if recorded := self._old_record.find_tag(name, image_id):
+    def _restore_record(self, old_ids: Mapping[str, str]) -> None:
+        tags = {name: tag for name in self._restored if (tag := self._old_record.find_tag(name, old_ids[name]))}
+        if tags:
             record = read_image_record(self._project.state_dir)
-            record.tags[name] = recorded
+            record.tags.update(tags)
             write_image_record(self._project.state_dir, record)
 
     def _is_equal(self, name: str, old: Image, new: Image) -> bool:
@@ -142,16 +165,14 @@ def list_commands(history: Sequence[Mapping[str, Any]]) -> set[str]:
     return commands
 
 
-@contextlib.contextmanager
-def _hold_image(api: APIClient, image_id: str) -> Iterator[None]:
-    tag = image_id.rpartition(":")[2]
+def _hold_image(api: APIClient, image_id: str) -> None:
     with translate_sdk_errors("tag an image", ignore=[404]):
-        api.tag(image_id, _HOLDING_REPOSITORY, tag)
-    try:
-        yield
-    finally:
-        with translate_sdk_errors("remove a tag", ignore=[404]):
-            api.remove_image(f"{_HOLDING_REPOSITORY}:{tag}", force=True, noprune=True)
+        api.tag(image_id, _HOLDING_REPOSITORY, image_id.rpartition(":")[2])
+
+
+def _release_image(api: APIClient, image_id: str) -> None:
+    with translate_sdk_errors("remove a tag", ignore=[404]):
+        api.remove_image(f"{_HOLDING_REPOSITORY}:{image_id.rpartition(':')[2]}", force=True, noprune=True)
 
 
 def _read_settings(image: Mapping[str, Any]) -> list[object]:

@@ -47,10 +47,14 @@ def remove_replaced_images(api: APIClient, project: ComposeProject) -> None:
     unneeded = [image_id for image_id in reversed(record.created) if image_id not in cached]
     if not unneeded:
         return
+    has_classic_steps = any(record.cache.values())
+    # A list of all images takes the containerd store long. It is needed only for the steps that the classic builder leaves.
     with translate_sdk_errors("list the images"):
-        images = api.images(all=True)
+        images = api.images(all=True) if has_classic_steps else api.images(filters={"dangling": True})
     parents = {image["Id"]: image.get("ParentId") for image in images}
     named = {image["Id"] for image in images if set(image.get("RepoTags") or ()) - {"<none>:<none>"}}
+    if not has_classic_steps:
+        named |= {tag.id for tag in record.tags.values()}.difference(parents)
     removed = {image_id for image_id in unneeded if image_id not in named and _remove_unless_needed(api, image_id, parents)}
     if removed:
         record.created = [image_id for image_id in record.created if image_id not in removed]
