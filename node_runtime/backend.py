@@ -31,7 +31,7 @@ from node_runtime.core.steps import (
 from node_runtime.disk.faulty import FaultyDisks
 from node_runtime.disk.shared_file import SharedFile
 from node_runtime.effects import Executor
-from node_runtime.errors import HOLD_ADVICE, QUORUM_ADVICE, FileDiskError
+from node_runtime.errors import HOLD_ADVICE, HOLD_REASON, QUORUM_ADVICE, FileDiskError
 from node_runtime.event_log import EventLog
 from node_runtime.metrics import NodeStats, render_metrics
 from node_runtime.net.admin import AdminServer
@@ -168,11 +168,12 @@ class Backend:
         """Return the response to `{"op":"status"}`."""
         uptime = (self._clock.steady() - self._started) / 1_000_000
         links = self._node.transport.links()
-        healthy, why = self.health()
+        healthy, reason, advice = self._check_health()
         return {
             **build_status(self._state, {peer: link.connected for peer, link in links.items()}),
             "healthy": healthy,
-            "why": why,
+            "why": reason + advice,
+            **({"why_without_advice": reason} if advice else {}),
             "sent": sum(link.sent for link in links.values()),
             "cluster": self._config.cluster,
             "generation": self._config.generation,
@@ -218,19 +219,26 @@ class Backend:
 
     def health(self) -> tuple[bool, str]:
         """Return whether a message sent to this node would be written, and the reason if not (invariant 55)."""
+        healthy, reason, advice = self._check_health()
+        return healthy, reason + advice
+
+    def _check_health(self) -> tuple[bool, str, str]:
+        """Return whether this node is healthy, the reason if not, and its advice, which continues the reason's sentence."""
         if self._node.disk_full_reason:
-            return False, self._node.disk_full_reason
+            return False, self._node.disk_full_reason, ""
         healthy, why = check_health(self._state)
         if healthy:
-            return True, why
+            return True, why, ""
         reasons = [why]
         for peer, problem in self._node.transport.incompatible_peers.items():
             reasons.append(f"node {peer} {problem}")
+        advice = ""
         if self._state.election.is_held:
-            reasons.append(HOLD_ADVICE)
+            reasons.append(HOLD_REASON)
+            advice = f": {HOLD_ADVICE}"
         elif not self._node.transport.incompatible_peers and has_lost_quorum(self._state, self._core_started_at):
-            reasons.append(QUORUM_ADVICE)
-        return False, "; ".join(reasons)
+            advice = f"; {QUORUM_ADVICE}"
+        return False, "; ".join(reasons), advice
 
     def outage_reason(self) -> str:
         """Return why requests time out if the cause is not a missing majority, else an empty string."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 RECOVER_HINT = "If a majority of the nodes is gone for good, see `votesync recover`."  # added to every `no_quorum` error
 HOLD_REASON = "its election timer is held"
-HOLD_ADVICE = f"{HOLD_REASON}: run `votesync fault timeout NODE` or `votesync fault heal hold`"
+HOLD_ADVICE = "run `votesync fault timeout NODE` or `votesync fault heal hold`"
 # Ends the reason of a node that has known no leader for long. It cannot tell whether the others have one.
 QUORUM_ADVICE = (
     "start any stopped nodes and check the network; if a majority of the nodes is lost for good, run `votesync recover`"

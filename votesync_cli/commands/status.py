@@ -16,7 +16,7 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.inspection import STATUS_TIMEOUT, query_cluster
 from votesync_cli.operations.rows import build_status_row
 from votesync_cli.result import CommandResult, Table
-from votesync_cli.views.cluster_advice import advise_on_cluster, explain_health
+from votesync_cli.views.cluster_advice import advise_on_cluster
 
 _NUMBERS = ("term", "leader", "decided", "written", "lag", "queue")
 _UNITS = "DECIDED and LAG count rounds, WRITTEN counts bytes, and QUEUE counts messages."
@@ -100,7 +100,7 @@ def _node_problems(node: NodeStatus) -> Iterator[str]:
         yield node.problem.rstrip(".")
         return
     if not node.is_healthy:
-        yield explain_health(node) or "not healthy"
+        yield node.report.why_without_advice or "not healthy"
     for part, start, end in node.report.damage:
         place = part if start is None or end is None else describe_damaged_part(part, start, end)
         yield f"damaged, not repaired yet: {place}"

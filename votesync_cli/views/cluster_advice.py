@@ -7,17 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterator, Sequence
 
-from node_runtime.errors import HOLD_ADVICE, HOLD_REASON, QUORUM_ADVICE, RECOVER_HINT
+from node_runtime.errors import RECOVER_HINT
 from votesync_cli.advice import add_project_flags, format_command
 from votesync_cli.cluster.engines.base import EXITED_STATES, NodeStatus, State
 from votesync_cli.evidence.lag import find_leader
 
 _BLOCKING_KINDS = frozenset({"cut", "drop", "delay", "rate"})  # these faults can keep nodes from electing a leader
-
-
-def explain_health(node: NodeStatus) -> str:
-    """Return why a node that answers is not healthy, without the advice that it gives from its own view."""
-    return node.report.why.removesuffix(f"; {QUORUM_ADVICE}").replace(HOLD_ADVICE, HOLD_REASON)
 
 
 def advise_on_cluster(nodes: Sequence[NodeStatus]) -> str:

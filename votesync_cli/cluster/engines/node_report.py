@@ -6,6 +6,7 @@ A node of the user's may answer with any JSON object, so a field of another type
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, TypeVar, get_args
@@ -16,6 +17,8 @@ from node_runtime.protocol.status import RaftRole
 T = TypeVar("T")
 
 _MAX_AMOUNT = 1e300  # a larger integer may not fit into a float
+# Nodes up to 0.11.0 have no `why_without_advice`. These are the beginnings of their advice.
+_RELEASED_ADVICE = re.compile(r"(?:; start any stopped nodes and|: run `votesync fault timeout NODE`) .*")
 
 
 class PeerLink(NamedTuple):
@@ -57,6 +60,7 @@ class NodeReport:
     is_pre_candidate: bool = False
     is_healthy: bool = False
     why: str = ""
+    why_without_advice: str = ""
     term: int | None = None
     leader: int | None = None
     reports_leader: bool = False
@@ -88,6 +92,7 @@ class NodeReport:
 def decode_report(answer: Mapping[str, Any]) -> NodeReport:
     """Return what an answer to `status` tells. Any JSON object is accepted."""
     role_name = _decode_text(answer.get("role"))
+    why = _decode_text(answer.get("why")) or ""
     holder = _decode_object(answer.get("holder"))
     peers = _decode_object(answer.get("peers"))
     return NodeReport(
@@ -95,7 +100,8 @@ def decode_report(answer: Mapping[str, Any]) -> NodeReport:
         role_name=role_name,
         is_pre_candidate=bool(answer.get("pre_candidate")),
         is_healthy=bool(answer.get("healthy")),
-        why=_decode_text(answer.get("why")) or "",
+        why=why,
+        why_without_advice=_decode_text(answer.get("why_without_advice")) or _RELEASED_ADVICE.sub("", why),
         term=_decode_integer(answer.get("term")),
         leader=_decode_integer(answer.get("leader")),
         reports_leader=_has_nullable(answer, "leader", int),

@@ -19,7 +19,7 @@ from votesync_cli.evidence.votelog.text import describe_role
 from votesync_cli.evidence.votelog.voters import VoterHistory
 from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.result import CommandResult
-from votesync_cli.views.cluster_advice import advise_on_cluster, explain_health
+from votesync_cli.views.cluster_advice import advise_on_cluster
 from votesync_cli.views.stats import Distribution, compute_distribution
 
 RATE_WINDOW = 10.0  # seconds over which rates are measured
@@ -279,7 +279,7 @@ def _build_node_line(node: NodeStatus, lag: int | None, meter: RoundMeter) -> No
         last=report.last,
         written=report.written,
         healthy=node.is_healthy if node.has_answered else None,
-        why=explain_health(node) if node.has_answered else node.problem,
+        why=node.report.why_without_advice if node.has_answered else node.problem,
         links={int(peer): link.is_connected for peer, link in report.peers.items() if _NODE_ID.fullmatch(peer)},
         shown_role=describe_role(report.role_name, is_pre_candidate=report.is_pre_candidate),
     )

@@ -5,7 +5,7 @@ from itertools import product
 
 import pytest
 
-from node_runtime.errors import HOLD_ADVICE, QUORUM_ADVICE
+from node_runtime.errors import HOLD_ADVICE, HOLD_REASON, QUORUM_ADVICE
 from votesync_cli.cluster.engines.base import NodeStatus
 from votesync_cli.commands.status import status_table
 from votesync_cli.views.top import text as top
@@ -22,7 +22,7 @@ def make_node(number, state):
     peers = {str(peer): {"connected": state != "lonely"} for peer in range(3) if peer != number}
     status = {"role": "candidate", "healthy": False, "why": f"no leader known; {QUORUM_ADVICE}", "peers": peers}
     if state == "held":
-        status["why"] = f"no leader known; {HOLD_ADVICE}"
+        status["why"] = f"no leader known; {HOLD_REASON}: {HOLD_ADVICE}"
     if state in ("leader", "follower"):
         status |= {"role": state, "healthy": True, "why": "", "leader": 0}
     faults = {"cut off": [CUT], "held": [{"kind": "hold", "nodes": [number]}]}
@@ -75,3 +75,10 @@ def test_top_shows_the_faults_before_the_nodes_and_counts_what_does_not_fit():
     lines = ["Heal the faults with `votesync fault heal`.", "fault: cut 0 -> 1", "nodes 0, 1 and 2: no leader known"]
     assert top.fit_problem_lines(snapshot, 80, 3) == lines
     assert top.fit_problem_lines(snapshot, 80, 2) == [lines[0], "… and 2 more; `status` lists all"]
+
+
+def test_the_advice_of_a_node_is_left_out_however_it_is_worded():
+    status = {"role": "candidate", "why": "no leader known; try `votesync recover`", "why_without_advice": "no leader known"}
+    page = status_table("p", [NodeStatus("n0", 0, "running", status)]).page
+    assert "no leader known" in str(page)
+    assert "try" not in str(page)
