@@ -293,6 +293,22 @@ def play_hand_written(version):
     version.pack_project()
 
 
+def play_failed_client(version):
+    """A hand-written project whose clients fail. Its run holds their exit codes and what they have printed."""
+    version.enter("failed-client")
+    shutil.copytree(version.code / "examples/assignment", version.project, dirs_exist_ok=True)
+    (version.project / "client.py").write_text('raise SystemExit("This client gives up.")\n', "utf-8")
+    version.run("up --engine local --json")
+    version.run("wait --timeout 90 --json", codes=(1,))
+    version.run_each("""
+        send one --json
+        verify --json
+        down --json
+        runs show --json
+        runs pack -o ../failed-client-run.tar.gz --json
+    """)
+
+
 PLAYS = (
     play_compacted,
     play_defaults,
@@ -302,6 +318,7 @@ PLAYS = (
     play_text_logs,
     play_standalone,
     play_hand_written,
+    play_failed_client,
 )
 
 
