@@ -103,6 +103,14 @@ class DatagramLinks:
         return sock
 
     def _send(self, route: Route, sock: socket.socket, receiver: Sender, data: bytes) -> None:
+        """Send a datagram now, or when it is released if it is held back."""
+        release = self._table.late[route[0]].hold(route[1])
+        if release is None:
+            self._apply_faults(route, sock, receiver, data)
+        else:
+            release.add_done_callback(lambda _: self._apply_faults(route, sock, receiver, data))
+
+    def _apply_faults(self, route: Route, sock: socket.socket, receiver: Sender, data: bytes) -> None:
         """Send a datagram as the faults of its link allow. A cut drops it."""
 
         def deliver() -> None:

@@ -15,6 +15,7 @@ from node_runtime.net.faults.rate_limit import RateLimiter
 from node_runtime.net.faults.rules import LinkFaults
 from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import NodeId
+from node_runtime.relay.late import LateMessages
 from node_runtime.relay.presence import Presence
 from node_runtime.relay.traffic import Route, TrafficLog, TrafficMeter
 
@@ -29,6 +30,7 @@ class LinkTable:
         self.links = links
         self.nodes = {node: Presence(address) for node, address in peers.items()}
         self.faults = {node: LinkFaults(node, peers) for node in peers}
+        self.late = {node: LateMessages() for node in peers}
         self.meter = TrafficMeter(peers, log)
         self.limiters = {(source, target): RateLimiter(self.faults[source], target) for source, target in self.meter.traffic}
         self.routes_at = defaultdict[Address, list[Route]](list)

@@ -183,10 +183,17 @@ class _Entrance:
             elif self._relay.blocks_handshake(route):  # on a system that cannot ignore handshakes
                 self._relay.meter.traffic[route].blocked += 1
                 self._relay.spawn(self._pass_on(caller, route))
+            elif (release := self._relay.late[route[0]].hold(route[1])) is not None:
+                self._relay.spawn(self._pass_on_late(caller, route, release))
             elif hold := sum(rule.draw_hold() for rule in self._relay.faults[route[0]].rules_to(route[1], steady_ticks())):
                 self._relay.spawn(self._pass_on(caller, route, hold))
             else:
                 await self._pass_on(caller, route)
+
+    async def _pass_on_late(self, caller: socket.socket, route: Route, release: asyncio.Future[None]) -> None:
+        with _reset_on_error(caller):
+            await release
+        await self._pass_on(caller, route)
 
     async def _pass_on(self, caller: socket.socket, route: Route, hold: int = 0) -> None:
         """Connect a caller to the node, after `reorder` has held it back for `hold` ticks."""

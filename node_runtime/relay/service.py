@@ -139,6 +139,7 @@ class AdminHandler:
         self._log = log
         self._clock = Clock()
         self._nodes = config.nodes
+        self._are_faults_allowed = config.faults_allowed
         self._controllers = {
             node: FaultController(relay.faults[node], config.nodes, allowed=config.faults_allowed, on_change=lambda _: None)
             for node in config.nodes
@@ -184,6 +185,8 @@ class AdminHandler:
             return {"ok": False, "error": f"node is {node!r}. It must be an id from 0 to {len(self._nodes) - 1}."}
         if op in ("fault", "faults", "heal"):
             return self._handle_fault_request(node, request)
+        if op == "hold":
+            return self._handle_hold_request(node, request)
         status = await self._status(node)
         faults = self._controllers[node].handle({"op": "faults"}, steady_ticks())["faults"]
         is_ok = status["healthy"] if op == "health" else True
@@ -201,6 +204,19 @@ class AdminHandler:
         self.relay.resume_streams()
         self._start_ticking()
         return reply
+
+    def _handle_hold_request(self, node: NodeId, request: dict[str, Any]) -> dict[str, Any]:
+        targets = request.get("to")
+        count = request.get("release", 0)
+        are_nodes = isinstance(targets, list) and all(isinstance(target, int) and target in self._nodes for target in targets)
+        if not (are_nodes and isinstance(count, int) and count >= 0):
+            return {"ok": False, "error": "to must be a list of node ids, and release a number of messages."}
+        if not self._are_faults_allowed:
+            return {"ok": False, "error": "fault injection is off."}
+        late = self.relay.late[node]
+        late.set_targets(request["to"])
+        late.release(count)
+        return {"ok": True, "held": len(late)}
 
     def _start_ticking(self) -> None:
         if not self._is_ticking:
