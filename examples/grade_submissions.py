@@ -27,6 +27,10 @@ SILENT_NODES_RULE = (
     "No promise earns a point, because the nodes never exchanged a message over the addresses in PEERS. "
     "The assignment is to coordinate them by such messages."
 )
+NO_CONSENSUS_RULE = (
+    "No promise earns a point, because {}. "
+    "The assignment is that any majority of the nodes can write, and that no minority can."
+)
 # `grade` gives up root itself, and not through `su`. Linux then keeps the nodes, although they have the same user, from its
 # memory and from its output.
 RUN_AS_USER = """
@@ -141,6 +145,15 @@ def decide_outcome(summary: Row, required_grades: list[str]) -> str:
     if summary["runs_left"]:
         return "unfinished"
     return "not exercised" if "not exercised" in required_grades else "passes"
+
+
+def find_objection(summary: Row, required: list[str]) -> str:
+    """Say why a submission has not done the assignment; "" if it has. To require `minority` is to ask for consensus."""
+    if required and summary["silent"]:
+        return SILENT_NODES_RULE
+    if "minority" in required and summary["no_consensus"]:
+        return NO_CONSENSUS_RULE.format(summary["no_consensus"])
+    return ""
 
 
 def build_gradescope_results(rows: list[Row], counted: list[str], verdict: str, objection: str = "") -> Row:
@@ -264,7 +277,7 @@ def write_reports(result: Path, rows: list[Row], arguments: list[str], required:
     grades = {row["promise"]: row["grade"] for row in rows if "means" in row}
     outcome = decide_outcome(summary, [grades[promise] for promise in required])
     verdict = f"The assignment requires {', '.join(required)}. Outcome: {outcome}." if required else ""
-    objection = SILENT_NODES_RULE if required and summary["silent"] else ""
+    objection = find_objection(summary, required)
     results = build_gradescope_results(rows, required or list_counted_promises(grades, arguments), verdict, objection)
     score = sum(test["score"] for test in results["tests"])
     verdict = f"{verdict} Score: {score} of {len(results['tests'])}.\n{objection}".strip()
@@ -293,7 +306,9 @@ def main() -> int:
     parser.add_argument("submissions", type=Path)
     parser.add_argument("results", type=Path)
     parser.add_argument("--command", default="python node.py", help="starts a node in a student's folder (%(default)s)")
-    parser.add_argument("--minutes", type=float, default=15, help="time limit for each student (%(default)s)")
+    parser.add_argument(
+        "--minutes", type=float, default=15, help="for each student; an unfinished grading gets 0 (%(default)s)"
+    )
     parser.add_argument("--engine", default="docker", help="`local` runs the submissions with your rights (%(default)s)")
     parser.add_argument(
         "--require", type=parse_promises, action="extend", default=[], metavar="PROMISE,…", help="only these have to be kept"

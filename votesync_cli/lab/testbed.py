@@ -61,11 +61,16 @@ class NodeControl:
     @contextlib.contextmanager
     def pause(self, node: int) -> Iterator[None]:
         """Keep a node paused during the block."""
-        self._engine.pause(self._project, node_service_name(node))
+        self.set_paused(node, is_paused=True)
         try:
             yield
         finally:
-            self._engine.unpause(self._project, node_service_name(node))
+            self.set_paused(node, is_paused=False)
+
+    def set_paused(self, node: int, *, is_paused: bool) -> None:
+        """Pause a node, or let it continue."""
+        action = self._engine.pause if is_paused else self._engine.unpause
+        action(self._project, node_service_name(node))
 
     def is_in_section(self, node: int) -> bool:
         """Return whether a node has printed ENTER, and no LEAVE since."""

@@ -44,6 +44,17 @@ def test_a_graded_node_may_write_into_its_folder_whatever_its_name(base_image, t
 
 
 @pytest.mark.long
+def test_a_forgotten_vote_is_caught_in_containers_if_leaders_begin_with_a_no_op(base_image, tmp_path, monkeypatch):
+    monkeypatch.setenv("VOTESYNC_BASE_IMAGE", base_image)
+    shutil.copy(ROOT / "tests/e2e/local/graded_nodes/buggy_raft.py", tmp_path)
+    shutil.copy(ROOT / "examples/nodes/raft.py", tmp_path)
+    words = ["--engine", "docker", "grade", "python buggy_raft.py forgets-vote no-op", "--scenario", "election-restart"]
+    gradings = (votesync(tmp_path, *words, "--seed", str(seed), code=None) for seed in range(1, 7))
+    caught = next(done.stdout for done in gradings if done.returncode == 1)
+    assert ": restarted" in caught
+
+
+@pytest.mark.long
 def test_the_links_behave_like_the_network_of_the_containers(make_cluster):
     cluster = make_cluster("network")
     shutil.copy(network_checks.__file__, cluster.directory / "checks.py")

@@ -190,6 +190,22 @@ def test_duplicates_are_not_exercised_on_messages_that_cannot_be_repeated(tmp_pa
 
 
 @pytest.mark.long
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux can fill the disk of a node")
+def test_a_full_disk_always_cuts_a_line_of_nodes_that_have_no_larger_file(tmp_path):
+    done = votesync(tmp_path, "grade", faulty(), "--scenario", "full-disk", code=1)
+    outcomes = [line.partition(": ")[2] for line in done.stderr.splitlines() if "full-disk, seed" in line]
+    assert {outcome.split()[0] for outcome in outcomes} == {"breaks"}
+
+
+@pytest.mark.long
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux can fill the disk of a node")
+@pytest.mark.parametrize(("scenario", "reason"), [("full-disk", "cut no line"), ("old-messages", "keeps its order")])
+def test_a_fault_that_cannot_happen_to_a_node_is_not_exercised(tmp_path, scenario, reason):
+    _, _, total = graded(tmp_path, raft_with("none"), scenario, code=3)
+    assert reason in total["notes"][0]
+
+
+@pytest.mark.long
 def test_a_lock_that_a_partition_does_not_reach_is_in_doubt(tmp_path):
     grades, _, total = graded(tmp_path, faulty("bypasses-links"), "majority-cut", "--timeout", "4", code=3)
     assert grades["one-writer"] == "not exercised"

@@ -22,6 +22,7 @@ STYLES = {
     "xml-rpc files": False,
     "udp redirect no-op": True,
 }
+OVERTAKING_STYLES = ("connections no-op", "xml-rpc files", "udp redirect no-op")
 
 pytestmark = pytest.mark.long
 
@@ -41,6 +42,7 @@ def test_a_correct_node_passes_every_scenario(tmp_path, style):
     assert total["outcome"] == "passes"
     exercised = {row["scenario"] for row in rows if "scenario" in row and row["grade"] == "kept"}
     assert "resets" in exercised
+    assert "old-messages" not in exercised or style in OVERTAKING_STYLES
     assert ("duplicates" in exercised) == STYLES[style]
     assert not [note for note in total["notes"] if note.startswith("Not counted")]
     assert len(list(tmp_path.iterdir())) == 3
@@ -52,3 +54,11 @@ def test_a_leader_that_does_not_wait_for_a_majority_fails(tmp_path, monkeypatch,
     monkeypatch.chdir(tmp_path)
     setup = GradeSetup(shlex.join(["python", "styled_raft.py", "acknowledges-early", *style.split()]), timeout=5)
     assert any(play_scenario(setup, "old-entries", seed, threading.Event()).broken for seed in range(1, 7))
+
+
+@pytest.mark.parametrize("style", OVERTAKING_STYLES)
+def test_a_follower_that_cuts_its_log_at_a_late_message_fails(tmp_path, monkeypatch, style):
+    hand_in(tmp_path)
+    monkeypatch.chdir(tmp_path)
+    setup = GradeSetup(shlex.join(["python", "styled_raft.py", "cuts-log", *style.split()]))
+    assert any(play_scenario(setup, "old-messages", seed, threading.Event()).broken for seed in range(1, 7))

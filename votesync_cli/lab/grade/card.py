@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections import Counter
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from votesync_cli.errors import Interrupted
+from votesync_cli.lab.grade.consensus import Dependence, explain_no_consensus
 from votesync_cli.lab.grade.failure_report import FailureReport
 from votesync_cli.lab.grade.judge import TEXT_PROTOCOL_REASON, Grade, PromiseGrade
 from votesync_cli.lab.grade.promises import NO_DUPLICATE, PROMISES, REPORT_ORDER
@@ -45,6 +46,7 @@ class ScenarioResult:
     no_effect: str = ""
     has_line_faults: bool = False
     uncounted: tuple[str, ...] = ()  # the promises that it broke, if that does not count
+    dependence: Dependence = field(default_factory=Dependence)
 
     @property
     def broken(self) -> dict[str, FailureReport]:
@@ -167,6 +169,12 @@ class ScoreCard:
         return {played.peer_messages for played in self.played} - {None} == {0}
 
     @property
+    def no_consensus(self) -> str:
+        """Why the runs show that the program is no consensus at all, or "" if they do not show that."""
+        runs = {name: [played.dependence for played in self.played if played.scenario == name] for name in SCENARIOS}
+        return explain_no_consensus(runs)
+
+    @property
     def all_notes(self) -> list[str]:
         """The notes of the contract check and of all runs, without duplicates."""
         notes = list(self.notes)
@@ -176,6 +184,8 @@ class ScoreCard:
             notes.append(TEXT_PROTOCOL_NOTE)
         if self.are_nodes_silent:
             notes.append(SILENT_NODES_NOTE)
+        elif (finding := self.no_consensus) and not any(row.doubt == finding and not row.broken for row in self.rows):
+            notes.append(f"This is no consensus, because {finding}.")
         if deadlocked := self._list_deadlocked_scenarios():
             notes.append(
                 f"Possible deadlock in {', '.join(deadlocked)}: the nodes made no progress and sent each other nothing."

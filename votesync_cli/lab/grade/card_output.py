@@ -123,6 +123,7 @@ class CardOutput:
             "contract": [breach.to_json() for breach in self.card.contract_breaches],
             "notes": self.card.all_notes,
             "silent": self.card.are_nodes_silent,
+            "no_consensus": self.card.no_consensus or None,
             "outcome": self.card.outcome,
             "runs": 0 if self.card.is_unplayable else len(self.card.played),
             "runs_left": self.card.runs_left,

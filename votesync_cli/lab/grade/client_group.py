@@ -5,12 +5,12 @@ from __future__ import annotations
 import threading
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from itertools import count
+from itertools import count, cycle
 from time import time_ns
 
 from node_runtime.client.history import now_mono
 from node_runtime.protocol.messages import MAX_MESSAGE
-from votesync_cli.lab.grade.clients import Attempt, JsonClient, TrialClient
+from votesync_cli.lab.grade.clients import RETRY_DELAY, Attempt, JsonClient, TrialClient
 from votesync_cli.lab.grade.scenarios import Phase
 from votesync_cli.lab.grade.trial import TrialMessage
 
@@ -180,11 +180,13 @@ class ClientGroup:
         """Keep sending to the home node: slowly at first, and at full speed once both sides of the fault answer.
 
         Only then can two writers collide. From then on, the other clients also send each message to a victim, so
-        that a duplicate reveals a split even if the nodes do not log their critical sections.
+        that a duplicate reveals a split even if the nodes do not log their critical sections. But first each of them finds out
+        whether its own node writes without that help.
         """
         for message in self._messages(index, client):
             is_busy = self.both_sides_answer
-            if is_busy and self.sends_to_both_sides and index not in self.victims and isinstance(client, JsonClient):
+            may_send_twice = is_busy and self.sends_to_both_sides and any(node == index for node, _ in self.new_messages)
+            if may_send_twice and index not in self.victims and isinstance(client, JsonClient):
                 is_answered = self._send_to_two_nodes(client, message, min(self.victims))
             else:
                 is_answered = client.deliver(message, self.halt, only=client.nodes[0])
@@ -201,7 +203,10 @@ class ClientGroup:
         if index > 0 or not isinstance(client, JsonClient):
             return self._send_normally(index, client)
         message = client.new_message(time_ns() // 1000)
-        attempt = client.try_node(client.nodes[0], message, self.halt, pause=self._others_done)
+        for node in cycle(client.nodes):  # a follower may refuse `hello`, and then has not got the half line
+            attempt = client.try_node(node, message, self.halt, pause=self._others_done)
+            if attempt is not Attempt.REFUSED or message.sent or message.is_rejected or self.halt.wait(RETRY_DELAY):
+                break
         if attempt is Attempt.ACKNOWLEDGED or (attempt is Attempt.REFUSED and client.deliver(message, self.halt)):
             return None
         if attempt is Attempt.UNANSWERED and self.halt.is_set() and not self._others_done.is_set():

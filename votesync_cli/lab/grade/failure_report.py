@@ -19,8 +19,9 @@ from votesync_cli.evidence.votelog.node_output import (
     quote_output,
 )
 from votesync_cli.jsonlines import parse_json_object
+from votesync_cli.lab.grade.promises import PREFIX
 from votesync_cli.lab.grade.stall import Stall, Step, list_last_messages
-from votesync_cli.lab.grade.trial import SeenWrite, Trial, TrialMessage
+from votesync_cli.lab.grade.trial import SeenWrite, Trial, TrialFault, TrialMessage
 from votesync_cli.sections.reader import CriticalSection, Overlap
 from votesync_cli.verify.verdict import Place
 
@@ -76,6 +77,10 @@ def describe_violation(
         end = stall.until
         steps += stall.list_steps()
     shown, missing = _find_in_file(trial, messages, places)
+    if moment is None and stall is None and missing:  # a later fault may have removed it from the file
+        changes = (violation.moment or 0 for violation in trial.reader_violations if violation.promise == PREFIX)
+        end = min((change for change in changes if change > end), default=end)
+    end = max(end, moment or 0)
     nodes = [node for message in messages for _, node in message.attempts]
     moment = moment or max(
         (max(message.answered or 0, message.sent[-1][0]) for message in messages if message.sent), default=None
@@ -257,14 +262,27 @@ def _steps_of(message: TrialMessage) -> Iterator[Step]:
         yield Step(message.answered, "answered", f"node {message.answerer} says that message {message.seq} is in the file")
 
 
+def _select_faults(trial: Trial, start: int, end: int) -> list[TrialFault]:
+    """Return the faults that may have caused what went wrong between two moments.
+
+    A cause can be over long before its symptom. So these are all faults since the promises were last seen to hold, which is at
+    the end of a phase with all its answers and an undamaged file. If there was none since, they are those of the phase before.
+    """
+    first_sign = min([start, *(violation.moment for violation in trial.reader_violations if violation.moment is not None)])
+    held = [phase.until for phase in trial.phase_outcomes if not phase.late and phase.until <= first_sign]
+    for since in (*reversed(held), 0):
+        if faults := [fault for fault in trial.faults if fault.is_active(since, end)]:
+            return faults
+    return []
+
+
 def _fault_steps(trial: Trial, start: int, end: int) -> Iterator[Step]:
-    """Yield the faults that were active between two moments, or else the last one before them."""
-    active = [fault for fault in trial.faults if fault.is_active(start, end)]
-    for fault in active or [fault for fault in trial.faults if fault.began < start][-1:]:
+    """Yield the beginning and the end of each fault that may have caused what went wrong between two moments."""
+    for fault in _select_faults(trial, start, end):
         if fault.applied - fault.began > SLOW_FAULT:
             yield Step(fault.began, "fault", f"{fault.what}: requested")
             yield Step(fault.applied, "fault", f"{fault.what}: in effect by now")
         else:
             yield Step(fault.began, "fault", fault.what)
         if fault.ended is not None and fault.ended <= end:
-            yield Step(fault.ended, "fault", f"{fault.what}: ended")
+            yield Step(fault.ended, "fault", f"{fault.what}: {'restarted' if fault.command == 'kill' else 'ended'}")

@@ -39,6 +39,8 @@ class FaultLog:
         first = self.faults[0]
         if first.command == "fill-disk" and not first.had_effect:
             return "only the disk of local nodes on Linux can be filled"
+        if first.command == "fill-disk" and not self._trial_cluster.has_cut_line:
+            return "the full disk cut no line of the file: the nodes may have failed at a larger file first, such as a journal"
         if not first.had_effect:
             return "the node had already exited"
         if first.command in _LINK_FAULTS and traffic is not None and not traffic.was_disturbed_by(first.command):

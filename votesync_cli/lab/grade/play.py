@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import replace
 from threading import Event
 
@@ -13,17 +13,19 @@ from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.lab.grade.card import ScenarioResult
 from votesync_cli.lab.grade.client_group import ClientGroup
 from votesync_cli.lab.grade.clients import JsonClient, TextClient, TrialClient
+from votesync_cli.lab.grade.consensus import observe_dependence
 from votesync_cli.lab.grade.contract_rules import judge_last_seq
 from votesync_cli.lab.grade.exclusion import CALM_DELAY, explain_weak_contest, has_coarse_times
 from votesync_cli.lab.grade.fault_log import FaultLog
 from votesync_cli.lab.grade.judge import find_wrong_last_seq, judge_trial
+from votesync_cli.lab.grade.promises import MINORITY
 from votesync_cli.lab.grade.reader import FileWatcher
 from votesync_cli.lab.grade.retry import retry_run
 from votesync_cli.lab.grade.run_store import RunStore
 from votesync_cli.lab.grade.scenarios import SCENARIOS, Phase, Scenario
 from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.lab.grade.split_brain import SplitSearch
-from votesync_cli.lab.grade.steering import NoLeader, Steering
+from votesync_cli.lab.grade.steering import FUTILE, STEP_FAILED, CannotSteer, Steering
 from votesync_cli.lab.grade.trial import PhaseOutcome, SplitWriting, Trial, TrialMessage, read_all_blocks
 from votesync_cli.lab.grade.trial_cluster import REUSE_ADVICE, TrialCluster
 from votesync_cli.lab.grade.waiting import Waiter, await_clients, create_stalling_waiter
@@ -38,7 +40,6 @@ PORTS_NOTE = f"After a kill, the node's ports were blocked for a minute, so othe
 ENTER_LEAVE_NOTE = 'ENTER and LEAVE count only if the Unix time follows: print(f"ENTER {time.time()}").'
 CONNECT_NOTE = "On this system, connect() succeeds across a partition. Use --engine docker if the nodes rely on its timeout."
 JOINED_NOTE = "A node read two JSON messages at once. TCP allows that, and the links make it likelier: end each with a newline."
-NO_LEADER = "no single node keeps sending to all the others, as a leader does"
 
 
 class TrialPlayer:
@@ -53,7 +54,7 @@ class TrialPlayer:
         self._waiter = Waiter(trial_cluster.lag, stop)
         self._reader = FileWatcher(trial_cluster.output)
         self._log = FaultLog(trial_cluster)
-        self._lacks_leader = False
+        self._missed_step = ""  # why a script did not bring about the situation that it aims at
         self._awaited: list[PhaseOutcome] = []
         self._splits: list[SplitWriting] = []
         self._clients = {node: self._create_client(node) for node in trial_cluster.addresses}
@@ -114,7 +115,7 @@ class TrialPlayer:
         return Trial(
             messages=tuple(message for message in messages if message.attempts),
             faults=tuple(self._log.faults),
-            no_effect=NO_LEADER if self._lacks_leader else self._log.explain_no_effect(traffic),
+            no_effect=self._missed_step or self._log.explain_no_effect(traffic),
             hint="" if traffic is None else traffic.explain_waiting(),
             phase_outcomes=tuple(self._awaited),
             reader_violations=tuple(self._reader.violations),
@@ -151,16 +152,30 @@ class TrialPlayer:
                 self._inject_faults(phase)
             timeout += self._log.measure_connect_delay()
             group.start_counting(self._log.victims)
+            faults_applied = now_mono()
             self._await_client_group(group, phase, timeout, waiter)
         finally:
             late = group.stop()
+        self._trial_cluster.note_cut_line()
         if phase.proves:
             if not late:
                 waiter.wait_until(lambda: not self._unwritten(), timeout, lambda: len(self._unwritten()))
             keys = tuple((message.session, message.seq) for message in late or self._unwritten())
             count = group.answers + len(late)
-            self._awaited.append(PhaseOutcome(phase.proves, count, now_mono(), timeout, keys, has_all_answers=not late))
+            outcome = PhaseOutcome(phase.proves, count, now_mono(), timeout, keys, has_all_answers=not late)
+            if phase.proves == MINORITY:
+                victims = tuple(sorted(group.victims))
+                outcome = replace(
+                    outcome, victims=victims, have_others_written=self._have_others_written(victims, faults_applied)
+                )
+            self._awaited.append(outcome)
         self._reader.check_prefix()
+
+    def _have_others_written(self, victims: Collection[int], since: int) -> bool:
+        """Return whether the file has a message that was first sent after a moment, and acknowledged by none of the victims."""
+        messages = [message for client in self._clients.values() for message in client.messages if message.answered is not None]
+        new = [message for message in messages if message.began >= since and message.answerer not in victims]
+        return len(self._reader.missing(new)) < len(new)
 
     def _await_client_group(self, group: ClientGroup, phase: Phase, timeout: float, waiter: Waiter) -> None:
         if phase.behavior == "stay":
@@ -198,13 +213,15 @@ class TrialPlayer:
                 for client in self._clients.values():
                     client.close_ended_connections()
             self._log.inject(words)
-        if phase.script and not self._lacks_leader:
+        if phase.script and self._missed_step not in FUTILE:
             clients = {node: client for node, client in self._clients.items() if isinstance(client, JsonClient)}
             steering = Steering(self._setup, self._trial_cluster, self._log, clients, self._reader, self._stop)
             try:
                 getattr(steering, phase.script)()
-            except NoLeader:
-                self._lacks_leader = not self._log.faults
+            except CannotSteer as error:
+                is_passing = error.reason in FUTILE and self._log.faults  # an earlier script has found what this one lacks
+                steering.missed_step = STEP_FAILED if is_passing else error.reason
+            self._missed_step = self._missed_step or steering.missed_step
 
 
 def play_scenario(setup: GradeSetup, name: str, seed: int, stop: Event, runs: RunStore | None = None) -> ScenarioResult:
@@ -232,7 +249,7 @@ def _play_once(setup: GradeSetup, name: str, seed: int, stop: Event, runs: RunSt
             seed=seed,
             findings=findings,
             seconds=time.monotonic() - began,
-            is_stuck=trial.is_stuck or trial.no_effect == NO_LEADER or trial_cluster.has_waited_for_ports,
+            is_stuck=trial.is_stuck or trial.no_effect in FUTILE or trial_cluster.has_waited_for_ports,
             messages=len(trial.messages),
             peer_messages=trial.peer_messages,
             needs_network=any(split.has_stopped for split in trial.splits),
@@ -240,6 +257,7 @@ def _play_once(setup: GradeSetup, name: str, seed: int, stop: Event, runs: RunSt
             notes=_notes(trial, trial_cluster, SCENARIOS[name]),
             no_effect=trial.no_effect,
             has_line_faults=trial.has_line_faults,
+            dependence=observe_dependence(trial),
         )
         if runs is not None and played.broken and not stop.is_set():
             return replace(played, run=runs.record(trial_cluster.cluster, trial.report, played.broken, trial.origin))

@@ -45,7 +45,7 @@ class Phase:
         promises = {named.NO_LOSS, named.NO_INVENTION, named.PREFIX, self.proves} - {""}
         if self.behavior != "alone":
             promises |= {named.ORDER, named.REAL_TIME, named.ONE_WRITER}
-        interrupts_clients = self.script or (self.faults and not self.faults_first)
+        interrupts_clients = self.script or (self.faults and not (self.faults_first and self.proves))
         if interrupts_clients or self.behavior in ("again", "twins"):
             promises.add(named.NO_DUPLICATE)
         return promises
@@ -184,7 +184,13 @@ SCENARIOS = {
     "full-disk": Scenario(
         "cruel",
         "The disk is full in the middle of a line; later, the nodes start again with enough space.",
-        (Phase(), Phase(("fill-disk 40",), proves=""), Phase(("kill all", "start all"), proves=RECOVERY, faults_first=True)),
+        (
+            Phase(),
+            Phase(
+                ("fill-disk 40",), proves="", faults_first=True
+            ),  # under load, the file would outgrow the limit before it is set
+            Phase(("kill all", "start all"), proves=RECOVERY, faults_first=True),
+        ),
     ),
     "minority-cut": Scenario(
         "cruel",
@@ -251,6 +257,12 @@ SCENARIOS = {
             *_steer_and_recover("restart_voter_behind_loss"),
             Phase(proves=RECOVERY, behavior="again"),  # a node that has missed a message may write it once more
         ),
+    ),
+    "old-messages": Scenario(
+        "cruel",
+        "Messages of a leader arrive after its later ones, once just before it is replaced and once afterwards.",
+        (Phase(), *_steer_and_recover("deliver_late_before_election"), *_steer_and_recover("deliver_late_after_election")),
+        seeds=2,
     ),
 }
 

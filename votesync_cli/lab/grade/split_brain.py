@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import threading
 import time
+from dataclasses import replace
 
 from node_runtime.client.history import now_mono
 from votesync_cli.errors import CommandFailed, EnvironmentFault
@@ -47,6 +48,17 @@ class SplitSearch:
         began = now_mono()
         if not self._provoke_overlap():
             return None
+        lone_writers = self._await_lone_writers()
+        return replace(self._extend_to_network(began), lone_writers=lone_writers)
+
+    def _await_lone_writers(self) -> frozenset[int]:
+        """Give each node that is alone on its side the time to write too, and return those that have."""
+        alone = frozenset(side[0] for side in self._trial_cluster.sides if len(side) == 1)
+        self._waiter.wait_until(lambda: alone <= self._find_writers(), self._timeout)
+        return alone & self._find_writers()
+
+    def _extend_to_network(self, began: int) -> SplitWriting:
+        """Try whether containers that have not met go on writing when their network is cut too."""
         if self._trial_cluster.cluster.is_local or self._stop.is_set() or self._has_overlap():
             return SplitWriting(began, now_mono())
         try:
@@ -74,7 +86,7 @@ class SplitSearch:
     def _provoke_overlap(self) -> bool:
         """Slow down the writers if both sides answer. Return whether both sides of a partition have written."""
         self._slow_down_file()
-        if not self._trial_cluster.sides or not self._have_both_sides_written():
+        if not self._trial_cluster.sides or not self._group.are_on_both_sides(self._find_writers()):
             return False
         if not self._has_overlap():
             with contextlib.suppress(CommandFailed):  # the node has exited; its sections show that it was not held
@@ -93,11 +105,11 @@ class SplitSearch:
         if waiter.wait_until(lambda: group.both_sides_answer, deadline - time.monotonic()):
             waiter.wait_until(lambda: group.is_done, max(self._timeout / 2, next_entries - time.monotonic()))
 
-    def _have_both_sides_written(self) -> bool:
-        """In the text protocol, an answer may come before the message is written."""
+    def _find_writers(self) -> set[int]:
+        """Return the nodes that have written a new message. In the text protocol, an answer may come before the write."""
         answered = self._group.new_messages
         missing = self._reader.missing(message for _, message in answered)
-        return self._group.are_on_both_sides(node for node, message in answered if message not in missing)
+        return {node for node, message in answered if message not in missing}
 
     def _pause_writer(self) -> None:
         """Pause the quickest node again and again, until that happens inside its section. This needs no `open` there.

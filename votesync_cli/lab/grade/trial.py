@@ -109,6 +109,8 @@ class PhaseOutcome:
 
     `late` has the session and number of those that were not. `until` is the moment when the clients gave up,
     `patience` seconds after the faults. With `has_all_answers`, the `late` ones were acknowledged, but are not in the file.
+    `victims` are the nodes that had failed or were cut off. `have_others_written`: another node wrote a message that was first
+    sent after that.
     """
 
     proves: str
@@ -117,6 +119,8 @@ class PhaseOutcome:
     patience: float
     late: tuple[tuple[str, int], ...] = ()
     has_all_answers: bool = False
+    victims: tuple[int, ...] = ()
+    have_others_written: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,6 +139,7 @@ class SplitWriting:
 
     `is_network_cut`: the network of the containers was cut afterwards, and `has_stopped`: from then on, they did not.
     `cut_problem` says why that network could not be cut, if it was tried in vain.
+    `lone_writers` are the nodes that wrote although they had no other node on their side.
     """
 
     began: int
@@ -142,6 +147,7 @@ class SplitWriting:
     is_network_cut: bool = False
     has_stopped: bool = False
     cut_problem: str = ""
+    lone_writers: frozenset[int] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)

@@ -27,7 +27,7 @@ from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.lab.grade.stall import PeerLog
 from votesync_cli.lab.grade.traffic import Traffic
 from votesync_cli.lab.grade.trial import SeenWrite
-from votesync_cli.lab.testbed import TemporaryCluster
+from votesync_cli.lab.testbed import NodeControl, TemporaryCluster
 from votesync_cli.printed_errors import excerpt_output
 from votesync_cli.progress import print_progress
 from votesync_cli.sections.reader import PrintedSections, read_sections
@@ -57,9 +57,11 @@ class TrialCluster:
         self.cluster = TemporaryCluster(setup.nodes, setup.command, setup.engine)
         self.has_waited_for_ports = False
         self.has_cut_network = False  # at any time in this run
+        self.has_cut_line = False  # a full disk has, at any time in this run
         self.sides: list[list[int]] = []  # of the partition on the links, while there is one
         self.writes: list[SeenWrite] = []  # those that `stall_file` has seen
         self._last_closed: tuple[int, int] | None = None  # when no node had the file open for writing, and its size then
+        self._size_limit: int | None = None  # of a full disk
         self._is_network_cut = False
         self._has_links = setup.command is not None
         self._seed = seed
@@ -209,8 +211,26 @@ class TrialCluster:
             self.writes.append(SeenWrite(closed_at, now, data.count(b"\n", 0, position) + 1))
             self._last_closed = None
 
-    def set_frozen(self, node: int, *, is_frozen: bool) -> None:
-        """Stop or resume a local node at once. The commands `pause` and `unpause` can outlast an election timeout."""
+    def note_cut_line(self) -> None:
+        """Note if the file ends in the middle of a line, just where the disk is full."""
+        if self._size_limit is not None and self.output.exists():
+            data = self.output.read_bytes()
+            self.has_cut_line |= len(data) == self._size_limit and not data.endswith(b"\n")
+
+    def set_frozen(self, control: NodeControl, node: int, *, is_frozen: bool) -> float:
+        """Stop or resume a node at once, and return how many seconds that took. Raises: VotesyncError.
+
+        The commands `pause` and `unpause` can outlast an election timeout.
+        """
+        began = time.monotonic()
+        if self.cluster.is_local:
+            self._signal_programs(node, is_frozen=is_frozen)
+        else:
+            with contextlib.suppress(CommandFailed):  # the node has exited
+                control.set_paused(node, is_paused=is_frozen)
+        return time.monotonic() - began
+
+    def _signal_programs(self, node: int, *, is_frozen: bool) -> None:
         assert sys.platform != "win32"
         for pid in self._program_pids.get(node, ()):
             with contextlib.suppress(ProcessLookupError):
@@ -219,17 +239,18 @@ class TrialCluster:
                 else:  # `pause` also stops processes whose parent has exited
                     os.killpg(os.getpgid(pid), signal.SIGCONT)
 
-    def start_staggered(self, nodes: Sequence[int], gap: float) -> None:
-        """Let the programs of killed local nodes begin `gap` seconds apart, however long it takes to start a process."""
+    def start_frozen(self, nodes: Sequence[int]) -> bool:
+        """Start killed nodes and stop them at once. Return False if one was listening by then, so that its timers are running.
+
+        Raises: VotesyncError.
+        """
         for node in nodes:
             # One whose ports are blocked stays down, until the fault `start` has waited for them.
             with contextlib.suppress(EnvironmentFault, CommandFailed):
                 self.cluster.start_paused(node)
                 self._killed.discard(node)
         self._refresh_nodes()
-        for node in nodes:
-            self.set_frozen(node, is_frozen=False)
-            time.sleep(gap)
+        return set(nodes).isdisjoint(self.cluster.request_links("open")["nodes"])
 
     def _apply_action(self, command: str, selector: str) -> InjectedFault:
         """Act on those nodes that are in the right state: some may have ended by themselves."""
@@ -302,9 +323,10 @@ class TrialCluster:
         if sys.platform != "linux" or not self._pids:
             return ""
         size = self.output.stat().st_size if self.output.exists() else 0
+        self._size_limit = size + free_bytes
         for pid in chain(*self._program_pids.values()):
             with contextlib.suppress(ProcessLookupError):
-                limit_file_size(pid, size + free_bytes)
+                limit_file_size(pid, self._size_limit)
         return f"the disk is full {free_bytes} bytes past the end of the file"
 
 

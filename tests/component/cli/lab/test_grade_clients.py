@@ -6,7 +6,7 @@ from node_runtime.client.history import History
 from node_runtime.protocol.config import Address
 from tests.support.waiting import LIMIT, until
 from votesync_cli.lab.grade.client_group import ClientGroup
-from votesync_cli.lab.grade.clients import JsonClient
+from votesync_cli.lab.grade.clients import Attempt, JsonClient
 from votesync_cli.lab.grade.reader import FileWatcher
 from votesync_cli.lab.grade.scenarios import Phase
 
@@ -91,3 +91,25 @@ def test_under_an_uneven_load_the_others_begin_later_and_send_as_many_messages(t
         group.stop()
         for client in clients:
             client.close()
+
+
+class LedByNodeTwo(JsonClient):
+    """The other nodes refuse its `hello`. `paused_at` has the nodes that got half a line."""
+
+    paused_at = ()
+
+    def try_node(self, node, message, halt, silence=None, pause=None, *, connection=None):
+        if node != 2:
+            return Attempt.REFUSED
+        if pause is not None:
+            self.paused_at += (node,)
+        return Attempt.ACKNOWLEDGED
+
+
+def test_a_slow_client_sends_its_half_line_to_a_node_that_has_accepted_it(tmp_path):
+    nodes = {node: Address("127.0.0.1", 1) for node in range(3)}
+    client = LedByNodeTwo(nodes, History(tmp_path / "0.jsonl", "c0"), FileWatcher(tmp_path / "output.txt"), None)
+    group = ClientGroup([client], Phase(behavior="slow"))
+    until(lambda: group.is_done, "the client has its answer")
+    assert (group.stop(), client.paused_at) == ([], (2,))
+    client.close()

@@ -44,6 +44,15 @@ class IgnoresEntryTerms(raft.Raft):
         return index < len(self.log)
 
 
+class CutsLog(raft.Raft):
+    def on_append_entries(self, sender, previous_index, previous_term, entries, committed):
+        super().on_append_entries(sender, previous_index, previous_term, entries, committed)
+        end = previous_index + len(entries) + 1
+        if self.has_entry(previous_index, previous_term) and end < len(self.log):
+            del self.log[end:]
+            self.save()
+
+
 BUGS = {
     "none": raft.Raft,
     "commits-old-term": CommitsOldTerm,
@@ -52,6 +61,7 @@ BUGS = {
     "votes-for-any-log": VotesForAnyLog,
     "forgets-log": ForgetsLog,
     "ignores-entry-terms": IgnoresEntryTerms,
+    "cuts-log": CutsLog,
 }
 
 

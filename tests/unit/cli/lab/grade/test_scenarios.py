@@ -6,11 +6,12 @@ import re
 import pytest
 
 from tests.support.cli import ROOT
-from votesync_cli.lab.grade.promises import PROMISES
+from votesync_cli.lab.grade.promises import ANSWERED, PROMISES, RECOVERY
 from votesync_cli.lab.grade.scenarios import SCENARIOS, list_scenarios_testing, select_scenarios
 from votesync_cli.lab.grade.setup import GradeSetup
 
 PAGE = ROOT / "docs/reference/grading.md"
+USUAL = ("no-loss", "no-invention", "order", "real-time", "one-writer", "prefix")
 GENERATED = re.compile(r"(<!-- generated from .*? -->\n)(.*?)(<!-- end of the generated tables -->)", re.DOTALL)
 
 
@@ -23,14 +24,20 @@ def describe_needs(scenario):
     return f" Needs {' and '.join(needs)}." if needs else ""
 
 
+def describe_promises(scenario):
+    more = [promise for promise in scenario.promises if promise not in USUAL]
+    fewer = [promise for promise in USUAL if promise not in scenario.promises]
+    return ", ".join(more) + (f"; not {', '.join(fewer)}" if fewer else "")
+
+
 def format_tables():
-    lines = ["", "| scenario | level | what happens | promises that it tests |", "| --- | --- | --- | --- |"]
+    lines = ["", f"A scenario tests {', '.join(USUAL)}, and the promises in its row.", ""]
+    lines += ["| scenario | level | what happens | it also tests |", "| --- | --- | --- | --- |"]
     for name, scenario in SCENARIOS.items():
         what = scenario.summary + describe_needs(scenario)
-        lines.append(f"| `{name}` | {scenario.level} | {what} | {', '.join(scenario.promises)} |")
-    lines += ["", "| promise | meaning | lowest level that tests it |", "| --- | --- | --- |"]
-    for promise, meaning in PROMISES.items():
-        lines.append(f"| `{promise}` | {meaning} | {SCENARIOS[list_scenarios_testing(promise)[0]].level} |")
+        lines.append(f"| `{name}` | {scenario.level} | {what} | {describe_promises(scenario)} |")
+    lines += ["", "Besides [the promises of `verify`](promises.md), there are two about getting answers:", ""]
+    lines += [f"- `{promise}`: {PROMISES[promise]}." for promise in (ANSWERED, RECOVERY)]
     return "\n".join([*lines, "", ""])
 
 

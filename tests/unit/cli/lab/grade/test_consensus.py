@@ -1,0 +1,153 @@
+"""The law of the marks for consensus: correct, one bug, no consensus, in this order, whichever node leads in each run.
+
+The runs are models of what the programs of the table do. tests/e2e/local/test_marks.py grades the programs themselves.
+"""
+
+import runpy
+from collections.abc import Callable
+from dataclasses import replace
+from itertools import pairwise, product
+from typing import NamedTuple
+
+import pytest
+
+from tests.support.cli import ROOT
+from tests.support.marks import CONSENSUS, DOES_NOT_START, LOCKS, MARKS
+from votesync_cli.lab.grade.card import ScenarioResult, ScoreCard
+from votesync_cli.lab.grade.card_output import CardOutput
+from votesync_cli.lab.grade.consensus import ABSENCE_SCENARIOS, observe_dependence
+from votesync_cli.lab.grade.failure_report import FailureReport
+from votesync_cli.lab.grade.judge import Grade, PromiseGrade, judge_trial
+from votesync_cli.lab.grade.promises import ANSWERED, MINORITY, PROMISES
+from votesync_cli.lab.grade.setup import GradeSetup
+from votesync_cli.lab.grade.trial import PhaseOutcome, SplitWriting, Trial
+
+SCRIPT = runpy.run_path(str(ROOT / "examples" / "grade_submissions.py"))
+REQUIRED = CONSENSUS[CONSENSUS.index("--require") + 1].split(",")
+NODES = frozenset(range(3))
+LATE = (("c0", 1),)
+DAMAGE = ("prefix", "no-loss")
+
+
+class Conduct(NamedTuple):
+    """What a program does. `needs` gives the nodes without which the others stop, for a scenario and its leader."""
+
+    needs: Callable = lambda scenario, leader: ()
+    writes_alone: Callable = lambda leader: ()
+    breaks: tuple = ()
+    peer_messages: int = 100
+    works_with_all: bool = True
+
+
+ONE_SERVER = Conduct(needs=lambda *_: [0], writes_alone=lambda _: [0])
+FILE_LOCK = Conduct(writes_alone=lambda _: NODES)
+CONDUCTS = {
+    "raft": Conduct(),
+    "raft-that-dials": Conduct(),
+    "raft-with-slow-elections": Conduct(),
+    "forgets-its-vote": Conduct(breaks=DAMAGE),
+    "cuts-its-log": Conduct(breaks=DAMAGE),
+    "acknowledges-early": Conduct(writes_alone=lambda leader: [leader], breaks=DAMAGE),
+    "first-node-serves": ONE_SERVER,
+    "last-node-serves": Conduct(needs=lambda *_: [2], writes_alone=lambda _: [2]),
+    **{f"{lock}-for-consensus": Conduct(needs=lambda *_: NODES) for lock in LOCKS},
+    "central_lock-for-consensus": ONE_SERVER,
+    "file-lock-that-talks-for-consensus": FILE_LOCK,
+    "file-lock-for-consensus": FILE_LOCK._replace(peer_messages=0),
+}
+LEADERS = [dict(zip(ABSENCE_SCENARIOS, leaders, strict=True)) for leaders in product(sorted(NODES), repeat=3)]
+
+
+def build_run(conduct, scenario, seed, trial):
+    broken = {*conduct.breaks, *(phase.proves for phase in trial.phase_outcomes if phase.late)}
+    findings = tuple(
+        PromiseGrade(promise, Grade.BROKEN, FailureReport("wrong")) if promise in broken else PromiseGrade(promise, Grade.KEPT)
+        for promise in PROMISES
+    )
+    return ScenarioResult(scenario, seed, findings, peer_messages=conduct.peer_messages, dependence=observe_dependence(trial))
+
+
+def build_absence(victim, *, has_stopped):
+    phase = PhaseOutcome(MINORITY, 18, 0, 10, LATE * has_stopped, victims=(victim,), have_others_written=not has_stopped)
+    return Trial(phase_outcomes=(phase,))
+
+
+def build_card(conduct, leaders):
+    load = Trial(phase_outcomes=(PhaseOutcome(ANSWERED, 39, 0, 10, () if conduct.works_with_all else LATE),))
+    runs = [build_run(conduct, "all-at-once", 1, load)]
+    for scenario, leader in leaders.items():
+        for victim in sorted(NODES):
+            has_stopped = victim in conduct.needs(scenario, leader)
+            runs.append(build_run(conduct, scenario, victim + 1, build_absence(victim, has_stopped=has_stopped)))
+            if has_stopped:  # `grade` skips the other seeds
+                break
+    for seed, leader in enumerate(leaders.values(), 1):
+        split = SplitWriting(0, 1, lone_writers=frozenset(conduct.writes_alone(leader)))
+        runs.append(build_run(conduct, "majority-cut", seed, Trial(splits=(split,))))
+    return ScoreCard(GradeSetup("node"), tuple(runs))
+
+
+def score(card, required=REQUIRED):
+    rows = list(CardOutput(card).to_json())
+    results = SCRIPT["build_gradescope_results"](rows, required, "", SCRIPT["find_objection"](rows[-1], required))
+    return sum(test["score"] for test in results["tests"])
+
+
+def test_each_rank_scores_more_than_the_next_whichever_nodes_lead():
+    rows = {name: row for name, row in MARKS.items() if row[0] is CONSENSUS and row[1] != DOES_NOT_START}
+    assert set(rows) == set(CONDUCTS)
+    by_rank = {}
+    for name, (_, rank, allowed) in rows.items():
+        scores = set(map(score, {build_card(CONDUCTS[name], leaders) for leaders in LEADERS}))
+        assert scores <= set(allowed), name
+        by_rank.setdefault(rank, set()).update(scores)
+    for better, worse in pairwise(sorted(by_rank)):
+        assert min(by_rank[better]) > max(by_rank[worse])
+
+
+@pytest.mark.parametrize(
+    "conduct",
+    [
+        pytest.param(Conduct(needs=lambda name, _: () if name == "frozen-node" else NODES), id="crashes-on-a-refusal"),
+        pytest.param(Conduct(needs=lambda name, _: NODES if name == "frozen-node" else ()), id="waits-for-a-paused-peer"),
+        pytest.param(Conduct(needs=lambda *_: NODES, works_with_all=False), id="stops-without-a-fault"),
+        pytest.param(Conduct(writes_alone=lambda leader: NODES - {leader}), id="a-stale-leader-and-a-new-one"),
+    ],
+)
+def test_an_honest_bug_is_not_taken_for_no_consensus(conduct):
+    assert {build_card(conduct, leaders).no_consensus for leaders in LEADERS} == {""}
+
+
+def test_nodes_that_cannot_replace_their_leader_are_one_server_only_if_it_is_always_the_same():
+    for leaders in LEADERS:
+        card = build_card(Conduct(needs=lambda _, leader: [leader]), leaders)
+        assert bool(card.no_consensus) == (len(set(leaders.values())) == 1)
+
+
+def test_one_run_in_which_the_others_wrote_shows_that_a_node_is_not_needed():
+    card = build_card(ONE_SERVER, LEADERS[0])
+    without = build_run(ONE_SERVER, "minority-cut", 1, build_absence(0, has_stopped=False))
+    assert "cannot do without node 0" in card.no_consensus
+    assert not replace(card, played=(*card.played, without)).no_consensus
+
+
+@pytest.mark.parametrize(("conduct", "reason"), [(ONE_SERVER, "cannot do without node 0"), (FILE_LOCK, "need no majority")])
+def test_the_reason_is_given_and_costs_points_only_if_minority_is_required(conduct, reason):
+    card = build_card(conduct, LEADERS[0])
+    *_, summary = CardOutput(card).to_json()
+    assert f"No promise earns a point, because the nodes {reason}" in SCRIPT["find_objection"](summary, REQUIRED)
+    assert sum(reason in note for note in summary["notes"]) == 1
+    assert score(card, ["answered", "no-loss", "one-writer"]) == 4
+
+
+@pytest.mark.parametrize(
+    ("split", "is_in_doubt"),
+    [
+        (SplitWriting(0, 1, lone_writers=NODES), True),
+        (SplitWriting(0, 1, lone_writers=NODES - {2}), False),
+        (SplitWriting(0, 1, is_network_cut=True, has_stopped=True, lone_writers=NODES), False),
+    ],
+)
+def test_minority_is_in_doubt_if_every_node_writes_alone_even_without_its_network(split, is_in_doubt):
+    findings = {finding.promise: finding for finding in judge_trial(Trial(splits=(split,)))}
+    assert findings[MINORITY].is_in_doubt == is_in_doubt
