@@ -1,19 +1,16 @@
-"""docs/internals/invariants.md is correct: it lists tests for every invariant, and the code cites only existing invariants."""
+"""docs/internals/invariants.md is correct: every invariant has a test, and the code cites only existing invariants."""
 
 import ast
-import os
 import re
-from collections import Counter
 from pathlib import Path
 
 from tests.support.cli import ROOT
 from tests.support.sources import CODE
 
 PAGE = ROOT / "docs/internals/invariants.md"
-ROW = re.compile(r"^\| (\d+) \| (.*) \|(.*)\|$", re.MULTILINE)
+ROW = re.compile(r"^\| (\d+) \| ", re.MULTILINE)
 TEST = re.compile(r"def test_invariants?_((?:\d+_(?:and_)?)+)")
 CITED = re.compile(r"\binvariants? (\d+(?:(?:, | and | to )\d+)*)")
-MAX_FILES = 3
 
 
 def sources() -> list[Path]:
@@ -22,31 +19,12 @@ def sources() -> list[Path]:
     return [path for folder in folders for path in folder.rglob("*") if path.suffix in {".py", ".md"} and path != PAGE]
 
 
-def files_by_invariant() -> dict[int, Counter[str]]:
-    """How many tests each file has for each invariant, by their names (`test_invariant_24_…`)."""
-    found: dict[int, Counter[str]] = {}
-    for path in sorted((ROOT / "tests").rglob("test_*.py")):
-        for match in TEST.finditer(path.read_text("utf-8")):
-            for number in re.findall(r"\d+", match[1]):
-                found.setdefault(int(number), Counter())[path.relative_to(ROOT).as_posix()] += 1
-    return found
-
-
-def links(files: Counter[str]) -> str:
-    """The files with the most tests of an invariant, as links."""
-    names = (file for file, _ in files.most_common(MAX_FILES))
-    return ", ".join(f"[{Path(name).stem.removeprefix('test_')}](../../{name})" for name in names)
-
-
-def test_the_page_lists_tests_for_every_invariant():
-    tests, page = files_by_invariant(), PAGE.read_text("utf-8")
-    if os.environ.get("UPDATE_SNAPSHOTS"):
-        page = ROW.sub(lambda row: f"| {row[1]} | {row[2]} | {links(tests.get(int(row[1]), Counter()))} |", page)
-        PAGE.write_text(page, "utf-8")
-    for number, _, column in ROW.findall(page):
-        named = re.findall(r"\(\.\./\.\./(.*?)\)", column)
-        assert named, f"invariant {number} has no test"
-        assert set(named) <= set(tests.get(int(number), ())), f"invariant {number}: run this test with UPDATE_SNAPSHOTS=1"
+def test_every_invariant_has_a_test_that_is_named_after_it():
+    names = (name for path in (ROOT / "tests").rglob("test_*.py") for name in TEST.findall(path.read_text("utf-8")))
+    tested = {int(number) for name in names for number in re.findall(r"\d+", name)}
+    listed = {int(number) for number in ROW.findall(PAGE.read_text("utf-8"))}
+    assert len(listed) > 100
+    assert listed - tested == set()
 
 
 def test_every_cited_invariant_exists():
