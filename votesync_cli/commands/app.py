@@ -12,10 +12,12 @@ from typing import Annotated, Any
 import typer
 from typer.core import TyperCommand
 
+from votesync_cli.advice import quote_word
 from votesync_cli.cluster.engines.selection import ENGINES
 from votesync_cli.commands import completions
 from votesync_cli.commands.typer_adapter import CommandApp, VotesyncGroup
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.progress import print_progress
 
 # Each command has the module that defines it, and its summary for `votesync --help` and TAB completion.
 COMMANDS = {
@@ -163,6 +165,20 @@ def _store_option(ctx: typer.Context, param: typer.CallbackParam, value: Any) ->
         ctx.obj = replace(ctx.obj, **{str(param.name): value})
 
 
+def _store_file_option(ctx: typer.Context, param: typer.CallbackParam, value: Any) -> None:
+    """Store the last `--file`. Compose would merge all of them, so say which are ignored."""
+    if not value:
+        return
+    files = [Path(file) for file in (ctx.obj.file, *value) if file is not None]
+    if not ctx.resilient_parsing and (ignored := [str(file) for file in dict.fromkeys(files) if file != files[-1]]):
+        merged = quote_word(os.pathsep.join([*ignored, str(files[-1])]))
+        print_progress(
+            f"note: Only the last --file counts, so votesync ignores {', '.join(ignored)}."
+            f" To merge the files, set COMPOSE_FILE={merged} instead."
+        )
+    _store_option(ctx, param, files[-1])
+
+
 def _store_plain_option(ctx: typer.Context, param: typer.CallbackParam, value: Any) -> None:
     """Store `--plain`. Any value of VOTESYNC_PLAIN other than 0, no, false or off also turns it on."""
     wanted = os.environ.get("VOTESYNC_PLAIN", "").lower() not in {"", "0", "no", "false", "off"}
@@ -193,7 +209,15 @@ def root(
         str | None, _global_option("-p", "--project-name", metavar="NAME", help="Project name; default: the directory's name.")
     ] = None,
     file: Annotated[
-        Path | None, _global_option("-f", "--file", metavar="FILE", help="Compose file; default: compose.yml.", readable=False)
+        list[Path] | None,
+        _global_option(
+            "-f",
+            "--file",
+            callback=_store_file_option,
+            metavar="FILE",
+            help="Compose file; default: compose.yml.",
+            readable=False,
+        ),
     ] = None,
     engine: Annotated[
         str | None,

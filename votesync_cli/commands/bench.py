@@ -55,6 +55,7 @@ def bench(
     plan = LoadPlan(clients, in_flight, size, for_, history)
     warn_of_project_above(global_options)
     with open_project(global_options) as (engine, project):
+        project.require_protocol()
         nodes = running_nodes(engine, project)
         if len(nodes) < len(project.nodes):
             print_progress(f"{len(nodes)} of {len(project.nodes)} nodes are running.")

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from votesync_cli.advice import format_command
+from votesync_cli.advice import format_command, format_compose_command, quote_word
 from votesync_cli.cluster.deploy.composed_steps import expect_steps, list_changes
 from votesync_cli.cluster.deploy.exits import check_services, explain_timeout
 from votesync_cli.cluster.deploy.plan import Operation, effective_operations
@@ -41,6 +41,7 @@ class ComposedStart(Starter):
     _changes: Sequence[Operation] = ()
     _left_to_compose: frozenset[str] = frozenset()  # the services that it recreates without being told to
     _stopped: frozenset[str] = frozenset()
+    _started_dependencies: Sequence[str] = ()
     _is_guess: bool = False  # the dry run has failed, so only `compose up` can tell whether the nodes are up to date
 
     def prepare_images(self) -> None:
@@ -134,10 +135,13 @@ class ComposedStart(Starter):
                 self.change_state(step)
         names = [*(step.service for step in steps if step.kind != "unpause"), *unconfirmed]
         forced = [step.service for step in steps if step.kind == "recreate" and step.service not in self._left_to_compose]
+        dependencies = self._create_dependencies(names)
         timeout = self.deadline - time.monotonic() + _OVERTIME if self.patience is None else None
         try:
             if names:
-                self.compose.up(names, forced, [step.service for step in self.steps if step.kind != "remove"], timeout)
+                self.compose.up(
+                    [*names, *dependencies], forced, [step.service for step in self.steps if step.kind != "remove"], timeout
+                )
         except TimedOut as error:
             raise explain_timeout(self.engine, self.project, error) from None
         except VotesyncError:  # Compose only says that a dependency has failed, and that service says why
@@ -149,6 +153,37 @@ class ComposedStart(Starter):
         for step in steps:
             recorder.record_step(self.project, step)
             self.report_end(step)
+        self._warn_of_sidecars(steps)
+
+    def _create_dependencies(self, names: Sequence[str]) -> list[str]:
+        """Create the other services that these need and that do not run, and return them. Compose starts them in order.
+
+        A project that declares its nodes has agreed that its other services are left alone.
+        """
+        needed = self.compose.list_needed_services(names) if self.project.has_assumed_roles else []
+        running = self.compose.list_running_services() if needed else {}
+        missing = [name for name in needed if name not in running and name not in self._started_dependencies]
+        if missing:
+            print_progress(f"Starting {', '.join(missing)}, which the cluster depends on")
+            self._started_dependencies = [*self._started_dependencies, *missing]
+            with self.pause_deadline():
+                self.compose.create(missing)
+        return missing
+
+    def _warn_of_sidecars(self, steps: Sequence[Operation]) -> None:
+        """Name the other services that run in the network namespace which one of these had before its step."""
+        renewed = {step.service for step in steps if step.kind in {"recreate", "start"}}
+        others = {*self.project.other_services, *self.project.inactive_services}
+        if not renewed or not others:
+            return
+        modes = {name: mode for name, mode in self.compose.list_running_services().items() if name in others}
+        for old in (each for each in self.before if each.service in renewed):
+            if names := sorted(name for name, mode in modes.items() if mode.startswith(f"container:{old.container}")):
+                command = format_compose_command(f"up -d --no-deps --force-recreate {' '.join(map(quote_word, names))}")
+                print_progress(
+                    f"warning: {old.service} has a new network namespace, and the old one is still used by {', '.join(names)}."
+                    f" To join the new one, run {command}."
+                )
 
     def report_changes(self) -> Sequence[Operation]:
         return self._changes
@@ -183,10 +218,23 @@ class ComposedStart(Starter):
                 report_services(running, "stopped", "busy")
                 others = [service for service in self.before if service not in running]
         stop_all(self.engine, self.project, others)
+        if self.project.has_assumed_roles and self.project.other_services:
+            self._stop_dependencies(self.compose.list_needed_services(sorted(names)))
+
+    def _stop_dependencies(self, names: Sequence[str]) -> None:
+        """Stop the other services that `up` starts. Their containers stay, since they may hold data."""
+        if not names:
+            return
+        print_progress(f"Stopping {', '.join(names)}, which the cluster depends on")
+        try:
+            self.compose.stop(names)
+        except VotesyncError as error:
+            print_progress(f"note: {error.message} Continuing without it.")
 
     def roll_back(self, *, is_new_project: bool) -> None:
         """Undo this run. Clients that it has stopped are only named, since they would send their messages again."""
         super().roll_back(is_new_project=is_new_project)
+        self._stop_dependencies(self._started_dependencies)
         if clients := [client.name for client in self.project.clients if client.name in self._stopped]:
             print_progress(f"note: These clients stay stopped until the next {format_command('up')}: {', '.join(clients)}.")
 

@@ -36,7 +36,7 @@ PATIENCE_SECONDS = 60.0
 class StartResult(NamedTuple):
     """The result of `start_cluster`: the changes made, and the status of the nodes if they were waited for.
 
-    `is_new` is True if none of the services existed before.
+    `is_new` is True if none of the services existed before. The `ended` clients had exited with 0, and were left alone.
     """
 
     project: ComposeProject
@@ -44,6 +44,7 @@ class StartResult(NamedTuple):
     changes: Sequence[Operation]
     nodes: Sequence[NodeStatus] | None
     is_new: bool
+    ended: Sequence[str] = ()
 
 
 def start_cluster(
@@ -83,7 +84,8 @@ def start_cluster(
             nodes = start.wait_for_nodes()
             start.start_clients()
         engine.remove_replaced_images(start.project)
-        return StartResult(start.project, engine.name, start.report_changes(), nodes, is_new=not start.before)
+        ended = [step.service for step in start.steps if step.state == "finished"]
+        return StartResult(start.project, engine.name, start.report_changes(), nodes, is_new=not start.before, ended=ended)
 
 
 def plan_start(engine: Engine, global_options: GlobalOptions, draft: ComposeDraft) -> Sequence[Operation]:

@@ -56,7 +56,7 @@ def summarize_start(started: StartResult) -> Said:
     edit_advice = _advise_on_edits(started)
     if not started.changes:
         headline += " Nothing was restarted." if edit_advice and started.engine == "local" else " Everything is up to date."
-    lines = [headline, *edit_advice]
+    lines = [headline, *edit_advice, *_advise_on_ended_clients(started)]
     if project.insecure_warning:
         lines.append(project.insecure_warning)
     if started.changes and project.leaves_clients_to_compose:
@@ -67,6 +67,18 @@ def summarize_start(started: StartResult) -> Said:
     if started.is_new:
         lines += ["Next:", *_format_next_steps(project)]
     return Said("up", "\n".join(lines), facts)
+
+
+def _advise_on_ended_clients(started: StartResult) -> list[str]:
+    """Return how to run the user's clients that have exited with 0. They may have finished, or been stopped."""
+    clients = started.project.clients
+    names = [client.name for client in clients if client.name in started.ended and not client.runs_votesync]
+    if not names:
+        return []
+    if len(names) == 1:
+        return [f"{names[0]} has ended with exit code 0. To run it again: {format_command(f'start {quote_word(names[0])}')}."]
+    words = "clients" if len(names) == len(clients) else " ".join(map(quote_word, names))
+    return [f"{', '.join(names)} have ended with exit code 0. To run them again: {format_command(f'start {words}')}."]
 
 
 def _advise_on_edits(started: StartResult) -> list[str]:

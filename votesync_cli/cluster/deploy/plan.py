@@ -69,11 +69,15 @@ def list_steps(
     """Return a step for each service, once it is decided which of them have a reason to be recreated."""
     by_name = {existing.service: existing for existing in observed}
     wanted = {service.name for service in project.services}
+    if project.node_kind.is_hand_written:  # as Compose does, leave the services of other profiles alone
+        wanted.update(project.inactive_services)
     orphans = [existing for name, existing in sorted(by_name.items()) if name not in wanted]
     orphans.sort(key=lambda orphan: orphan.role != "client")  # clients first
     operations = []
     for orphan in orphans:
         reason = f"not in {project.file.name} any more"
+        if orphan.service in project.switched_off:
+            reason = "it has no replicas"
         if orphan.host:
             reason += f"; it is on {orphan.host}"
         operations.append(Operation("remove", orphan.service, orphan.role, reason))

@@ -37,6 +37,8 @@ def _ask_for_status(engine: Engine, project: ComposeProject, name: str, timeout:
     """Ask a node through an admin socket, or as a client if there is none."""
     if project.node_kind.has_admin_socket:
         return StatusAnswer(ask_node(engine, project, name, {"op": "status"}, timeout))
+    if not project.takes_requests:
+        return _ask_starting_node(engine, project, name, timeout)
     if project.node_protocol == "text":  # it would write a request into the file
         return StatusAnswer({"ok": True, "healthy": True, "why": ""})
     node = project.service(name)

@@ -8,15 +8,18 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.file import authorship, load, load_flattened, read_project_name, read_text
 from votesync_cli.cluster.project.compose.sources import ComposeSources
+from votesync_cli.cluster.project.node_source import PACKAGE
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.errors import ComposeFileError
+from votesync_cli.errors import ComposeFileError, VotesyncError
 from votesync_cli.programs import command_output, find_compose
 
 QUERY_TIMEOUT = 60.0  # seconds for a command of Compose that changes nothing
 # These keys take parts of a service from another place. `format` is that of an `env_file`.
 _UNREAD_KEY = re.compile(r"""^[^#\n]*\b(?:extends|include|format)["']?[ \t]*:""", re.MULTILINE)
+_EXTENDS = re.compile(r"""^[^#\n]*\bextends["']?[ \t]*:""", re.MULTILINE)
 
 
 def find_current_compose() -> tuple[str, ...]:
@@ -36,44 +39,69 @@ def list_file_options(files: Sequence[Path], *, is_found: bool) -> list[str]:
 
 
 def load_with_compose(sources: ComposeSources, name: str | None, text: str | None) -> ComposeProject:
-    """Read a project as `load` does, and ask Compose for what that leaves out. Only Compose can start such a project.
+    """Read a project as `load` does. If parts of a hand-written one come from other places, take what Compose makes of it.
 
     Raises: as `load`.
     """
     try:
         project = load(sources, name, text)
     except ComposeFileError as error:
-        whole = _ask_compose(sources, name, None) if _has_unread_keys(sources, text) else None
+        whole = _ask_compose(sources, name, text, ()) if _has_key(_UNREAD_KEY, sources, text) else None
         if whole is None:
             raise
         error.is_left_to_compose = True
         return replace(whole, start_obstacle=error)
     obstacle = project.start_obstacle
-    if obstacle is None or not project.node_kind.is_hand_written or not _has_unread_keys(sources, text):
+    may_have_more = obstacle is not None or bool(project.other_services)
+    key = _EXTENDS if obstacle is None else _UNREAD_KEY
+    if not (project.node_kind.is_hand_written and may_have_more and _has_key(key, sources, text)):
         return project
-    whole = _ask_compose(sources, name, None if project.has_assumed_roles else project)
+    whole = _ask_compose(sources, name, text, () if project.has_assumed_roles else project.other_services)
     if whole is None:
-        return replace(project, is_partly_read=obstacle.is_left_to_compose)
-    has_more_services = len(whole.services) > len(project.services)
-    if not (obstacle.is_left_to_compose or has_more_services):
-        return project
+        return replace(project, is_partly_read=obstacle is not None and obstacle.is_left_to_compose)
+    has_same_services = {each.name for each in whole.services} == {each.name for each in project.services}
+    if has_same_services and not (obstacle and obstacle.is_left_to_compose):
+        return replace(project, composed_services=whole.composed_services)
+    if obstacle is None:
+        return _keep_written_services(whole, project)
     obstacle.is_left_to_compose = True
-    return replace(whole, start_obstacle=obstacle, inactive_services=project.inactive_services)
+    return replace(whole, start_obstacle=obstacle)
 
 
-def _has_unread_keys(sources: ComposeSources, text: str | None) -> bool:
-    texts = [read_text(sources.main) if text is None else text, *map(read_text, sources.files[1:])]
-    return authorship(texts[0]) == "foreign" and any(map(_UNREAD_KEY.search, texts))
+def _keep_written_services(whole: ComposeProject, written: ComposeProject) -> ComposeProject:
+    """Return the `whole` project with the services as votesync has read them, so that its own containers stay up to date."""
+    known = {(service.name, service.role, service.id): service for service in written.services}
+    services = tuple(known.get((service.name, service.role, service.id), service) for service in whole.services)
+    return replace(whole, services=services, with_own_image=written.with_own_image, never_pulled=written.never_pulled)
 
 
-def _ask_compose(sources: ComposeSources, name: str | None, known: ComposeProject | None) -> ComposeProject | None:
-    """Return the project as Compose reads it, if it has nodes of the user's. `known` is what votesync has read of it."""
+def _read_texts(sources: ComposeSources, text: str | None) -> list[str]:
+    return [read_text(sources.main) if text is None else text, *map(read_text, sources.files[1:])]
+
+
+def _has_key(key: re.Pattern[str], sources: ComposeSources, text: str | None) -> bool:
+    texts = _read_texts(sources, text)
+    return authorship(texts[0]) == "foreign" and any(map(key.search, texts))
+
+
+def _ask_compose(sources: ComposeSources, name: str | None, text: str | None, others: Sequence[str]) -> ComposeProject | None:
+    """Return the project as Compose reads it, if it has nodes of the user's. The `others` have no role in the files."""
     command = find_current_compose()
     name = read_project_name(sources, name)
     options = list_compose_options(name, sources.files, is_found=sources.is_found)
     # As YAML, because the JSON lacks the `x-votesync` of a service.
     flattened = command_output([*command, *options, "config"], QUERY_TIMEOUT) if command else ""
-    with contextlib.suppress(ComposeFileError):  # its line is in no file of the user's, so the first reading counts
-        project = load_flattened(sources, name, flattened, known.other_services if known else ())
+    with contextlib.suppress(ComposeFileError):  # then the first reading counts
+        project = load_flattened(sources, name, _read_texts(sources, text), flattened, others)
         return project if project.node_kind.is_hand_written else None
     return None
+
+
+def is_left_to_compose(sources: ComposeSources) -> bool:
+    """Return whether the files are valid YAML that the user has written for programs of their own."""
+    try:
+        texts = _read_texts(sources, None)
+        ComposeDocument(*zip((path.name for path in sources.files), texts, strict=True))
+    except VotesyncError:
+        return False
+    return authorship(texts[0]) == "foreign" and not any(PACKAGE in text for text in texts)

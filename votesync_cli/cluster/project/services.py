@@ -8,6 +8,7 @@ from __future__ import annotations
 import copy
 import hashlib
 import json
+import os
 import posixpath
 import re
 from collections.abc import Collection, Mapping, Sequence
@@ -123,8 +124,10 @@ class Build:
 
     @property
     def dockerfile_path(self) -> Path:
-        """Where its Dockerfile is."""
-        return self.context / (self.dockerfile or "Dockerfile")
+        """Where its Dockerfile is. Docker takes `dockerfile` if there is no `Dockerfile`."""
+        path = self.context / (self.dockerfile or "Dockerfile")
+        lower_case = path.parent / "dockerfile"
+        return lower_case if path.name == "Dockerfile" and not os.path.exists(path) and os.path.isfile(lower_case) else path
 
 
 @dataclass(frozen=True, slots=True)
@@ -271,13 +274,14 @@ class ComposeProject:
     `settings` is the content of `x-votesync`; `notes` are warnings about parts of the file that votesync ignores. The files in
     `overrides` take precedence over `file`. Paths are as in docker compose: absolute, with symlinks not resolved.
     `other_services` names the services that are not part of the cluster. They are not in `services`, so no command sees them.
-    Nor are the `inactive_services`, whose profiles are not enabled.
+    Nor are the `inactive_services`, whose profiles are not enabled, and those that `replicas: 0` has `switched_off`.
     `with_own_image` names the services to which the user has given an `image`, but no `build` for it. `never_pulled` has
     the images that are named beside `pull_policy: never`. With `overrides_images`, an override file sets an `image` or a
     `build`.
 
     A file with nodes of the user's and no `links` may say things that only Compose can follow. `start_obstacle` is the first of
-    them, or a mistake that would keep the nodes from working; it matters only to commands that create services.
+    them, or a mistake that would keep the nodes from working; it matters only to commands that create services. If
+    Compose accepts the file, they only print the `warnings`. `composed_services` is from `compose config`, if that was asked.
     """
 
     name: str
@@ -288,17 +292,20 @@ class ComposeProject:
     settings: Mapping[str, Any] = field(default_factory=dict)
     notes: tuple[str, ...] = ()
     start_notes: tuple[str, ...] = ()  # those of the notes that do not apply if Compose creates the services
+    warnings: tuple[str, ...] = ()
     overrides: tuple[Path, ...] = ()
     converts_windows_paths: bool = False  # COMPOSE_CONVERT_WINDOWS_PATHS, from the shell or from `.env`
     python_image: str = DEFAULT_BASE_IMAGE  # VOTESYNC_BASE_IMAGE, from the same places
     other_services: tuple[str, ...] = ()
     inactive_services: tuple[str, ...] = ()
+    switched_off: tuple[str, ...] = ()
     with_own_image: frozenset[str] = frozenset()
     never_pulled: frozenset[str] = frozenset()
     overrides_images: bool = False
     is_found: bool = field(default=False, compare=False)  # Compose finds its files from the current directory, without `-f`
     is_partly_read: bool = False  # its services may have more than votesync knows, and no Compose could tell
     start_obstacle: ComposeFileError | None = field(default=None, compare=False)
+    composed_services: Mapping[str, Mapping[str, Any]] | None = field(default=None, compare=False)
 
     def require_startable(self) -> None:
         """Make sure that votesync can create the services as the file describes them.
@@ -349,6 +356,19 @@ class ComposeProject:
     def has_assumed_roles(self) -> bool:
         """Whether its nodes were recognized by their mounts. Such a project has agreed to no convention of votesync's."""
         return any(node.has_assumed_role for node in self.nodes)
+
+    @property
+    def takes_requests(self) -> bool:
+        """Whether votesync may send anything to the nodes. One that declares nothing might write a request into the file."""
+        return bool(self.node_protocol) or not self.has_assumed_roles
+
+    def require_protocol(self) -> None:
+        """Make sure that messages may be sent to the nodes. Raises: UsageError."""
+        if not self.takes_requests:
+            raise UsageError(
+                f"votesync does not know what the nodes of {self.file.name} expect of a client, so it sends them nothing.",
+                "If they follow docs/reference/node-contract.md, add `x-votesync: {node_protocol: json}` to the compose file.",
+            )
 
     @property
     def leaves_clients_to_compose(self) -> bool:

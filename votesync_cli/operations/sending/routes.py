@@ -109,6 +109,7 @@ class ProjectRoute:
         failover: bool,
         reopen: ProjectOpener | None = None,
     ) -> None:
+        project.require_protocol()
         self._engine = engine
         self._project = project
         self._preferred = _find_node(engine, project, node) if node is not None else None

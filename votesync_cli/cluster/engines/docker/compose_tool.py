@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import json
 import os
 import re
@@ -12,12 +13,20 @@ from typing import Any, NamedTuple
 
 from votesync_cli.advice import format_compose_command
 from votesync_cli.cluster.engines.docker.containers import ContainerFinder, get_container_name
-from votesync_cli.cluster.engines.docker.labels import labelled_service
+from votesync_cli.cluster.engines.docker.labels import is_oneoff, labelled_service
 from votesync_cli.cluster.engines.docker.sdk_errors import known_error
 from votesync_cli.cluster.engines.docker.tool_output import ToolOutput, print_last_lines, run_docker_tool
-from votesync_cli.cluster.project.compose_reading import QUERY_TIMEOUT, find_current_compose, list_file_options
+from votesync_cli.cluster.project.compose.assumed_roles import list_dependencies
+from votesync_cli.cluster.project.compose.sources import ComposeSources
+from votesync_cli.cluster.project.compose_reading import (
+    QUERY_TIMEOUT,
+    find_current_compose,
+    is_left_to_compose,
+    list_compose_options,
+    list_file_options,
+)
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut, UsageError
+from votesync_cli.errors import CommandFailed, ComposeFileError, EnvironmentFault, TimedOut, UsageError
 from votesync_cli.programs import find_compose
 from votesync_cli.progress import print_progress
 
@@ -55,6 +64,29 @@ def find_compose_tool(project: ComposeProject, containers: ContainerFinder) -> C
     return ComposeTool(command, project, containers) if command else None
 
 
+def find_refusal(sources: ComposeSources, name: str) -> UsageError | None:
+    """Return why Compose refuses the hand-written files of a project that votesync cannot load. None if it does not."""
+    command = find_current_compose() if is_left_to_compose(sources) else ()
+    if not command:
+        return None
+    options = list_compose_options(name, sources.files, is_found=sources.is_found)
+    output = run_docker_tool([*command, *options, "config", "--quiet"], None, _VARIABLES, QUERY_TIMEOUT)
+    return _make_refusal(sources.main, output) if output.has_failed and not output.has_timed_out else None
+
+
+def blame_on_refusal(error: ComposeFileError, refusal: UsageError) -> ComposeFileError:
+    """Return votesync's error about a file with the text of Compose's. votesync may only have seen what follows from that."""
+    blamed = copy.copy(error)
+    blamed.args = refusal.args
+    blamed.message = refusal.message
+    blamed.hint = refusal.hint
+    return blamed
+
+
+def _make_refusal(file: Path, config: ToolOutput) -> UsageError:
+    return UsageError(f"Compose refuses {file.name}: {config.last_line}.", "Correct the file.")
+
+
 def list_hashed_dependencies(version: str, depends_on: Mapping[str, Iterable[str]], names: Sequence[str]) -> list[str]:
     """Return the other services of `depends_on` that have to be named when this version of Compose creates `names`.
 
@@ -62,10 +94,7 @@ def list_hashed_dependencies(version: str, depends_on: Mapping[str, Iterable[str
     """
     if tuple(map(int, re.findall(r"\d+", version))) >= _FIRST_WITH_STABLE_HASH:
         return []
-    needed = list(names)
-    for name in needed:
-        needed += [other for other in depends_on.get(name, ()) if other in depends_on and other not in needed]
-    return needed[len(names) :]
+    return list_dependencies(names, depends_on)
 
 
 def _parse_services(config: ToolOutput) -> Mapping[str, Mapping[str, Any]]:
@@ -104,14 +133,16 @@ class ComposeTool:
     @property
     def refusal(self) -> UsageError | None:
         """Why Compose does not accept the project's files; None if it does."""
-        if not self._config.has_failed and _JSON_OBJECT.search(self._config.text):
+        if self._project.composed_services is not None or (
+            not self._config.has_failed and _JSON_OBJECT.search(self._config.text)
+        ):
             return None
-        return UsageError(f"Compose refuses {self._project.file.name}: {self._config.last_line}.", "Correct the file.")
+        return _make_refusal(self._project.file, self._config)
 
     @cached_property
     def services(self) -> Mapping[str, Mapping[str, Any]]:
         """All services as Compose reads them, also those outside of the cluster. Empty if it refuses the files."""
-        return _parse_services(self._config)
+        return self._project.composed_services or _parse_services(self._config)
 
     def build(
         self, names: Sequence[str], dockerfiles: Mapping[str, Path], directory: Path, on_line: Callable[[str], None]
@@ -196,6 +227,26 @@ class ComposeTool:
             self._change(action, *up, "--detach", *(["--no-recreate"] if dependencies else []), *names, timeout=timeout)
         finally:
             self._containers.record_started(self._project, names)
+
+    def list_needed_services(self, names: Sequence[str]) -> list[str]:
+        """Return the services outside of the cluster that these depend on, directly or through others."""
+        depends_on = {name: self.services.get(name, {}).get("depends_on") or () for name in self._project.other_services}
+        return list_dependencies(
+            names, depends_on | {name: self.services.get(name, {}).get("depends_on") or () for name in names}
+        )
+
+    def create(self, names: Sequence[str]) -> None:
+        """Build or pull the images of services outside of the cluster, and create their containers."""
+        self._change(f"create {', '.join(names)}", "up", "--no-deps", "--build", "--no-start", *names)
+
+    def list_running_services(self) -> dict[str, str]:
+        """Return the `NetworkMode` of each service that runs, also of those outside of the cluster."""
+        summaries = [each for each in self._containers.list_labelled(self._project) if each.get("State") == "running"]
+        return {
+            labelled_service(each): (each.get("HostConfig") or {}).get("NetworkMode", "")
+            for each in summaries
+            if not is_oneoff(each)
+        }
 
     def stop(self, names: Sequence[str]) -> None:
         """Stop these services, in the order and with the hooks that the file asks for."""

@@ -26,7 +26,7 @@ from votesync_cli.cluster.engines.base import (
     already_exists_error,
 )
 from votesync_cli.cluster.engines.docker import CAPABILITIES, labels
-from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool, find_compose_tool
+from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool, blame_on_refusal, find_compose_tool
 from votesync_cli.cluster.engines.docker.config_hash import ComposeHashes
 from votesync_cli.cluster.engines.docker.connection import has_feature, open_api, remote_engine_address
 from votesync_cli.cluster.engines.docker.container_facts import read_container_facts, read_listening_ports
@@ -120,16 +120,17 @@ class DockerEngine(Engine):
 
     def check_start(self, project: ComposeProject) -> None:
         compose = self._find_compose_tool(project)
-        obstacle = project.start_obstacle
-        if obstacle is not None and not obstacle.is_left_to_compose:
-            raise obstacle
         refusal = None if compose is None else compose.refusal
+        if refusal is not None and project.start_obstacle is not None:
+            raise blame_on_refusal(project.start_obstacle, refusal)
         if self.choose_compose(project) is None:
             if refusal is not None:
                 print_progress(f"warning: {refusal.message} So votesync creates the containers, from the keys that it knows.")
             Engine.check_start(self, project)
         elif refusal is not None:
             raise refusal
+        for warning in project.warnings:
+            print_progress(f"warning: {warning}")
         self._check_name_conflict(project)
 
     def choose_compose(self, project: ComposeProject) -> ComposeTool | None:
@@ -139,7 +140,10 @@ class DockerEngine(Engine):
             return compose
         if compose not in self._is_starter:
             has_composed = any(labels.HASH not in summary["Labels"] for summary in self._containers.list_ours(project))
-            self._is_starter[compose] = has_composed or not (needs_adaptation(project, self._isolation) or compose.refusal)
+            is_refused = compose.refusal is not None
+            if is_refused and project.has_assumed_roles:  # the roles were read from a file that has a mistake
+                return compose
+            self._is_starter[compose] = has_composed or not (needs_adaptation(project, self._isolation) or is_refused)
         return compose if self._is_starter[compose] else None
 
     def _find_compose_tool(self, project: ComposeProject) -> ComposeTool | None:

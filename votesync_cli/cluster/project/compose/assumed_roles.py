@@ -36,13 +36,13 @@ def assume_roles(
     roles = {name: read_declared_role(source, name) for name in names}
     unread: dict[str, list[ComposeFileError]] = {name: [] for name in names}
     services = {name: read_as_client(source, name, directory, environment, unread[name]) for name in names}
-    undeclared = [services[name] for name in names if roles[name] is None and count_containers(source, name) == 1]
+    undeclared = [services[name] for name in names if roles[name] is None and count_containers(source, name) <= 1]
     writers = _find_writers(undeclared, directory / SHARED_DIR_NAME)
     nodes = [services[name] for name in names if roles[name] == "node" or name in writers]
     if len(nodes) < 2 and "node" not in roles.values():
         return {}
     assumed = {node.name: replace(node, role="node", id=number) for node, number in zip(nodes, _number(nodes), strict=True)}
-    needed = list_dependencies(assumed, {name: service.depends_on for name, service in services.items()})
+    needed = list_dependencies(assumed, {name: _list_needed(source, service) for name, service in services.items()})
     for service in undeclared:
         if service.name not in (*assumed, *needed) and source.merge_service(service.name, {"build": True}).get("build"):
             assumed[service.name] = service
@@ -60,6 +60,21 @@ def _find_writers(services: Sequence[Service], shared_dir: Path) -> list[str]:
     direct = {name: mount for name, mount in mounts.items() if mount.is_of(shared_dir)}
     candidates = mounts if not direct and shared_dir.is_dir() else direct
     return [name for name, mount in candidates.items() if not mount.read_only]
+
+
+def _list_needed(source: ComposeDocument, service: Service) -> list[str]:
+    """Return the services that Compose starts before this one."""
+    links = source.merge_service(service.name, {"links": True}).get("links")
+    return [*service.depends_on, *(str(link).partition(":")[0] for link in (links if isinstance(links, list) else ()))]
+
+
+def describe_assumed_roles(services: Sequence[Service]) -> str:
+    """Return the sentence that says which services were taken for what. Empty if the file declares its nodes."""
+    if not any(service.has_assumed_role for service in services):
+        return ""
+    nodes = ", ".join(service.name for service in services if service.role == "node")
+    clients = ", ".join(service.name for service in services if service.role == "client")
+    return f"Taken as the nodes: {nodes}." + (f" Taken as the clients: {clients}." if clients else "")
 
 
 def _number(nodes: Sequence[Service]) -> Sequence[int]:

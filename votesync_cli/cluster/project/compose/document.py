@@ -48,18 +48,28 @@ class ComposeDocument:
     Only what votesync reads is merged. `data` has the project's own settings, and the names of all services and other top-level
     keys. `merge_service` returns the content of a service.
 
-    Without an `environment`, variables are not substituted.
+    Without an `environment`, variables are not substituted. If the text is what `compose config` has printed, `origin` has the
+    files that the user wrote, and errors name their lines.
 
     Raises: ComposeFileError.
     """
 
-    def __init__(self, *files: tuple[str, str], environment: Mapping[str, str] | None = None) -> None:
+    def __init__(
+        self, *files: tuple[str, str], environment: Mapping[str, str] | None = None, origin: ComposeDocument | None = None
+    ) -> None:
+        self._origin = origin
         self._parts: list[_YamlDocument] = []
         for name, text in files:
             self._parts += _read_documents(name, text, environment)
             if not self._parts:  # only override files may be empty
                 raise ComposeFileError(name, 1, _NO_COMPOSE_FILE, "")
         self.data: dict[str, Any] = self.merge(_OUTLINE)
+
+    def list_service_names(self) -> list[str]:
+        """Return all services in the order of the user's files. `compose config` sorts them, and omits other profiles."""
+        written = [] if self._origin is None else self._origin.list_service_names()
+        services = self.data.get("services")
+        return list(dict.fromkeys([*written, *(services if isinstance(services, dict) else ())]))
 
     def merge(self, selection: Selection) -> Any:
         """Merge the selected parts of the files."""
@@ -100,6 +110,8 @@ class ComposeDocument:
 
     def locate(self, path: KeyPath) -> tuple[str, int]:
         """Return the file and line of the value at `path`, or of its nearest ancestor that exists."""
+        if self._origin is not None:
+            return self._origin.locate(path)
         candidates = [(*part.find(path), part.name) for part in self._parts]
         max_depth = max(depth for depth, _, _ in candidates)
         locations = [(name, line) for depth, line, name in candidates if depth == max_depth]

@@ -6,6 +6,7 @@ says that votesync wrote it and contains a digest of the rest, which reveals lat
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
@@ -16,15 +17,20 @@ from typing import Literal, get_args
 
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.advice import format_command
-from votesync_cli.cluster.project.compose.assumed_roles import assume_roles
+from votesync_cli.cluster.project.compose.assumed_roles import assume_roles, describe_assumed_roles
 from votesync_cli.cluster.project.compose.document import ComposeDocument, advise_to_flatten
 from votesync_cli.cluster.project.compose.hand_written import find_start_obstacle, mark_custom_nodes
 from votesync_cli.cluster.project.compose.ignored_keys import has_ignored_keys, notes_on_service
 from votesync_cli.cluster.project.compose.images import mark_images
-from votesync_cli.cluster.project.compose.parser import collect_error, is_active, read_service
+from votesync_cli.cluster.project.compose.parser import collect_error, count_containers, is_active, read_service
 from votesync_cli.cluster.project.compose.regeneration import advise_on_invalid_line
 from votesync_cli.cluster.project.compose.sources import UTF16_BOMS, ComposeSources, normalize_newlines, read_bytes
-from votesync_cli.cluster.project.compose.validation import check_nodes, check_services, unknown_variables
+from votesync_cli.cluster.project.compose.validation import (
+    check_nodes,
+    check_services,
+    find_hand_written_problems,
+    unknown_variables,
+)
 from votesync_cli.cluster.project.compose.variables import UnsetVariable, substitute_variables
 from votesync_cli.cluster.project.node_kinds import decide_node_kind
 from votesync_cli.cluster.project.node_source import hash_files, read_source
@@ -186,19 +192,24 @@ def load(sources: ComposeSources, project: str | None = None, text: str | None =
         raise
 
 
-def load_flattened(sources: ComposeSources, name: str, text: str, others: Collection[str]) -> ComposeProject:
-    """Read what `docker compose config` has printed for a project.
+def load_flattened(
+    sources: ComposeSources, name: str, texts: Sequence[str], flattened: str, others: Collection[str]
+) -> ComposeProject:
+    """Read what `docker compose config` has printed for a project whose files have these `texts`.
 
     The `others` have no role in the files themselves. One that inherits ID and PEERS is a node only if PEERS names it, since a
     tool may extend a node just for its image and its mounts. Raises: ComposeFileError.
     """
     environment = {**sources.environment, "COMPOSE_PROJECT_NAME": name}
-    source = ComposeDocument((sources.main.name, text), environment=environment)
+    origin = None
+    with contextlib.suppress(ComposeFileError):  # Compose reads more of YAML than votesync does
+        origin = ComposeDocument(*zip((path.name for path in sources.files), texts, strict=True))
+    source = ComposeDocument((sources.main.name, flattened), environment=environment, origin=origin)
     services = source.merge({"services": True}).get("services") or {}
     peers = " ".join(str((each.get("environment") or {}).get("PEERS")) for each in services.values())
     hosts = set(re.findall(r"[\w.-]+", peers))
-    excluded = [other for other in others if hosts.isdisjoint({other, services.get(other, {}).get("container_name")})]
-    return _build_project(source, sources, name, environment, "foreign", excluded)
+    unnamed = [other for other in others if hosts.isdisjoint({other, services.get(other, {}).get("container_name")})]
+    return replace(_build_project(source, sources, name, environment, "foreign", unnamed), composed_services=services)
 
 
 def read_project_name(sources: ComposeSources, project: str | None = None) -> str:
@@ -263,7 +274,7 @@ def _build_project(
     name: str,
     environment: Mapping[str, str],
     author: Authorship,
-    excluded: Collection[str] = (),
+    no_nodes: Collection[str] = (),
 ) -> ComposeProject:
     obstacles: list[ComposeFileError] = []
     with collect_error(obstacles):
@@ -271,34 +282,38 @@ def _build_project(
             source.fail(("include",), "votesync does not read `include`.", advise_to_flatten())
     if not isinstance(source.data.get("services"), dict) or not source.data["services"]:
         raise obstacles[0] if obstacles else ComposeFileError(*source.locate(("services",)), "the file has no services.", "")
-    active = [service for service in source.data["services"] if is_active(source, service, environment)]
+    names = source.list_service_names()
+    active = [each for each in names if each in source.data["services"] and is_active(source, each, environment)]
     by_name = _read_services(source, active, sources.directory, environment, obstacles, author)
-    by_name |= {service: None for service in active if service in excluded}
-    services = [service for service in by_name.values() if service is not None]
-    others = tuple(service for service in active if by_name[service] is None)
+    services = [each for each in by_name.values() if each and not (each.role == "node" and each.name in no_nodes)]
+    others = tuple(each for each in active if by_name[each] not in services)
     kind = decide_node_kind(services, source.settings, sources.directory / STATE_DIR_NAME)
-    services = mark_custom_nodes(services, kind, sources.directory)
-    start_obstacle = _check_project(source, kind, services, others, obstacles)
+    users = [each.name for each in services if kind.is_hand_written or not each.runs_votesync]
+    switched_off = tuple(each for each in users if count_containers(source, each) == 0)
+    services = mark_custom_nodes([each for each in services if each.name not in switched_off], kind, sources.directory)
+    start_obstacle, warnings = _check_project(source, name, kind, services, others, obstacles)
+    services = [replace(each, has_ignored_keys=bool(obstacles) or has_ignored_keys(source, each)) for each in services]
     limit_notes = []
     if start_obstacle is None:  # otherwise they would bury the reason why votesync cannot start the services
         limit_notes = [*_notes_on_services(source, services, sources.directory), *_notes_on_file(source, name, others)]
-    services = [replace(each, has_ignored_keys=bool(obstacles) or has_ignored_keys(source, each)) for each in services]
     services.sort(key=lambda service: (_ROLES.index(service.role), service.id))
+    role_note = describe_assumed_roles(services)
+    dependency_notes = list(_notes_on_dependencies(services, others))
+    start_notes = [*(dependency_notes if role_note else ()), *limit_notes] if kind.is_hand_written else []
+    notes = sources.note, role_note, *dependency_notes, *limit_notes, describe_other_services(others)
     return ComposeProject(
         name=name,
         directory=sources.directory,
         file=sources.main,
         services=tuple(services),
         settings=source.settings,
-        notes=tuple(
-            filter(
-                None, [sources.note, *_notes_on_dependencies(services, others), *limit_notes, describe_other_services(others)]
-            )
-        ),
-        start_notes=tuple(limit_notes) if kind.is_hand_written else (),
+        notes=tuple(filter(None, notes)),
+        start_notes=tuple(start_notes),
+        warnings=tuple(warnings),
         python_image=environment.get(BASE_IMAGE_VARIABLE) or DEFAULT_BASE_IMAGE,
         other_services=others,
-        inactive_services=tuple(service for service in source.data["services"] if service not in by_name),
+        inactive_services=tuple(each for each in names if each not in by_name),
+        switched_off=switched_off,
         overrides=sources.files[1:],
         is_found=sources.is_found,
         converts_windows_paths=environment.get("COMPOSE_CONVERT_WINDOWS_PATHS", "").lower() in _TRUE,
@@ -329,19 +344,21 @@ def _read_services(
 
 def _check_project(
     source: ComposeDocument,
+    name: str,
     kind: NodeKind,
     services: Sequence[Service],
     others: Sequence[str],
     unread: Sequence[ComposeFileError],
-) -> ComposeFileError | None:
-    """Raise the first error of a project, or return it if it matters only for a start, as with unlinked nodes of the user's."""
+) -> tuple[ComposeFileError | None, Sequence[str]]:
+    """Raise the first error of a project. For unlinked nodes of the user's, return its `start_obstacle` and its `warnings`."""
     if unread and kind.has_admin_socket:
         raise unread[0]
     check_nodes(source, services)
     if not kind.has_admin_socket:
-        return find_start_obstacle(source, services, others, unread)
+        problems = find_hand_written_problems(source, name, services, others)
+        return find_start_obstacle(source, services, problems, unread), problems.warnings
     check_services(source, services, others)
-    return None
+    return None, ()
 
 
 def _add_source_hash(project: ComposeProject) -> ComposeProject:

@@ -12,7 +12,7 @@ from node_runtime.file_system import find_relative_path, is_inside, is_same_path
 from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.parser import CLUSTER_SERVICE, collect_error
-from votesync_cli.cluster.project.compose.validation import find_hand_written_problems
+from votesync_cli.cluster.project.compose.validation import Problems
 from votesync_cli.cluster.project.node_kinds import names_runtime
 from votesync_cli.cluster.project.services import ComposeProject, NodeKind, Service
 from votesync_cli.errors import ComposeFileError
@@ -95,7 +95,7 @@ def _list_named_paths(service: Service, *, is_node_itself: bool) -> Iterator[Pat
 
 
 def find_start_obstacle(
-    source: ComposeDocument, services: Sequence[Service], others: Sequence[str], unread: Sequence[ComposeFileError]
+    source: ComposeDocument, services: Sequence[Service], problems: Problems, unread: Sequence[ComposeFileError]
 ) -> ComposeFileError | None:
     """Return why votesync itself cannot start these services as Compose would, or None.
 
@@ -110,7 +110,7 @@ def find_start_obstacle(
     for limit in limits:
         limit.is_left_to_compose = True
     # What was not read may be the reason for the other problems, so it comes first.
-    return next(iter(limits or find_hand_written_problems(source, services, others)), None)
+    return next(iter(limits or problems.mistakes or problems.limits), None)
 
 
 def _check_supported_keys(source: ComposeDocument, service: Service) -> None:

@@ -401,7 +401,7 @@ def read_declared_role(source: ComposeDocument, name: str) -> str | None:
     role = declaration.get("role", _parse_string)
     if role not in (None, *_DECLARED_ROLES):
         declaration.fail(f"its `role` is {role!r}", "role", hint="A role is `node`, `client` or `other`.")
-    if role in ("node", "client") and (count := count_containers(source, name)) != 1:
+    if role in ("node", "client") and (count := count_containers(source, name)) > 1:
         hint = f"Write a service for each {role}, or remove `role: {role}`, so that the service is left to Compose."
         fields.fail(f"a declared {role} has one container, not {count}", "x-votesync", hint=hint)
     return role

@@ -7,14 +7,16 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import NoReturn, TypeVar
+from typing import NamedTuple, NoReturn, TypeVar
 
 from node_runtime.errors import ConfigError
 from node_runtime.file_system import identify_path
 from node_runtime.protocol.config import TUNABLES, Address, LinksConfig, LoadConfig, NodeConfig, format_peers, parse_peers
+from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli.cluster.project.compose.assumed_roles import NODE_RULE
 from votesync_cli.cluster.project.compose.document import ComposeDocument
-from votesync_cli.cluster.project.compose.parser import collect_error
+from votesync_cli.cluster.project.compose.parser import collect_error, count_containers
+from votesync_cli.cluster.project.compose.peer_names import is_unknown_host
 from votesync_cli.cluster.project.services import Service
 from votesync_cli.cluster.project.spec import CLIENT_VARIABLES
 from votesync_cli.errors import ComposeFileError
@@ -58,49 +60,87 @@ def check_nodes(source: ComposeDocument, services: Sequence[Service]) -> None:
             _fail(source, node, "PORT", f"PORT cannot be {node.client_port!r}", "It must be a whole number from 1 to 65535.")
 
 
-def find_hand_written_problems(
-    source: ComposeDocument, services: Sequence[Service], others: Sequence[str]
-) -> list[ComposeFileError]:
-    """Return why nodes of the user's may not find each other or one shared file. Their other variables are their own."""
-    nodes = [service for service in services if service.role == "node"]
-    mistakes: list[ComposeFileError] = []
-    limits: list[ComposeFileError] = []
-    for node in nodes:
-        with collect_error(mistakes):
-            if not node.has_assumed_role:
-                _check_own_peers(source, node, nodes, limits)
-            if node.shared_dir is None:
-                _fail_without_mount(source, node, "SHARED_DIR", node.shared_path)
-            _check_same_shared_dir(source, node, nodes[0])
-    with collect_error(limits):  # the service may come from `include`
-        _check_dependencies(source, services, others)
-    for limit in limits:
-        limit.is_left_to_compose = True
-    return mistakes + limits
+class Problems(NamedTuple):
+    """Why nodes of the user's may not find each other or one shared file.
 
-
-def _check_own_peers(source: ComposeDocument, node: Service, nodes: Sequence[Service], limits: list[ComposeFileError]) -> None:
-    """Check that each entry of PEERS leads to the node with that ID. A PEERS in another syntax is the node's own business.
-
-    A name that is not the service's may be a `container_name` or an alias, which only Compose gives. It is added to `limits`.
+    The `limits` may be right for Compose, which gives containers more names than votesync does. `warnings` has the text of each
+    mistake, and of each limit that is known to be one too.
     """
+
+    mistakes: list[ComposeFileError]
+    limits: list[ComposeFileError]
+    warnings: list[str]
+
+
+def find_hand_written_problems(
+    source: ComposeDocument, project_name: str, services: Sequence[Service], others: Sequence[str]
+) -> Problems:
+    """Check the peers, the mounts and the dependencies of the user's nodes. Their other variables are their own."""
+    nodes = [service for service in services if service.role == "node"]
+    problems = Problems([], [], [])
+    seen: set[tuple[int, Address]] = set()
+    absent = set(source.list_service_names()).difference(others, (service.name for service in services))
+    for node in nodes:
+        for peer, address in _read_own_peers(node).items():
+            if address.host in absent:  # it is in another profile, or has no replicas
+                continue
+            if peer != node.id and (peer, address) in seen:  # the nodes usually share their PEERS
+                continue
+            with collect_error(problems.mistakes):
+                _check_own_peer(source, project_name, node, peer, address, nodes, problems)
+            if peer != node.id:
+                seen.add((peer, address))
+    with collect_error(problems.mistakes):
+        for node in nodes:
+            _check_own_mount(source, node, nodes[0])
+    with collect_error(problems.limits):  # the service may come from `include`
+        _check_dependencies(source, services, others)
+    for limit in problems.limits:
+        limit.is_left_to_compose = True
+    problems.warnings.extend(mistake.message for mistake in problems.mistakes)
+    return problems
+
+
+def _read_own_peers(node: Service) -> Mapping[int, Address]:
+    """Return the PEERS of a node of the user's. One in another syntax is the node's own business."""
     try:
-        peers = parse_peers("PEERS", node.environment.get("PEERS", ""))
+        return {} if node.has_assumed_role else parse_peers("PEERS", node.environment.get("PEERS", ""))
     except ConfigError:
-        return
-    by_id = {other.id: other for other in nodes}
-    for peer, address in peers.items():
-        if peer not in by_id:
-            _fail(source, node, "PEERS", f"PEERS names node {peer}, but no service has ID {peer}")
-        other = by_id[peer]
-        port = other.environment.get("CLUSTER_PORT") or str(address.port)
-        has_name = other is node or address.host in (other.name, *other.aliases)
-        problem = f"PEERS says that node {peer} is at {address}, but it is at {other.name}:{port}"
-        if not has_name:
-            with collect_error(limits):
-                _fail(source, node, "PEERS", problem, "Use the name of the service.")
-        elif port != str(address.port):
-            _fail(source, node, "PEERS", problem)
+        return {}
+
+
+def _check_own_peer(
+    source: ComposeDocument,
+    project_name: str,
+    node: Service,
+    peer: int,
+    address: Address,
+    nodes: Sequence[Service],
+    problems: Problems,
+) -> None:
+    """Check that an entry of PEERS leads to the node with that ID. Raises: ComposeFileError for a mistake."""
+    other = next((other for other in nodes if other.id == peer), None)
+    if other is None:
+        _fail(source, node, "PEERS", f"PEERS names node {peer}, but no service has ID {peer}")
+    port = other.environment.get("CLUSTER_PORT") or str(address.port)
+    problem = f"PEERS says that node {peer} is at {address}, but it is at {other.name}:{port}"
+    if other is not node and address.host not in (other.name, *other.aliases):
+        with collect_error(problems.limits):
+            _fail(source, node, "PEERS", problem, "Use the name of the service.")
+        if is_unknown_host(source, project_name, address.host):
+            problems.warnings.append(f"{problems.limits[-1].message} No service, alias or container is called {address.host}.")
+    elif port != str(address.port):
+        _fail(source, node, "PEERS", problem)
+
+
+def _check_own_mount(source: ComposeDocument, node: Service, first: Service) -> None:
+    if node.shared_dir is None:
+        problem = f"no directory of this machine is mounted at {node.shared_path}, so votesync cannot see the shared file"
+        if "SHARED_DIR" in node.environment and not node.has_assumed_role:
+            problem = f"SHARED_DIR is {node.shared_path}, but no directory of this machine is mounted there"
+        hint = f"Mount one under `volumes`, such as ./{SHARED_DIR_NAME}:{node.shared_path}."
+        _fail(source, node, "SHARED_DIR", problem, hint)
+    _check_same_shared_dir(source, node, first)
 
 
 def check_services(source: ComposeDocument, services: Sequence[Service], others: Sequence[str]) -> None:
@@ -128,9 +168,13 @@ def _check_dependencies(source: ComposeDocument, services: Sequence[Service], ot
     names = {service.name for service in services}
     for service in services:
         for name in service.depends_on:
-            if name not in names and name not in others:
+            if name not in names and name not in others and not _is_switched_off(source, name):
                 problem = f"{service.name}: `depends_on` names {name!r}, which does not exist."
                 source.fail(("services", service.name, "depends_on", name), problem)
+
+
+def _is_switched_off(source: ComposeDocument, name: str) -> bool:
+    return name in source.data["services"] and count_containers(source, name) == 0
 
 
 def unknown_variables(service: Service) -> list[str]:
@@ -212,12 +256,8 @@ def _check_peers(
 def _check_mounts(source: ComposeDocument, node: Service, config: NodeConfig) -> None:
     for variable, path in (("SHARED_DIR", config.shared_dir), ("DATA_DIR", config.data_dir)):
         if node.host_path(path) is None:
-            _fail_without_mount(source, node, variable, path)
-
-
-def _fail_without_mount(source: ComposeDocument, node: Service, variable: str, path: str) -> NoReturn:
-    hint = f"Mount a directory there under `volumes`, such as ./somewhere:{path}."
-    _fail(source, node, variable, f"{variable} is {path}, but no volume is mounted there", hint)
+            hint = f"Mount a directory there under `volumes`, such as ./somewhere:{path}."
+            _fail(source, node, variable, f"{variable} is {path}, but no volume is mounted there", hint)
 
 
 def _check_same_shared_dir(source: ComposeDocument, node: Service, first: Service) -> None:

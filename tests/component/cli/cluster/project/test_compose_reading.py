@@ -8,6 +8,7 @@ import pytest
 from node_runtime.platform import IS_POSIX
 from tests.compose.real import require_compose
 from tests.support.cli import votesync
+from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool
 from votesync_cli.cluster.project.compose.sources import find_sources
 from votesync_cli.cluster.project.first_members import load_project
 
@@ -59,6 +60,38 @@ def test_the_nodes_are_the_same_however_the_files_are_split(tmp_path, calls, mai
     assert nodes == [(name, "node", tmp_path / "shared_data") for name in "ab"]
     assert calls.exists() is is_asked
     assert (project.start_obstacle is not None and project.start_obstacle.is_left_to_compose) is is_asked
+
+
+def test_a_client_inherits_its_role_and_a_tool_that_extends_a_node_stays_outside(tmp_path, calls):
+    client = {"image": "client", "x-votesync": {"role": "client"}}
+    services = {**WHOLE, "c0": client, "c1": {"extends": "c0"}, "shell": {"extends": "a"}, "c2": {**client, "profiles": ["x"]}}
+    project = load_project(write_files(tmp_path, {"services": services}, {}), "lab")
+    assert [service.name for service in project.services] == ["a", "b", "c0", "c1"]
+    assert (project.other_services, project.inactive_services, project.start_obstacle) == (("shell",), ("c2",), None)
+    calls.unlink()
+    compose = ComposeTool(["docker", "compose"], project, None)
+    assert (compose.refusal, compose.services["c1"]["image"]) == (None, "client")
+    assert not calls.exists(), "Compose was asked twice"
+
+
+def test_nodes_without_peers_may_inherit_their_mount_and_keep_their_positions(tmp_path, calls):
+    extending = {"extends": {"file": "other.yml", "service": "base"}}
+    project = load_project(write_files(tmp_path, {"services": {"z": extending, "a": extending}}, {"base": BASE}), "lab")
+    assert [(node.name, node.id) for node in project.nodes] == [("z", 0), ("a", 1)]
+
+
+def test_a_warning_about_what_compose_has_read_names_a_line_of_the_users_file(tmp_path, calls):
+    sources = write_files(tmp_path, {"services": EXTENDING}, {"base": {"image": "node"}})
+    assert load_project(sources, "lab").warnings[0].startswith("compose.yml:1: a: no directory")
+
+
+def test_only_the_last_file_option_counts_and_a_note_names_the_variable_that_merges(tmp_path):
+    write_files(tmp_path, {"services": {"web": BASE}}, WHOLE)
+    for words in ("-f compose.yml -f other.yml ps", "-f compose.yml ps -f other.yml"):
+        printed = votesync(tmp_path, *words.split(), "--engine", "local").stderr
+        assert "votesync ignores compose.yml. To merge the files, set COMPOSE_FILE=compose.yml:other.yml instead." in printed
+        assert "ID and PEERS" not in printed
+    assert "COMPOSE_FILE" not in votesync(tmp_path, "-f", "other.yml", "ps", "-f", "other.yml", "--engine", "local").stderr
 
 
 def test_without_compose_verify_checks_the_usual_file_and_says_what_it_does_not_know(tmp_path):

@@ -5,12 +5,17 @@ from dataclasses import replace
 import pytest
 import yaml
 
+from votesync_cli.cluster.deploy.plan import plan
+from votesync_cli.cluster.engines.base import ServiceState
+from votesync_cli.cluster.engines.local.services import require_declared_paths
 from votesync_cli.cluster.project import removal
 from votesync_cli.cluster.project.compose.file import load
 from votesync_cli.cluster.project.compose.sources import find_sources
 from votesync_cli.cluster.project.node_kinds import HAND_WRITTEN
 from votesync_cli.cluster.project.services import BUILT_IN
-from votesync_cli.errors import ComposeFileError
+from votesync_cli.errors import ComposeFileError, UsageError
+from votesync_cli.operations.start import StartResult
+from votesync_cli.views.start_summary import summarize_start
 
 SHARED = "./shared_data:/shared"
 DATA = "./data{id}:/data"
@@ -59,7 +64,7 @@ def test_nodes_of_the_user_need_no_data_directory_and_their_variables_are_their_
         ({"build": "https://example.org/node.git"}, "only from a directory", True),
         ({"variables": {"PEERS": "0=node-a:6000,1=node-b:6000"}}, "at node-b:6000, but it is at beta:6000", True),
         ({"variables": {"CLUSTER_PORT": 7000}}, "but it is at alpha:7000", False),
-        ({"volumes": ()}, "no volume is mounted", False),
+        ({"volumes": ()}, "no directory of this machine is mounted at /shared", False),
         ({"volumes": ("./shared{id}:/shared",)}, "shared directory differs", False),
     ],
 )
@@ -189,7 +194,7 @@ def test_one_line_declares_a_service_as_a_client_whatever_its_variables_are(tmp_
     assert (project.own_clients, project.other_services, project.start_obstacle) == ((), (), None)
 
 
-@pytest.mark.parametrize("keys", [{"deploy": {"replicas": 2}}, {"deploy": {"replicas": 0}}, {"scale": 2}])
+@pytest.mark.parametrize("keys", [{"deploy": {"replicas": 2}}, {"scale": 2}])
 def test_a_declared_client_has_one_container(tmp_path, keys):
     client = {"image": "a", "x-votesync": {"role": "client"}, **keys}
     (tmp_path / "compose.yml").write_text(yaml.safe_dump({"services": {"writer": client}}), "utf-8")
@@ -204,3 +209,65 @@ def test_a_dependency_that_is_left_to_compose_is_named_also_if_compose_starts_th
     project = load(find_sources(tmp_path / "compose.yml", {}))
     assert project.notes[0].startswith("a depends on db, which you have to start with Compose")
     assert project.notes[0] not in project.start_notes
+
+
+def test_the_shared_directory_is_found_wherever_it_is_mounted_unless_the_file_names_another(tmp_path):
+    volumes = ("./shared_data:/app/shared_data",)
+    project = read(tmp_path, volumes=volumes)
+    assert (project.nodes[0].shared_dir, project.start_obstacle) == (tmp_path / "shared_data", None)
+    with pytest.raises(UsageError) as caught:
+        require_declared_paths(project)
+    assert "SHARED_DIR=/app/shared_data" in caught.value.hint
+    assert read(tmp_path, volumes=(*volumes, "./out:/shared")).output == tmp_path / "out" / "output.txt"
+    assert "SHARED_DIR is /out, but" in read(tmp_path, volumes=volumes, variables={"SHARED_DIR": "/out"}).warnings[0]
+
+
+def test_published_ports_are_named_without_an_option_that_nobody_gave(tmp_path):
+    warning = read(tmp_path, ports=["5000"]).insecure_warning
+    assert warning == "Other machines can reach alpha, because compose.yml publishes its ports."
+
+
+@pytest.mark.parametrize(
+    ("host", "keys", "is_named"),
+    [
+        ("betta", {}, True),
+        ("Beta", {}, False),
+        ("two", {"container_name": "two"}, False),
+        ("two", {"hostname": "two"}, False),
+        ("two", {"networks": {"backend": {"aliases": ["two"]}}}, False),
+        ("two", {"links": ["beta:two"]}, False),
+        ("two", {"extra_hosts": {"two": "10.0.0.2"}}, False),
+        ("lab-beta-1", {}, False),
+        ("10.0.0.2", {}, False),
+        ("writer", {}, False),
+    ],
+)
+def test_a_name_in_peers_that_no_container_has_is_a_warning(tmp_path, host, keys, is_named):
+    (tmp_path / "lab").mkdir()
+    project = read(tmp_path / "lab", variables={"PEERS": f"0=alpha:6000,1={host}:6000"}, **keys)
+    assert [warning.endswith(f"is called {host}.") for warning in project.warnings] == [True] * is_named
+
+
+@pytest.mark.parametrize(
+    ("keys", "steps"), [({"profiles": ["late"]}, []), ({"scale": 0}, ["remove"]), ({"deploy": {"replicas": 0}}, ["remove"])]
+)
+def test_a_node_that_compose_would_not_start_is_not_missed(tmp_path, keys, steps):
+    read(tmp_path)
+    override = tmp_path / "compose.override.yml"
+    override.write_text(yaml.safe_dump({"services": {"beta": keys}}), "utf-8")
+    project = load(replace(find_sources(tmp_path / "compose.yml", {}), files=(tmp_path / "compose.yml", override)))
+    assert ([node.name for node in project.nodes], project.start_obstacle, project.warnings) == (["alpha"], None, ())
+    planned = plan(project, [ServiceState("beta", "node", 1, "running")])
+    assert [step.kind for step in planned if step.service == "beta"] == steps
+
+
+def test_a_dockerfile_in_lower_case_is_found(tmp_path):
+    (tmp_path / "dockerfile").write_text("FROM scratch\n", "utf-8")
+    assert read(tmp_path).nodes[0].build.dockerfile_path.read_text("utf-8") == "FROM scratch\n"
+
+
+def test_up_says_how_to_run_a_client_that_has_ended(tmp_path):
+    project = read(tmp_path)
+    client = replace(project.nodes[0], name="load", role="client")
+    started = StartResult(replace(project, services=(*project.nodes, client)), "docker", [], None, False, ["load"])
+    assert "load has ended with exit code 0. To run it again: `votesync start load`." in summarize_start(started).text

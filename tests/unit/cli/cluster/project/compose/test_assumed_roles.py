@@ -1,0 +1,102 @@
+"""A file without ID and PEERS: who is taken for a node or a client, and what votesync may do with such a project."""
+
+import pytest
+import yaml
+
+from votesync_cli.cluster.engines.local.services import require_declared_paths
+from votesync_cli.cluster.project import removal
+from votesync_cli.cluster.project.compose.file import load
+from votesync_cli.cluster.project.compose.sources import find_sources
+from votesync_cli.cluster.project.node_kinds import HAND_WRITTEN
+from votesync_cli.errors import ComposeFileError, UsageError
+
+BUILT = {"build": "."}
+WRITER = {**BUILT, "volumes": ["./shared_data:/shared"]}
+SOURCE = {**BUILT, "volumes": [".:/app"]}
+NODES = {"b": WRITER, "a": WRITER}
+
+
+def read(directory, services, **keys):
+    (directory / "compose.yml").write_text(yaml.safe_dump({"services": services, **keys}, sort_keys=False), "utf-8")
+    return load(find_sources(directory / "compose.yml", {}))
+
+
+def declare(role, service):
+    return {**service, "x-votesync": {"role": role}}
+
+
+@pytest.mark.parametrize(
+    ("more", "nodes", "clients"),
+    [
+        ({"c": BUILT, "db": {"image": "postgres"}}, "ba", "c"),
+        ({"c": {**BUILT, "volumes": ["./shared_data:/shared:ro"]}}, "ba", "c"),
+        ({"c": SOURCE}, "ba", "c"),
+        ({"c": {"image": "node", "volumes": [{"type": "bind", "source": "shared_data/", "target": "/x"}]}}, "bac", ""),
+        ({"c": declare("client", WRITER)}, "ba", "c"),
+        ({"c": declare("other", WRITER), "d": declare("other", BUILT)}, "ba", ""),
+        ({"c": declare("node", BUILT)}, "bac", ""),
+        ({"c": {**BUILT, "deploy": {"replicas": 3}}, "d": {**BUILT, "profiles": ["tools"]}}, "ba", ""),
+        ({"a": {**WRITER, "depends_on": ["c"]}, "c": {**BUILT, "links": ["d:store"]}, "d": BUILT, "e": BUILT}, "ba", "e"),
+        ({"a": {**WRITER, "scale": 0}}, "b", ""),
+    ],
+)
+def test_the_writers_are_the_nodes_and_the_other_built_services_the_clients(tmp_path, more, nodes, clients):
+    (tmp_path / "shared_data").mkdir()
+    project = read(tmp_path, NODES | more)
+    assert project.node_kind is HAND_WRITTEN
+    assert [(node.name, node.id) for node in project.nodes] == [(name, number) for number, name in enumerate(nodes)]
+    assert [client.name for client in project.clients] == list(clients)
+    assert project.output == tmp_path / "shared_data" / "output.txt"
+    assert project.notes[0].startswith(f"Taken as the nodes: {', '.join(nodes)}.")
+
+
+@pytest.mark.parametrize(("ids", "numbers"), [((7, 3), [7, 3]), ((1, 1), [0, 1]), (("x", 4), [0, 1]), ((None, 0), [0, 1])])
+def test_the_number_of_a_node_is_its_id_if_each_has_its_own(tmp_path, ids, numbers):
+    project = read(tmp_path, {name: {**WRITER, "environment": {"ID": id_}} for name, id_ in zip("ba", ids, strict=True)})
+    assert [project.service(name).id for name in "ba"] == numbers
+
+
+def test_a_mount_of_the_whole_project_counts_once_the_shared_directory_exists(tmp_path):
+    with pytest.raises(ComposeFileError, match="no node service"):
+        read(tmp_path, {"a": SOURCE, "b": SOURCE})
+    (tmp_path / "shared_data").mkdir()
+    assert [node.shared_path for node in read(tmp_path, {"a": SOURCE, "b": SOURCE}).nodes] == ["/app/shared_data"] * 2
+
+
+@pytest.mark.parametrize("volume", ["./shared_data:/shared:ro", "./data:/shared", "shared_data:/shared"])
+def test_any_other_project_is_refused_with_the_rule(tmp_path, volume):
+    with pytest.raises(ComposeFileError, match="no node service") as caught:
+        read(tmp_path, {"a": WRITER, "b": {**BUILT, "volumes": [volume]}})
+    assert "two or more services that can write to ./shared_data" in caught.value.hint
+
+
+def test_the_rule_does_not_apply_beside_a_declared_node(tmp_path):
+    node = {**WRITER, "environment": {"ID": 0, "PEERS": "n"}}
+    added = declare("node", {**WRITER, "environment": {"ID": 1}})
+    project = read(tmp_path, {**NODES, "n": node, "m": added, "c": BUILT, "monitor": declare("other", node)})
+    assert [service.name for service in project.services] == ["n", "m"]
+    assert not project.has_assumed_roles
+
+
+def test_its_variables_give_votesync_no_right_to_its_files(tmp_path):
+    def make_node(name):
+        variables = {"DATA_DIR": "/data", "SHARED_DIR": "/other", "FILE": "copies"}
+        volumes = ["./shared_data:/app/out", f"./{name}:/data", "./other:/other"]
+        return {**BUILT, "volumes": volumes, "environment": variables}
+
+    for name in "a/state", "b/state", "other/output.txt", "shared_data/output.txt", "shared_data/debug.txt":
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text("mine", "utf-8")
+    project = read(tmp_path, {name: make_node(name) for name in "ab"})
+    assert project.node_kind is HAND_WRITTEN
+    assert [source for source, _ in removal.plan_fresh_start(project)] == [tmp_path / "shared_data" / "output.txt"]
+    assert removal.remove_journals(project) == []
+
+
+def test_its_nodes_get_no_request_until_it_names_their_protocol_and_never_run_outside_of_containers(tmp_path):
+    with pytest.raises(UsageError, match="sends them nothing"):
+        read(tmp_path, NODES).require_protocol()
+    project = read(tmp_path, NODES, **{"x-votesync": {"node_protocol": "json"}})
+    assert project.takes_requests
+    with pytest.raises(UsageError, match="only on Docker"):
+        require_declared_paths(project)
