@@ -103,6 +103,6 @@ def _first_unmet_condition(node: NodeStatus, count: int, *, leaders_differ: bool
     if leaders_differ:
         return "agreement"
     connected = 1 + node.report.connections  # including the node itself
-    if 2 * connected <= count:
+    if node.report.reports_connections and 2 * connected <= count:
         return "majority"
     return None if node.is_healthy else "health"

@@ -53,6 +53,7 @@ class NodeReport:
     `role_name` is the node's own word, which may be one of another algorithm, and `role` is that word if it is one of Raft's.
     `reports_leader`, `reports_vote` and `reports_turns` tell a null `leader`, `voted_for` and `holder` from an absent one.
     `writer` is the node that has the current turn, and `peers` has the node's own names for its peers.
+    `reports_connections` is True if it says for each of them whether it is connected.
     """
 
     role: RaftRole | None = None
@@ -75,6 +76,7 @@ class NodeReport:
     writer: int | None = None
     waiting: tuple[int, ...] = ()
     peers: Mapping[str, PeerLink] = field(default_factory=dict)
+    reports_connections: bool = False
     damage: tuple[Damage, ...] = ()
     level_waits_for: tuple[int, ...] = ()
     faults: tuple[FaultRule, ...] = ()
@@ -116,10 +118,15 @@ def decode_report(answer: Mapping[str, Any]) -> NodeReport:
         writer=_decode_integer(holder.get("writer")),
         waiting=_decode_list(answer.get("waiting"), _decode_integer),
         peers={name: _decode_link(link) for name, link in peers.items() if isinstance(link, dict)},
+        reports_connections=_reports_connections(answer.get("peers")),
         damage=_decode_list(answer.get("damage"), _decode_damage),
         level_waits_for=_decode_list(answer.get("level_waits_for"), _decode_integer),
         faults=_decode_list(answer.get("faults"), _decode_fault),
     )
+
+
+def _reports_connections(peers: object) -> bool:
+    return isinstance(peers, dict) and all("connected" in _decode_object(link) for link in peers.values())
 
 
 def _has_nullable(answer: Mapping[str, Any], name: str, expected: type) -> bool:

@@ -50,7 +50,7 @@ def test_one_node_alone_is_a_cluster():
         (status(up=0), "majority", "n2 to reach a majority of the nodes"),
         (status(healthy=False, why="it recovers"), "health", "n2 to become healthy (it recovers)"),
         (status(healthy=False), "health", "n2 to become healthy"),
-        ({"leader": 1}, "majority", "n2 to reach a majority of the nodes"),
+        ({"leader": 1, "peers": {}}, "majority", "n2 to reach a majority of the nodes"),
     ],
 )
 def test_each_missing_condition_of_a_node_is_reported(answer, lack, text):
@@ -79,3 +79,9 @@ def test_damaged_journals_of_a_majority_are_beyond_repair_unless_there_is_a_lead
     assert unrepairable_nodes(nodes(damaged, damaged, status(None))) == ["n0", "n1"]
     assert unrepairable_nodes(nodes(damaged, status(None), status(None))) == []
     assert unrepairable_nodes(nodes(damaged, damaged, status(2))) == []
+
+
+@pytest.mark.parametrize("more", [{}, {"peers": [0, 1]}, {"peers": {"0": "up"}}, {"peers": {"0": {"match": 3}}}])
+def test_a_node_that_does_not_report_its_connections_is_ready_with_a_leader(more):
+    answer = {"leader": 1, "healthy": True, **more}
+    assert unmet_conditions(nodes(answer, answer, answer)) == ()

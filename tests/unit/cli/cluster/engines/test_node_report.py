@@ -133,6 +133,7 @@ def test_a_full_answer_is_decoded():
         writer=2,
         waiting=(1,),
         peers={"1": PeerLink(is_connected=True, match=38, lag=3)},
+        reports_connections=True,
         damage=(Damage("file", 5, 9),),
         level_waits_for=(1,),
         faults=tuple(map(FaultRule.parse, FULL["faults"])),
