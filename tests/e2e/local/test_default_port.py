@@ -1,9 +1,11 @@
-"""`up` waits for a hand-written node that has no PORT, but does not insist that it listens."""
+"""Hand-written nodes that declare no port or no protocol: commands look at what listens, and do them no harm."""
 
 import json
 
+import pytest
+
 from tests.e2e.workspace import Workspace
-from tests.support.waiting import LIMIT
+from tests.support.waiting import LIMIT, until
 
 NODE = """\
 import os, socket, threading
@@ -14,20 +16,94 @@ threading.Event().wait()
 """
 
 
-def test_up_waits_for_the_default_port_until_its_time_is_over(tmp_path):
+SERVER = """\
+import json, os, socket, threading
+def handle(connection):
+    with connection:
+        request = connection.recv(1024)
+        with open("requests", "ab") as file:
+            file.write(request)
+        {answer}
+server = socket.create_server(("127.0.0.1", {port}))
+while True:
+    threading.Thread(target=handle, args=server.accept()[:1]).start()
+"""
+
+
+def make_workspace(tmp_path, program, names="a"):
     workspace = Workspace(tmp_path / "lab")
     keys = {"build": ".", "command": "python3 node.py", "volumes": ["./shared_data:/shared"]}
-    services = {"a": {**keys, "environment": {"ID": "0", "PEERS": "0=a:6000"}}}
+    peers = ",".join(f"{number}={name}:{6000 + number}" for number, name in enumerate(names))
+    services = {name: {**keys, "environment": {"ID": str(number), "PEERS": peers}} for number, name in enumerate(names)}
     (workspace.directory / "compose.yml").write_text(json.dumps({"services": services}), "utf-8")
-    (workspace.directory / "node.py").write_text(NODE, "utf-8")
+    (workspace.directory / "node.py").write_text(program, "utf-8")
+    return workspace
+
+
+def test_up_waits_for_the_default_port_until_its_time_is_over(tmp_path):
+    workspace = make_workspace(tmp_path, NODE)
     try:
         with workspace.begin("up", "--engine", "local") as process:
-            assert any("does not listen on its default port" in line for line in process.stderr)
+            assert any("it listens on no port" in line for line in process.stderr)
             (workspace.directory / "listen").touch()
             assert process.wait(LIMIT) == 0
         workspace.cli("kill", "a")
         (workspace.directory / "listen").unlink()
         workspace.cli("up", "--no-wait")
         assert "Nothing listens for clients in a" in workspace.cli("up", "--timeout", "1").stderr
+    finally:
+        workspace.cli("down")
+
+
+def test_nodes_without_a_port_may_finish_but_not_fail(tmp_path):
+    workspace = make_workspace(tmp_path, "raise SystemExit(3)", "ab")
+    try:
+        assert "exited with exit code 3" in workspace.cli("up", "--engine", "local", code=1).stderr
+        (workspace.directory / "node.py").write_text("", "utf-8")
+        assert "a, b finished with exit code 0" in workspace.cli("up", "--engine", "local").stderr
+    finally:
+        workspace.cli("down")
+
+
+def test_a_port_that_was_only_found_is_shown_and_gets_no_request(tmp_path):
+    program = SERVER.format(answer="", port=0).replace(
+        "while True", 'print(server.getsockname()[1], file=open("port", "w"))\nwhile True'
+    )
+    workspace = make_workspace(tmp_path, program)
+    try:
+        workspace.cli("up", "--engine", "local")
+        assert workspace.rows("status")[0]["healthy"]
+        port = until(lambda: (workspace.directory / "port").read_text("ascii").strip(), "the node names its port")
+        assert workspace.rows("ps")[0]["client_address"] == f"127.0.0.1:{port}"
+        assert f"it has no PORT, and it listens on {port}" in workspace.cli("send", "--timeout", "1", "hello", code=1).stderr
+        assert not (workspace.directory / "requests").exists()
+    finally:
+        workspace.cli("down")
+
+
+@pytest.mark.parametrize(
+    ("answer", "proof"), [('connection.sendall(b"OK")', "answered 'OK'"), ('json.loads(request)["ts"]', "b | KeyError: 'ts'")]
+)
+def test_send_stops_when_the_nodes_turn_out_to_have_a_protocol_of_their_own(tmp_path, answer, proof):
+    workspace = make_workspace(tmp_path, SERVER.format(answer=answer, port='int(os.environ["PORT"])'), "ab")
+    try:
+        workspace.cli("up", "--engine", "local")
+        assert proof in workspace.cli("send", "hello", code=1).stderr
+    finally:
+        workspace.cli("down")
+
+
+def test_send_without_a_majority_advises_the_command_that_brings_it_back(tmp_path):
+    workspace = Workspace(tmp_path / "lab")
+    try:
+        workspace.cli("up", "--engine", "local", "--nodes", "2", "--clients", "0")
+        for fault, remedy in ("kill", "start"), ("pause", "unpause"):
+            workspace.cli(fault, "1")
+            for options in ("--timeout", "1"), ("--node", "1", "--no-failover"):
+                said = workspace.cli("send", *options, "hello", code=1).stderr
+                assert f"`votesync {remedy} 1`" in said
+                assert "recover" not in said
+            workspace.cli(remedy, "1")
+        workspace.cli("send", "hello")
     finally:
         workspace.cli("down")

@@ -29,6 +29,7 @@ from votesync_cli.cluster.deploy.failures import (
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, ServiceState
 from votesync_cli.cluster.engines.context import last_lines, read_log_lines
 from votesync_cli.cluster.engines.node_status import ask_if_started
+from votesync_cli.cluster.engines.open_ports import may_finish
 from votesync_cli.cluster.engines.polling import poll_for, query_in_parallel
 from votesync_cli.cluster.project.project_files import relative_to_cwd, write_chunks
 from votesync_cli.cluster.project.services import ComposeProject
@@ -60,8 +61,9 @@ def find_failed_starts(engine: Engine, project: ComposeProject, names: Collectio
     watch_until = time.monotonic() + (0 if is_built_in and len(silent) == len(names) else _WATCH_SECONDS)
     failed: list[ServiceState] = []
     for _ in poll_for(_ANSWER_SECONDS if is_built_in else _CUSTOM_ANSWER_SECONDS, _POLL_SECONDS):
-        failed = [service for service in engine.observe(project) if service.service in names and _has_failed(service)]
-        silent -= {service.service for service in failed}
+        ended = [service for service in engine.observe(project) if service.service in names and _has_failed(service)]
+        failed = [service for service in ended if not _is_finished_node(project, service)]
+        silent -= {service.service for service in ended}
         # Checked before the nodes are asked, so that they are observed once more: a node answers before it opens its ports.
         if not silent and time.monotonic() >= watch_until:
             break
@@ -74,6 +76,10 @@ def _has_failed(service: ServiceState) -> bool:
     if service.state not in EXITED_STATES:
         return service.state == "restarting"
     return service.role != "client" or bool(service.exit_code)
+
+
+def _is_finished_node(project: ComposeProject, service: ServiceState) -> bool:
+    return service.state in EXITED_STATES and service.exit_code == 0 and may_finish(project, service.service)
 
 
 def read_output(engine: Engine, project: ComposeProject, service: ServiceState, *, is_urgent: bool = True) -> Sequence[str]:
@@ -129,13 +135,15 @@ def await_cause(engine: Engine, project: ComposeProject, observed: Sequence[Serv
 def check_services(
     engine: Engine, project: ComposeProject, *, with_clients: bool, observed: Sequence[ServiceState] | None = None
 ) -> None:
-    """Check that no node has exited or, once `up` has started the clients too, that no client has failed.
+    """Check that no node has exited, unless it may finish, or, once `up` has started the clients, that no client has failed.
 
     The error begins with the service that failed first. A node that crashes after it was ready gives only a warning, as long
     as the clients go on. Raises: CommandFailed, EnvironmentFault.
     """
     names = {service.name for service in project.services if with_clients or service.role != "client"}
     services = [each for each in (engine.observe(project) if observed is None else observed) if each.service in names]
+    if not with_clients:  # otherwise the end of such a node may be why a client has failed
+        services = [each for each in services if not _is_finished_node(project, each)]
     exited = [each for each in services if each.state in EXITED_STATES]
     if any(not with_clients or (each.role == "client" and each.exit_code) for each in exited):
         raise _explain_failures(await_cause(engine, project, services), "up")

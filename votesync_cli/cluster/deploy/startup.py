@@ -17,6 +17,7 @@ from votesync_cli.cluster.deploy.plan import Operation, group_operations, plan_r
 from votesync_cli.cluster.deploy.readiness import ClusterProgress, UnmetCondition, unmet_conditions, unrepairable_nodes
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, NodeStatus
 from votesync_cli.cluster.engines.node_status import query_node_statuses
+from votesync_cli.cluster.engines.open_ports import describe_hidden, list_hidden_addresses, may_finish
 from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.engines.polling import poll_until
 from votesync_cli.cluster.project.node_kinds import names_runtime
@@ -28,7 +29,8 @@ from votesync_cli.result import plural
 
 _SHORTEST_PAUSE = 0.1  # seconds between two polls
 _LONGEST_PAUSE = 1.0
-_DEFAULT_PORT_SECONDS = 30.0  # how long after its start a node without PORT is expected to listen
+_EXPECTED_PORT_SECONDS = 30.0  # how long after its start a node without PORT is expected to listen
+_POSSIBLE_PORT_SECONDS = 2.0  # how long a node that has one port may take to open a second one
 
 
 @dataclass(slots=True)
@@ -46,6 +48,7 @@ class Startup(ABC):
     after_undo: Callable[[], None] = lambda: None
     _progress: ClusterProgress = field(default_factory=ClusterProgress)
     _is_prepared: bool = False
+    _first_port_seen: dict[str, float] = field(default_factory=dict)  # by node, on the monotonic clock
 
     @abstractmethod
     def list_done(self) -> Sequence[Operation]:
@@ -149,12 +152,16 @@ class Startup(ABC):
         began = time.monotonic()
         for _ in self.poll():
             nodes = self.query_nodes()
-            unmet = unmet_conditions(nodes)
+            finished = [node for node in nodes if node.state in EXITED_STATES and may_finish(self.project, node.service)]
+            unmet = unmet_conditions([node for node in nodes if node not in finished])
             if not is_built_in or any(node.state in EXITED_STATES for node in nodes):
                 self.check_alive("node")
             _report_readiness(nodes, unmet)
-            if not unmet or self._give_up_on_default_ports(unmet, began):
+            if not unmet or self._give_up_on_undeclared_ports(unmet, began):
                 report_activity("")
+                if finished:
+                    print_progress(f"note: {', '.join(node.service for node in finished)} finished with exit code 0.")
+                self._warn_of_loopback(nodes)
                 return nodes
             if is_built_in and (damaged := unrepairable_nodes(nodes)):
                 raise CheckFailed(
@@ -167,25 +174,46 @@ class Startup(ABC):
             if progress != str(unmet[0]):
                 progress = str(unmet[0])
                 report_activity(f"Waiting for {progress}", f"Waiting for {progress} …")
+        self._warn_of_loopback(nodes)
         reason = unmet[0].reason_suffix if unmet[0].condition == "answer" else ""
         hint = prepend_fault_hint(self._advise_on_timeout(nodes, unmet[0]), nodes)
         error = TimedOut(f"The cluster is not ready: timed out waiting for {progress}{reason}.", hint)
         raise explain_timeout(self.engine, self.project, error)
 
-    def _give_up_on_default_ports(self, unmet: Sequence[UnmetCondition], began: float) -> bool:
+    def _give_up_on_undeclared_ports(self, unmet: Sequence[UnmetCondition], began: float) -> bool:
         """Return whether only nodes without PORT are left, and have had their time. They need not listen for clients at all."""
         nodes = [node for condition in unmet for node in condition.nodes]
-        if not all(node.assumes_port for node in nodes):
+        now = time.monotonic()
+        seen = [self._first_port_seen.setdefault(node.service, now) for node in nodes if node.port_wait == "possible"]
+        if any(node.port_wait == "required" for node in nodes):
             return False
         names = [node.service for node in nodes]
         starts = [each.started_at for each in self.engine.observe(self.project) if each.service in names and each.started_at]
-        waited = time.monotonic() - began
+        waited = now - began
         age = max(waited, time.time() - max(starts, default=time.time()))
-        if age < _DEFAULT_PORT_SECONDS and time.monotonic() + _LONGEST_PAUSE < self.deadline:
+        expected = [node.service for node in nodes if node.port_wait == "expected"]
+        may_open_port = bool(expected) or now - max(seen) < _POSSIBLE_PORT_SECONDS
+        if may_open_port and age < _EXPECTED_PORT_SECONDS and time.monotonic() + _LONGEST_PAUSE < self.deadline:
             return False
-        print_progress(f"note: Nothing listens for clients in {', '.join(names)}. If a node has a port for them, set its PORT.")
+        if expected:
+            silent = ", ".join(expected)
+            print_progress(f"note: Nothing listens for clients in {silent}. If a node has a port for them, set its PORT.")
         self.deadline += waited
         return True
+
+    def _warn_of_loopback(self, nodes: Sequence[NodeStatus]) -> None:
+        """Name the nodes of the user's that listen where other containers cannot reach them."""
+        if self.project.node_kind.is_built_in:
+            return
+        hidden = {}
+        for name in (node.service for node in nodes if node.state == "running"):
+            ports = self.engine.read_open_ports(self.project, self.project.service(name))
+            if ports is not None and (addresses := list_hidden_addresses(ports)):
+                hidden[name] = addresses
+        if hidden:
+            first, *others = hidden
+            also = f" The same holds for {', '.join(others)}." if others else ""
+            print_progress(f"warning: {first} {describe_hidden(hidden[first])}.{also} Listen on 0.0.0.0 instead.")
 
     def wait_for_dependencies(self, clients: Sequence[str]) -> None:
         """Wait for the health checks that the user's own clients among these name in `depends_on`.

@@ -16,6 +16,7 @@ from node_runtime.protocol.faults import FaultRule
 from votesync_cli.advice import format_command, format_retry
 from votesync_cli.cluster.engines.capabilities import Capabilities
 from votesync_cli.cluster.engines.node_report import NodeReport, decode_report
+from votesync_cli.cluster.engines.open_ports import OpenPorts, PortWait
 from votesync_cli.cluster.project.services import BUILT_IN, ComposeProject, Mount, NodeKind, Role, Service
 from votesync_cli.errors import CommandFailed, TimedOut
 from votesync_cli.progress import print_progress
@@ -108,7 +109,7 @@ class NodeStatus:
     """The status that a node reports, or why it reports none.
 
     `status` is the node's own answer, which `--json` passes on. Everything else reads `report`, which is empty without an
-    answer. `assumes_port` is as in `StatusAnswer`.
+    answer. `port_wait` is as in `StatusAnswer`.
     """
 
     service: str
@@ -117,7 +118,7 @@ class NodeStatus:
     status: Mapping[str, Any] | None
     problem: str = ""
     kind: NodeKind = BUILT_IN
-    assumes_port: bool = False
+    port_wait: PortWait = "required"
     report: NodeReport = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
@@ -331,8 +332,8 @@ class Engine(Protocol):
         The type is not named, because pure modules import this one.
         """
 
-    def is_listening(self, project: ComposeProject, node: Service) -> bool | None:
-        """Return whether a running node listens on its client port, without connecting to it; None if that cannot be seen."""
+    def read_open_ports(self, project: ComposeProject, node: Service) -> OpenPorts | None:
+        """Return the sockets of a running node, without connecting to it; None if they cannot be seen."""
         return None
 
     def admin_request(

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 from node_runtime.protocol.status import StatusProbe
 from node_runtime.protocol.text_lines import COMMITTED, SLEEP
+from votesync_cli.cluster.engines.open_ports import PortWait
 from votesync_cli.jsonlines import parse_json_object
 
 REDIRECTS = "it sends its clients on to another node"
@@ -21,13 +22,13 @@ Connect = Callable[[], socket.socket]
 class StatusAnswer(NamedTuple):
     """An answer to `status`, and what votesync has found out besides.
 
-    `redirects` is True if the node sends its clients on to another one. `assumes_port` is True if the node has no PORT, and
-    is unhealthy only because it does not listen on the default one.
+    `redirects` is True if the node sends its clients on to another one. `port_wait` says how `up` waits for a node that is
+    unhealthy because of its ports.
     """
 
     status: dict[str, Any]
     redirects: bool = False
-    assumes_port: bool = False
+    port_wait: PortWait = "required"
 
 
 def probe_status(connect: Connect, timeout: float) -> StatusAnswer:

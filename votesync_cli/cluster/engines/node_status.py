@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Sequence
 from dataclasses import replace
 
 from votesync_cli.advice import format_command
-from votesync_cli.cluster.engines.base import Engine, NodeStatus, ServiceState, State
+from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, NodeStatus, ServiceState, State
 from votesync_cli.cluster.engines.node_probe import StatusAnswer, probe_status
 from votesync_cli.cluster.engines.node_report import NodeReport, decode_report
+from votesync_cli.cluster.engines.open_ports import OpenPorts, describe_hidden, find_missing_port, list_hidden_addresses
 from votesync_cli.cluster.engines.polling import poll_for, query_in_parallel
-from votesync_cli.cluster.project.services import ComposeProject, NodeKind
+from votesync_cli.cluster.project.services import ComposeProject, NodeKind, Service
 from votesync_cli.errors import CommandFailed, VotesyncError
 
 _ELECTION_SECONDS = 3.0
 _UNSEEN_START_SECONDS = 1.0  # for a node to fail, if it cannot be seen whether it listens
+_HEALTHY = StatusAnswer({"ok": True, "healthy": True, "why": ""})
 
 
 def ask_node(
@@ -34,15 +37,34 @@ def ask_node(
 
 
 def _ask_for_status(engine: Engine, project: ComposeProject, name: str, timeout: float) -> StatusAnswer:
-    """Ask a node through an admin socket, or as a client if there is none."""
+    """Ask a node through an admin socket, or else as a client. One that may not get a request is only looked at."""
     if project.node_kind.has_admin_socket:
         return StatusAnswer(ask_node(engine, project, name, {"op": "status"}, timeout))
-    if not project.takes_requests:
-        return _ask_starting_node(engine, project, name, timeout)
     if project.node_protocol == "text":  # it would write a request into the file
-        return StatusAnswer({"ok": True, "healthy": True, "why": ""})
+        return _HEALTHY
     node = project.service(name)
-    return probe_status(lambda: engine.connect_to_node(project, node), timeout)
+    ports = engine.read_open_ports(project, node)
+    hidden = [] if ports is None else list_hidden_addresses(ports)
+    if any(address.endswith(f":{node.client_port}") for address in hidden):
+        raise CommandFailed(f"It {describe_hidden(hidden)}. Let it listen on 0.0.0.0.", "")
+    answer = _judge_by_ports(project, node, ports)
+    if project.node_protocol or _may_be_asked(project, ports):
+        return probe_status(lambda: engine.connect_to_node(project, node), timeout)
+    if answer.port_wait == "required" and not answer.status["healthy"]:
+        raise CommandFailed(f"Cannot connect to {node.display_name}: {answer.status['why']}.", "")
+    return _HEALTHY if answer.port_wait == "possible" else answer
+
+
+def _may_be_asked(project: ComposeProject, ports: OpenPorts | None) -> bool:
+    """Return whether a node without a declared protocol gets requests: it has ID and PEERS, and listens where ours would."""
+    return project.takes_requests and (ports is None or ports.usual_port in ports.select("tcp"))
+
+
+def _judge_by_ports(project: ComposeProject, node: Service, ports: OpenPorts | None) -> StatusAnswer:
+    missing = None if ports is None else find_missing_port(project, node, ports)
+    if missing is None:
+        return _HEALTHY
+    return StatusAnswer({"ok": True, "healthy": False, "why": missing.why}, port_wait=missing.wait)
 
 
 def ask_if_started(engine: Engine, project: ComposeProject, name: str, timeout: float) -> NodeReport:
@@ -60,14 +82,10 @@ def _ask_starting_node(engine: Engine, project: ComposeProject, name: str, timeo
     if project.node_protocol:
         return _ask_for_status(engine, project, name, timeout)
     node = project.service(name)
-    is_listening = engine.is_listening(project, node)
-    if is_listening is None:
+    ports = engine.read_open_ports(project, node)
+    if ports is None:
         time.sleep(_UNSEEN_START_SECONDS)
-    if is_listening is False and "PORT" not in node.environment:
-        return StatusAnswer({"ok": True, "healthy": False, "why": "it does not listen on its default port"}, assumes_port=True)
-    if is_listening is False:
-        return StatusAnswer({"ok": True, "healthy": False, "why": "it does not listen on its PORT"})
-    return StatusAnswer({"ok": True, "healthy": True, "why": ""})
+    return _judge_by_ports(project, node, ports)
 
 
 def no_links_error(project: ComposeProject) -> CommandFailed:
@@ -115,7 +133,7 @@ def query_node_statuses(
 def _build_status(node: ServiceState, answer: StatusAnswer | None, error: VotesyncError | None, kind: NodeKind) -> NodeStatus:
     """Return the answer of a node that runs, or why there is none."""
     if node.state == "running" and answer is not None:
-        return NodeStatus(node.service, node.id, node.state, answer.status, kind=kind, assumes_port=answer.assumes_port)
+        return NodeStatus(node.service, node.id, node.state, answer.status, kind=kind, port_wait=answer.port_wait)
     if node.state == "running" and error is not None:
         problem = error.message
     elif node.oom_killed:
@@ -163,6 +181,20 @@ def not_working_reason(service: ServiceState) -> str:
         return reason
     where = f" on {service.host}" if service.host else ""
     return f"{service.service}{where} does not run: {reason.removesuffix('.')}."
+
+
+def advise_on_idle_nodes(nodes: Sequence[ServiceState]) -> str:
+    """Return the commands that bring back those of these nodes that do not run. Empty if all of them run."""
+    stopped = " ".join(str(node.id) for node in nodes if node.state in EXITED_STATES)
+    paused = " ".join(str(node.id) for node in nodes if node.state == "paused")
+    steps = []
+    if any(node.state in {"absent", "created"} for node in nodes):
+        steps.append(f"Start the missing nodes with {format_command('up')}.")
+    elif stopped:
+        steps.append(f"Start what has stopped with {format_command(f'start {stopped}')}.")
+    if paused:
+        steps.append(f"Resume what is paused with {format_command(f'unpause {paused}')}.")
+    return " ".join(steps)
 
 
 def no_response_reason(state: State) -> str:

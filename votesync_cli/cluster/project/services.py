@@ -11,7 +11,7 @@ import json
 import os
 import posixpath
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any, Literal
@@ -186,18 +186,8 @@ class Service:
 
     @property
     def client_port(self) -> str:
-        """The port on which a node accepts clients."""
+        """The port on which a node accepts clients. Without PORT, a program of the user's may have another one."""
         return self.environment.get("PORT") or str(5000 + self.id)
-
-    def has_client_port(self, ports: Collection[int], environment: Mapping[str, str]) -> bool:
-        """Return whether a node that runs with this `environment`, and listens on these TCP ports, listens for clients.
-
-        If the file gives it no PORT, its program may have chosen any port but that for its peers.
-        """
-        if int(environment.get("PORT") or self.client_port) in ports:
-            return True
-        peer_ports = re.findall(r":(\d+)", f"{environment.get('PEERS', '')} :{environment.get('CLUSTER_PORT', '')}")
-        return "PORT" not in self.environment and any(str(port) not in peer_ports for port in ports)
 
     @property
     def client_address(self) -> str:

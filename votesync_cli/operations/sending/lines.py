@@ -125,7 +125,7 @@ def describe_replies(replies: Sequence[Reply], before: int = 0, encoding: str = 
     errors += dict.fromkeys(add_project_flags(ack["hint"]) for ack in acks if "hint" in ack)
     if any("byte" in ack for ack in acks):
         errors.append("Name the encoding of the text, for example --encoding cp1252 (Windows) or latin-1.")
-    if any(ack.get("code") == "no_quorum" for ack in acks):
+    if any(ack.get("code") == "no_quorum" and "hint" not in ack for ack in acks):  # a hint names the nodes that can come back
         errors.append(add_project_flags(RECOVER_HINT))
     return CommandResult(written, acks, 1 if errors else 0, tuple(errors))
 

@@ -29,15 +29,18 @@ from votesync_cli.chaos.inject import resolve_role
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.engines.cluster_id import do_nodes_tell_id, read_cluster_id
 from votesync_cli.cluster.engines.context import running_nodes
+from votesync_cli.cluster.engines.node_status import advise_on_idle_nodes, observe_nodes
 from votesync_cli.cluster.engines.tunnels import NoTunnel
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, make_directory
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import CommandFailed, EnvironmentFault, UsageError, VotesyncError
 from votesync_cli.operations.sending.access_file import load_access
 from votesync_cli.operations.sending.by_command import CommandRoute
+from votesync_cli.operations.sending.protocol_watch import ProtocolWatch, require_json_protocol
 from votesync_cli.progress import print_progress
 
 _PROBE_SECONDS = 2.0
+_WATCHED_LINES = 200  # at the end of the log of a node whose protocol is not declared
 
 ProjectOpener = Callable[[], contextlib.AbstractContextManager[tuple[Engine, ComposeProject]]]
 
@@ -109,7 +112,7 @@ class ProjectRoute:
         failover: bool,
         reopen: ProjectOpener | None = None,
     ) -> None:
-        project.require_protocol()
+        require_json_protocol(project)
         self._engine = engine
         self._project = project
         self._preferred = _find_node(engine, project, node) if node is not None else None
@@ -118,6 +121,8 @@ class ProjectRoute:
         self._reopen = reopen
         self._reopened = contextlib.ExitStack()
         self._route: Route | None = None
+        self._watch: ProtocolWatch | None = None
+        self._has_named_problem = False
         self._history_dir: Path | None = None
         self._problem = ""  # why the last search for the nodes or the last connection through the engine failed
 
@@ -129,9 +134,25 @@ class ProjectRoute:
         self._route = self._route or self._open_route()
         self._problem = ""
         failure = self._route.deliver(batch)
-        if failure is not None and failure.code == "unknown" and self._problem:
-            return replace(failure, hint=self._problem)
-        return failure
+        if failure is None or failure.code not in {"unknown", "no_quorum"}:
+            return failure
+        if self._watch is not None:
+            self._watch.check_logs()
+        problem = self._problem if failure.code == "unknown" else ""
+        return replace(failure, hint=self._advise_on_nodes() or problem)
+
+    def _advise_on_nodes(self) -> str:
+        """Return how to bring back the nodes that do not run. The failure matters more than an engine that cannot tell."""
+        try:
+            return advise_on_idle_nodes(observe_nodes(self._engine, self._project))
+        except VotesyncError as error:
+            return f"{error.message} {error.hint}".strip()
+
+    def _read_last_lines(self, node: Service) -> Sequence[str]:
+        try:
+            return self._engine.last_lines(self._project, node.name, _WATCHED_LINES)
+        except VotesyncError:  # a log that cannot be read proves nothing
+            return ()
 
     def send(self, data: bytes, first_time: int) -> Replies:
         """Deliver whole lines, and return their replies."""
@@ -158,8 +179,12 @@ class ProjectRoute:
         nodes = self._choose_nodes()
         if self._engine.capabilities.has_remote_files and not self._has_tunnels(nodes):
             return CommandRoute(self._engine, self._project, self._choose_nodes, self._job)
-        job = self._job
-        if not self._project.node_kind.is_built_in:
+        job = replace(self._job, timeout_hint=f"is a majority of the nodes running? See {format_command('status')}")
+        if not self._project.node_protocol:
+            self._watch = ProtocolWatch(self._read_last_lines, len(nodes))
+            doubt = "your nodes may speak a protocol of their own, or be waiting for one that has ended"
+            job = replace(job, timeout_hint=f"{doubt}; see {format_command('ps')}")
+        elif not self._project.node_kind.is_built_in:
             job = replace(job, timeout_hint=f"your nodes may be waiting for one that has ended; see {format_command('ps')}")
         if not self._project.node_kind.is_built_in and job.is_new:
             # Fix the sequence numbers. Otherwise a custom node that reports a wrong last number for the session would make the
@@ -200,7 +225,8 @@ class ProjectRoute:
             nodes.sort(key=lambda service: service.name != preferred.name)
             if nodes[0].name != preferred.name:
                 if not self._failover:
-                    hint = f"Run {format_command(f'start {preferred.id}')} first."
+                    observed = observe_nodes(self._engine, self._project)
+                    hint = advise_on_idle_nodes([node for node in observed if node.service == preferred.name])
                     raise CommandFailed(f"{preferred.display_name} is not running.", hint)
                 print_progress(f"{preferred.display_name} is not running. Sending through {nodes[0].display_name}.")
         self._preferred = nodes[0]
@@ -245,10 +271,18 @@ class ProjectRoute:
         return None
 
     def _open_tunnel(self, node: Service) -> socket.socket:
+        if self._watch is None:
+            return self._connect_to_node(node)
+        return self._watch.connect(node, partial(self._connect_to_node, node))
+
+    def _connect_to_node(self, node: Service) -> socket.socket:
         try:
             tunnel: socket.socket = self._engine.connect_to_node(self._project, node)
         except VotesyncError as error:
             self._problem = self._problem or error.message
+            if self._watch is not None and not self._watch.has_answer and not self._has_named_problem:
+                self._has_named_problem = True
+                print_progress(f"{error.message} Still trying.")
             raise ConnectionRefusedError(error.message) from None
         return tunnel
 

@@ -7,20 +7,28 @@ directory that it has mounted. `inspected` is the result of `docker inspect`. No
 from __future__ import annotations
 
 import errno
+import ipaddress
 import os
 import posixpath
-from collections.abc import Collection, Mapping, Sequence
+import sys
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 from votesync_cli.cluster.engines.base import Connection, ContainerFacts
 from votesync_cli.cluster.engines.docker import labels
 from votesync_cli.cluster.engines.docker.images.identity import identify_container_image
-from votesync_cli.cluster.project.services import Mount
+from votesync_cli.cluster.engines.open_ports import OpenPorts, OpenSocket, find_peer_ports
+from votesync_cli.cluster.project.services import Mount, Service
 
 _MAX_LINKS = 40  # in one path, as in Linux
-_LISTEN = "0A"  # the state of a socket in /proc/net/tcp
-_DNS_ADDRESS = "0B00007F"  # 127.0.0.11 in that file, where the engine's own name server listens
+# The tables in /proc/net, and the states of their sockets: listening, established, and without a peer.
+_SOCKET_KINDS: Mapping[tuple[str, str], Literal["tcp", "udp", "connection"]] = {
+    ("tcp", "0A"): "tcp",
+    ("tcp", "01"): "connection",
+    ("udp", "07"): "udp",
+}
+_DNS_ADDRESS = "127.0.0.11"  # where the engine's own name server listens
 
 
 def read_container_facts(
@@ -88,18 +96,37 @@ def is_mounted(source: Path, inspected: Mapping[str, Any], target: str) -> bool 
         return None
 
 
-def read_listening_ports(inspected: Mapping[str, Any]) -> set[int] | None:
-    """Return the TCP ports on which a container on this machine listens, or None if its process cannot be seen from here."""
+def read_container_ports(inspected: Mapping[str, Any], node: Service) -> OpenPorts | None:
+    """Return the sockets of a node's container on this machine, or None if its process cannot be seen from here."""
     process = Path("/proc", str(inspected["State"].get("Pid")))
     try:
         # Inside of another container, the number may be that of any process. Only this one has mounts named after its ID.
         if inspected["Id"].encode() not in (process / "mountinfo").read_bytes():
             return None
-        rows = [line.split() for table in process.glob("net/tcp*") for line in table.read_text("ascii").splitlines()[1:]]
+        tables = [process / "net" / name for name in ("tcp", "tcp6", "udp", "udp6")]
+        sockets = [each for path in tables if path.exists() for each in parse_sockets(path.name[:3], path.read_text("ascii"))]
     except OSError:
         return None
-    sockets = [address.split(":") for _, address, _, state, *_ in rows if state == _LISTEN]
-    return {int(port, 16) for host, port in sockets if host != _DNS_ADDRESS}
+    network_mode = str((inspected.get("HostConfig") or {}).get("NetworkMode"))
+    return OpenPorts(
+        frozenset(sockets),
+        usual_port=int(node.client_port),
+        is_declared="PORT" in node.environment,
+        scope="shared" if network_mode.partition(":")[0] in {"host", "container"} else "container",
+        peer_ports=find_peer_ports(node.environment.get("PEERS", ""), node.environment.get("CLUSTER_PORT", "")),
+    )
+
+
+def parse_sockets(protocol: str, table: str) -> Iterator[OpenSocket]:
+    """Yield the sockets in a table of /proc/net. Its addresses consist of 32-bit words in this machine's byte order."""
+    for line in table.splitlines()[1:]:
+        _, address, _, state, *_ = line.split()
+        digits, port = address.split(":")
+        words = (int(digits[start : start + 8], 16) for start in range(0, len(digits), 8))
+        host = str(ipaddress.ip_address(b"".join(word.to_bytes(4, sys.byteorder) for word in words)))
+        kind = _SOCKET_KINDS.get((protocol, state))
+        if kind is not None and host != _DNS_ADDRESS:
+            yield OpenSocket(kind, host, int(port, 16))
 
 
 def resolve_in_root(root: str, path: str) -> str:

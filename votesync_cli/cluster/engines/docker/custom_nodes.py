@@ -18,6 +18,7 @@ from votesync_cli.cluster.engines.docker.images.identity import find_image
 from votesync_cli.cluster.engines.docker.images.pull import pull_image
 from votesync_cli.cluster.engines.docker.sdk_errors import GONE_STATUSES, translate_sdk_errors
 from votesync_cli.cluster.engines.docker.tunnel import connect_through_exec
+from votesync_cli.cluster.engines.open_ports import OpenPorts, choose_port_to_connect, explain_unknown_port
 from votesync_cli.cluster.project.path_text import encode_path
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import LOOPBACK
@@ -54,9 +55,16 @@ class CustomNodeConnector:
         self._cleanup.close()
 
     def connect(
-        self, project: ComposeProject, node: Service, summary: Mapping[str, Any], links_container: str | None
+        self,
+        project: ComposeProject,
+        node: Service,
+        summary: Mapping[str, Any],
+        links_container: str | None,
+        ports: OpenPorts | None,
     ) -> socket.socket:
         """Return a socket that is connected to a node, whose container the engine lists as `summary`.
+
+        `ports` are its sockets, if they can be seen.
 
         Raises: CommandFailed if the node does not run or does not listen, EnvironmentFault.
         """
@@ -64,9 +72,13 @@ class CustomNodeConnector:
         if summary.get("State") != "running" or endpoint is None:
             reason = "it is in no network" if summary.get("State") == "running" else "it is not running"
             raise CommandFailed(f"Cannot connect to {node.display_name}: {reason}.", "")
+        port = int(node.client_port) if ports is None else choose_port_to_connect(project, ports)
+        if port is None:
+            assert ports is not None
+            raise CommandFailed(f"Cannot connect to {node.display_name}: {explain_unknown_port(ports)}.", "")
         if self._may_have_route and _is_own_address(endpoint.gateway):
-            return _connect_directly(node, endpoint.address)
-        address = f"{endpoint.address}:{node.client_port}"
+            return _connect_directly(node, endpoint.address, port)
+        address = f"{endpoint.address}:{port}"
         if links_container is not None:
             return connect_through_exec(self._api, links_container, node, address)
         container = self._ensure_tunnel_container(project, endpoint.network)
@@ -136,9 +148,9 @@ def _is_own_address(address: str) -> bool:
     return False
 
 
-def _connect_directly(node: Service, address: str) -> socket.socket:
+def _connect_directly(node: Service, address: str, port: int) -> socket.socket:
     try:
-        connection = socket.create_connection((address, int(node.client_port)), _CONNECT_TIMEOUT)
+        connection = socket.create_connection((address, port), _CONNECT_TIMEOUT)
     except OSError as error:
         raise CommandFailed(f"Cannot connect to {node.display_name}: {error.strerror or error}.", "") from None
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

@@ -29,7 +29,7 @@ from votesync_cli.cluster.engines.docker import CAPABILITIES, labels
 from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool, blame_on_refusal, find_compose_tool
 from votesync_cli.cluster.engines.docker.config_hash import ComposeHashes
 from votesync_cli.cluster.engines.docker.connection import has_feature, open_api, remote_engine_address
-from votesync_cli.cluster.engines.docker.container_facts import read_container_facts, read_listening_ports
+from votesync_cli.cluster.engines.docker.container_facts import read_container_facts, read_container_ports
 from votesync_cli.cluster.engines.docker.containers import ContainerFinder, Summary, find_record_file, get_container_name
 from votesync_cli.cluster.engines.docker.create import (
     Isolation,
@@ -54,6 +54,7 @@ from votesync_cli.cluster.engines.docker.preflight import check_mounts, describe
 from votesync_cli.cluster.engines.docker.sdk_errors import GONE_STATUSES, FreezeFailed, error_from_text, translate_sdk_errors
 from votesync_cli.cluster.engines.docker.tunnel import connect_through_exec
 from votesync_cli.cluster.engines.kept_logs import find_kept_log, may_keep_logs, read_log_file
+from votesync_cli.cluster.engines.open_ports import OpenPorts
 from votesync_cli.cluster.project import removal
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import CommandFailed, EnvironmentFault
@@ -375,14 +376,14 @@ class DockerEngine(Engine):
             return connect_through_exec(self._api, str(summary["Id"]), node, node.client_address)
         links = self._containers.find_replicas(project, project.links.name) if project.links else []
         running_links = next((str(each["Id"]) for each in links if each.get("State") == "running"), None)
-        return self._custom_nodes.connect(project, node, summary, running_links)
+        ports = self.read_open_ports(project, node) if project.node_kind.is_hand_written else None
+        return self._custom_nodes.connect(project, node, summary, running_links, ports)
 
-    def is_listening(self, project: ComposeProject, node: Service) -> bool | None:
+    def read_open_ports(self, project: ComposeProject, node: Service) -> OpenPorts | None:
         if not self._shares_kernel:
             return None
         with translate_sdk_errors(f"inspect {node.name}"):
-            ports = read_listening_ports(self._api.inspect_container(self._container_id(project, node.name)))
-        return None if ports is None else node.has_client_port(ports, node.environment)
+            return read_container_ports(self._api.inspect_container(self._container_id(project, node.name)), node)
 
     def admin_request(
         self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0

@@ -41,7 +41,7 @@ from votesync_cli.cluster.engines.kept_logs import find_kept_log, read_log_file
 from votesync_cli.cluster.engines.local import CAPABILITIES, services
 from votesync_cli.cluster.engines.local.lifecycle import Lifecycle, as_user
 from votesync_cli.cluster.engines.local.links import separate_links
-from votesync_cli.cluster.engines.local.listening import list_listening_ports
+from votesync_cli.cluster.engines.local.listening import read_process_ports
 from votesync_cli.cluster.engines.local.ports import PortReservations, address_rewriter, check_open_file_limit
 from votesync_cli.cluster.engines.local.state import (
     DamagedStateFile,
@@ -52,6 +52,7 @@ from votesync_cli.cluster.engines.local.state import (
     save_state,
 )
 from votesync_cli.cluster.engines.local.time_recording import restart_time_recorder, stop_time_recorder
+from votesync_cli.cluster.engines.open_ports import OpenPorts, choose_port_to_connect, explain_unknown_port, find_client_port
 from votesync_cli.cluster.project.node_kinds import names_runtime
 from votesync_cli.cluster.project.project_files import hold_lock, make_directory, service_user
 from votesync_cli.cluster.project.services import ComposeProject, Service
@@ -268,6 +269,11 @@ class LocalEngine(Engine):
         lifecycle = self._load_lifecycle(project, strict=True)
         port = int(lifecycle.get_record(node.name).environment["PORT"])
         lifecycle.require_state(node.name, "running")  # otherwise the port may be another program's
+        if "PORT" not in node.environment and not node.runs_votesync and (ports := self.read_open_ports(project, node)):
+            chosen = choose_port_to_connect(project, ports)
+            if chosen is None:
+                raise CommandFailed(f"Cannot connect to {node.display_name}: {explain_unknown_port(ports)}.", "")
+            port = chosen
         try:
             connection = socket.create_connection((LOOPBACK, port), _HEALTH_TIMEOUT)
         except OSError as error:
@@ -275,11 +281,10 @@ class LocalEngine(Engine):
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return connection
 
-    def is_listening(self, project: ComposeProject, node: Service) -> bool | None:
+    def read_open_ports(self, project: ComposeProject, node: Service) -> OpenPorts | None:
         lifecycle = self._load_lifecycle(project, strict=True)
         main = lifecycle.inspect(node.name).main
-        ports = list_listening_ports(main.pid) if main else set()
-        return None if ports is None else node.has_client_port(ports, lifecycle.get_record(node.name).environment)
+        return read_process_ports(main.pid if main else None, node, lifecycle.get_record(node.name).environment)
 
     def admin_request(
         self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0
@@ -375,9 +380,7 @@ def _observe_service(project: ComposeProject, lifecycle: Lifecycle, name: str) -
     can_be_asked = project.node_kind.has_admin_socket and "DATA_DIR" in record.environment
     if current.state == "running" and record.start_period is not None and can_be_asked:
         health = _query_health(record)
-    client_address = None
-    if record.role == "node":
-        client_address = f"{LOOPBACK}:{record.environment['PORT']}"
+    pid = current.main.pid if current.main else None
     return ServiceState(
         service=name,
         role=record.role,
@@ -385,15 +388,25 @@ def _observe_service(project: ComposeProject, lifecycle: Lifecycle, name: str) -
         state=current.state,
         health=health,
         config_hash=record.config_hash,
-        pid=current.main.pid if current.main else None,
+        pid=pid,
         exit_code=current.exit_code,
-        client_address=client_address,
+        client_address=_find_client_address(project, record, pid) if record.role == "node" else None,
         is_misplaced=_is_misplaced(project, record),
         cluster_id=record.environment.get("CLUSTER_ID"),
         started_at=record.started_at,
         log_offset=lifecycle.read_log_offset(name),
         ended_at=lifecycle.find_exit_time(record) if current.state == "exited" else None,
     )
+
+
+def _find_client_address(project: ComposeProject, record: ServiceRecord, pid: int | None) -> str | None:
+    """Return where a node accepts clients. One that has no PORT in the compose file need not use the one that it was given."""
+    port: int | None = int(record.environment["PORT"])
+    for node in project.nodes:
+        if node.name == record.service and "PORT" not in node.environment and not node.runs_votesync:
+            ports = read_process_ports(pid, node, record.environment)
+            port = port if ports is None else find_client_port(ports)
+    return None if port is None else f"{LOOPBACK}:{port}"
 
 
 def _is_misplaced(project: ComposeProject, record: ServiceRecord) -> bool:

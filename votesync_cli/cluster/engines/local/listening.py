@@ -3,23 +3,45 @@
 from __future__ import annotations
 
 import contextlib
+import socket
+from collections.abc import Mapping
 
 import psutil
 
 from votesync_cli.cluster.engines.local.processes import suppress_exited
+from votesync_cli.cluster.engines.open_ports import OpenPorts, OpenSocket, find_peer_ports
+from votesync_cli.cluster.project.services import Service
 
 
-def list_listening_ports(pid: int) -> set[int] | None:
-    """Return the TCP ports on which a process or its children listen; None if the system does not allow the query."""
-    sockets = []
+def list_sockets(pid: int) -> set[OpenSocket] | None:
+    """Return the sockets of a process and its children; None if the system does not allow the query."""
+    found = []
     try:
         with suppress_exited():
             process = psutil.Process(pid)
             for member in (process, *process.children(recursive=True)):
-                sockets += member.net_connections("tcp")
+                with suppress_exited():
+                    found += member.net_connections("inet")
     except psutil.Error:
         return None
-    return {sock.laddr[1] for sock in sockets if sock.status == psutil.CONN_LISTEN and sock.laddr}
+    sockets = set()
+    for each in found:
+        if each.laddr and each.status == psutil.CONN_LISTEN:
+            sockets.add(OpenSocket("tcp", *each.laddr))
+        elif each.laddr and each.status == psutil.CONN_ESTABLISHED:
+            sockets.add(OpenSocket("connection", *each.laddr))
+        elif each.laddr and each.type == socket.SOCK_DGRAM and not each.raddr:
+            sockets.add(OpenSocket("udp", *each.laddr))
+    return sockets
+
+
+def read_process_ports(pid: int | None, node: Service, environment: Mapping[str, str]) -> OpenPorts | None:
+    """Return the sockets of a node that was started with this `environment`. `pid` is None if it does not run."""
+    sockets = set() if pid is None else list_sockets(pid)
+    if sockets is None:
+        return None
+    peer_ports = find_peer_ports(environment.get("PEERS", ""), environment.get("CLUSTER_PORT", ""))
+    return OpenPorts(frozenset(sockets), int(environment["PORT"]), "PORT" in node.environment, "process", peer_ports)
 
 
 def unexpected_ports(pid: int) -> list[int]:
@@ -30,5 +52,6 @@ def unexpected_ports(pid: int) -> list[int]:
     with suppress_exited(), contextlib.suppress(psutil.Error):
         environment = psutil.Process(pid).environ()
         expected = {environment.get("PORT"), environment.get("CLUSTER_PORT")}
-        return sorted(port for port in list_listening_ports(pid) or () if str(port) not in expected)
+        listening = {each.port for each in list_sockets(pid) or () if each.kind == "tcp"}
+        return sorted(port for port in listening if str(port) not in expected)
     return []

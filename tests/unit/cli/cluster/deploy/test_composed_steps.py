@@ -62,15 +62,6 @@ def test_the_changes_are_those_that_the_containers_show_whatever_was_expected(ol
     assert [step.kind for step in list_changes(expected, before, [observe(NODE, **new)])] == kinds
 
 
-@pytest.mark.parametrize(
-    ("variables", "ports", "is_ready"),
-    [({}, {5000}, True), ({}, {6000}, False), ({}, {8080}, True), ({"PORT": "7000"}, {5000}, False), ({}, set(), False)],
-)
-def test_a_node_without_a_declared_port_may_listen_on_any_but_that_for_its_peers(variables, ports, is_ready):
-    node = replace(NODE, environment={"PEERS": "0=a:6000", **variables})
-    assert node.has_client_port(ports, node.environment) is is_ready
-
-
 def test_the_sdk_replaces_a_container_of_compose_only_if_no_key_would_be_lost():
     known = replace(PROJECT, node_kind=HAND_WRITTEN)
     unknown = replace(known, services=(replace(NODE, has_ignored_keys=True),))

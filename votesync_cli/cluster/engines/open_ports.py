@@ -1,0 +1,145 @@
+"""Decides from the sockets of a hand-written node where it accepts clients, and whether it has started. Does no I/O.
+
+Looking at its sockets cannot harm a node. A connection can: the node may accept only one, or write any request into the file.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Literal, NamedTuple
+
+from votesync_cli.cluster.project.services import ComposeProject, Service
+
+# How `up` waits for a node: until --timeout, for a port that it may never open, or for a moment in case a second one follows.
+PortWait = Literal["required", "expected", "possible"]
+
+
+class OpenSocket(NamedTuple):
+    """The local end of a socket: one that listens for TCP, one that receives UDP, or a TCP connection."""
+
+    kind: Literal["tcp", "udp", "connection"]
+    host: str
+    port: int
+
+    @property
+    def is_loopback(self) -> bool:
+        """Whether only programs in the same network namespace can reach it."""
+        address = ipaddress.ip_address(self.host)
+        return (getattr(address, "ipv4_mapped", None) or address).is_loopback
+
+
+@dataclass(frozen=True, slots=True)
+class OpenPorts:
+    """The sockets of a node, and the port that votesync's own node would have in its place.
+
+    `is_declared` is True if the user has named `usual_port` as its PORT. `scope` says whose sockets these are: those of a
+    container with a network of its own, of a local process, or of a network that the node shares with other programs.
+    """
+
+    sockets: frozenset[OpenSocket]
+    usual_port: int
+    is_declared: bool
+    scope: Literal["container", "process", "shared"]
+    peer_ports: frozenset[int] = frozenset()
+
+    def select(self, *kinds: str) -> set[int]:
+        """Return the ports of the sockets of these kinds."""
+        return {each.port for each in self.sockets if each.kind in kinds}
+
+
+class MissingPort(NamedTuple):
+    """Why a node may not be ready for clients, and how `up` waits for it."""
+
+    why: str
+    wait: PortWait
+
+
+def declares_port(node: Service) -> bool:
+    """Return whether the compose file says, in the terms of the node contract, where a node accepts clients."""
+    return "PORT" in node.environment and not node.has_assumed_role
+
+
+def may_finish(project: ComposeProject, name: str) -> bool:
+    """Return whether a node may exit with 0 while it is being started, because nothing says that it serves clients."""
+    return not project.node_protocol and any(node.name == name and not declares_port(node) for node in project.nodes)
+
+
+def find_peer_ports(peers: str, cluster_port: str) -> frozenset[int]:
+    """Return the ports that the values of PEERS and CLUSTER_PORT name."""
+    return frozenset(map(int, re.findall(r":(\d{1,5})", f"{peers} :{cluster_port}")))
+
+
+def find_client_port(ports: OpenPorts) -> int | None:
+    """Return the declared port, else the usual one if it is in use, else the only one that is not for peers, else None."""
+    if ports.is_declared or ports.usual_port in ports.select("tcp", "connection"):
+        return ports.usual_port
+    reachable = {each.port for each in ports.sockets if each.kind == "tcp" and not _is_hidden(ports, each)}
+    others = reachable - ports.peer_ports
+    return others.pop() if len(others) == 1 and ports.scope != "shared" else None
+
+
+def choose_port_to_connect(project: ComposeProject, ports: OpenPorts) -> int | None:
+    """Return the port that may get requests. One that was only found gets none, unless the protocol is declared."""
+    port = find_client_port(ports)
+    return port if port == ports.usual_port or project.node_protocol == "json" else None
+
+
+def find_missing_port(project: ComposeProject, node: Service, ports: OpenPorts) -> MissingPort | None:
+    """Return what a node lacks before clients can use it, or None. One that has its client may have closed its port."""
+    in_use = ports.select("tcp", "udp", "connection")
+    if ports.usual_port in in_use:
+        return None
+    if declares_port(node):
+        return MissingPort("it does not listen on its PORT", "required")
+    named = _find_ports_in_clients(project, node)
+    if named & in_use or ports.select("tcp") - ports.peer_ports:
+        return None
+    if not ports.select("tcp", "udp"):
+        return MissingPort(describe_ports(ports), "expected")
+    has_port_for_peers_only = "CLUSTER_PORT" in node.environment and ports.select("tcp", "udp") <= ports.peer_ports
+    is_expected = bool(named) or (has_port_for_peers_only and bool(project.clients))
+    return MissingPort(describe_ports(ports), "expected" if is_expected else "possible")
+
+
+def _find_ports_in_clients(project: ComposeProject, node: Service) -> set[int]:
+    """Return the ports in the addresses of a node that the clients have in their variables and commands."""
+    address = re.compile(rf"(?<![\w.-]){re.escape(node.name)}:(\d{{1,5}})")
+    words = (word for client in project.clients for word in (*client.environment.values(), *client.command))
+    return {int(port) for word in words for port in address.findall(word)}
+
+
+def list_hidden_addresses(ports: OpenPorts) -> list[str]:
+    """Return the loopback addresses that keep other containers from reaching a node.
+
+    A further port on loopback, such as that of a debugger, is none of them.
+    """
+    listening = [each for each in ports.sockets if each.kind != "connection"]
+    reachable = {each.port for each in listening if not _is_hidden(ports, each)}
+    needed = {ports.usual_port, *ports.peer_ports}
+    hidden = (each for each in listening if each.port not in reachable and (each.port in needed or not reachable))
+    return sorted({f"[{each.host}]:{each.port}" if ":" in each.host else f"{each.host}:{each.port}" for each in hidden})
+
+
+def _is_hidden(ports: OpenPorts, socket: OpenSocket) -> bool:
+    return ports.scope == "container" and socket.is_loopback
+
+
+def describe_hidden(addresses: Iterable[str]) -> str:
+    """Return the predicate of a sentence about a node that listens on these loopback addresses."""
+    return f"listens on {' and '.join(addresses)}, which other containers cannot reach"
+
+
+def describe_ports(ports: OpenPorts) -> str:
+    """Return a clause that says where a node listens."""
+    if ports.scope == "shared":
+        return f"nothing listens on port {ports.usual_port}"
+    names = [*map(str, sorted(ports.select("tcp"))), *(f"{port}/udp" for port in sorted(ports.select("udp")))]
+    return f"it listens on {', '.join(names) or 'no port'}"
+
+
+def explain_unknown_port(ports: OpenPorts) -> str:
+    """Return why there is no port to connect to."""
+    return f"it has no PORT, and {describe_ports(ports)}. If it has a port for clients, set PORT in the compose file"
