@@ -9,10 +9,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import sys
 import threading
 import time
 import weakref
-from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from functools import lru_cache, partial
 from typing import Any
@@ -35,7 +36,7 @@ from votesync.drain import INTERRUPTED, Drain, Posts
 from votesync.entries import Entry, to_datetime
 from votesync.exit_hooks import exit_hooks
 from votesync.log_client import LogClient
-from votesync.posts import PostFuture, PostTask
+from votesync.posts import PostFuture, PostTask, PostTasks
 from votesync.read_async import AsyncReader
 from votesync.read_blocking import read_entries
 from votesync.read_cursor import Cursor
@@ -137,13 +138,18 @@ class _AsyncWriter(AsyncDriver):
         self.loop = asyncio.get_running_loop()
         self.pid = os.getpid()
         self.posts = Posts()
-        self.tasks: set[PostTask] = set()  # the tasks that `post` has returned
+        self.tasks = PostTasks()
         self.session_name = ""  # outlives the event loop
         self._drain = Drain(self.writer, settings.locator)
         self._client: LogClient | None = None
         self._callers = 0
         self._thread = threading.current_thread()
         exit_hooks.add(self, order=0)
+
+    def __del__(self, getpid: Callable[[], int] = os.getpid, is_finalizing: Callable[[], bool] = sys.is_finalizing) -> None:
+        # The loop may have been dropped or closed before it ran what `close_soon` had scheduled.
+        if not is_finalizing() and getpid() == self.pid and self.writer.session.name:
+            self.writer.abort(Closed("the log was closed"))
 
     def submit(self, call: Call) -> None:
         """Queue a call."""
@@ -173,7 +179,7 @@ class _AsyncWriter(AsyncDriver):
     async def run(self, call: Call) -> None:
         """Make a call, and return when it is done."""
         done = self.loop.create_future()
-        call.on_done = lambda _: None if done.done() else done.set_result(None)
+        call.on_done = lambda _: None if done.done() or self.loop.is_closed() else done.set_result(None)
         self.submit(call)
         self._callers += 1
         try:
@@ -190,8 +196,7 @@ class _AsyncWriter(AsyncDriver):
         finally:
             await self._stop_and_wait()
             self.posts.finish()  # report the posts that other tasks have made meanwhile
-        if self.tasks:
-            await asyncio.wait(self.tasks)
+        await self.tasks.wait()
 
     def finish(self) -> None:
         """At the end of the process, wait for the posts if a daemon thread runs the event loop, and report the rest."""
@@ -229,12 +234,19 @@ class _AsyncWriter(AsyncDriver):
         """End a session that was not closed. Safe in any thread, in a forked process, and after the event loop has ended."""
         if self.pid != os.getpid():
             return
-        with contextlib.suppress(RuntimeError):  # the loop is closed, and the connection with it
+        try:
             self.loop.call_soon_threadsafe(self._stop)
+        except RuntimeError:  # the loop is closed
+            self._stop()
+
+    def leave_stopped_loop(self) -> None:
+        """End the calls and the session at once, so that the next event loop can continue under the session's name."""
+        self.posts.finish(_LOOP_STOPPED)
+        self._stop()
 
     def _stop(self) -> None:
         self.writer.abort(Closed("the log was closed"))
-        if self._client is not None:
+        if self._client is not None and not self.loop.is_closed():
             self._client.follow_session()
         super()._stop()
 
@@ -295,9 +307,9 @@ class AsyncLog:
                 raise RuntimeError(
                     "this log is in use by another event loop; open one log per event loop, or use `votesync.open`"
                 )
-            driver.posts.finish(_LOOP_STOPPED)
+            driver.leave_stopped_loop()
         if self._finalizer is not None:
-            self._finalizer()
+            self._finalizer.detach()
         self._current = _AsyncWriter(self._settings)
         self._finalizer = weakref.finalize(self, self._current.close_soon)
         self._finalizer.atexit = False  # other threads may still append
@@ -367,13 +379,13 @@ class AsyncLog:
             timeout: How many seconds the acknowledgement may take. The default is the timeout of the log.
 
         Returns:
-            A task whose result is the entry, or an error of `append`. Cancelling the task only stops the waiting.
+            A task whose result is the entry, or an error of `append`. Cancelling the task only stops the waiting:
+            the message may still be written. The end of `asyncio.run` does not cancel it.
         """
         driver = self._driver()
         call = _post_call(text, self.timeout if timeout is None else timeout)
         task = PostTask(call, driver.posts, _entries_or_raise)
         driver.tasks.add(task)
-        task.add_done_callback(driver.tasks.discard)
         driver.posts.add(call, self)
         driver.submit(call)
         return task
@@ -444,7 +456,7 @@ class AsyncLog:
         """
         driver = self._driver()
         call = Flush(monotonic() + (self.timeout if timeout is None else timeout))
-        tasks = [*driver.tasks]
+        tasks = [*driver.tasks.unfinished]
         if driver.writer.is_busy:
             await driver.run(call)
         if call.error is not None:

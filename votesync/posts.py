@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any
 
 from node_runtime.client.background import Callbacks
-from node_runtime.client.calls import Append, Closed
+from node_runtime.client.calls import Append
 from votesync.drain import Posts
 from votesync.entries import Entry
 
@@ -28,7 +28,7 @@ class PostFuture(Future[Entry]):
 
     def cancel(self) -> bool:
         """Do not cancel: returning True would claim that the message is not written, which is not known."""
-        return self.cancelled()
+        return False
 
     def add_done_callback(self, fn: Callable[[Future[Entry]], object]) -> None:
         if self.done():
@@ -47,50 +47,109 @@ class PostFuture(Future[Entry]):
 
     def _settle(self, get_entries: GetEntries) -> None:
         try:
-            if isinstance(self._call.error, Closed):
-                super().cancel()
-                self.set_running_or_notify_cancel()
-            else:
-                self.set_result(get_entries(self._call)[0])
+            self.set_result(get_entries(self._call)[0])
         except Exception as error:  # noqa: BLE001 - the future passes it on
             self.set_exception(error)
         self._posts.note_done(self._call)
 
 
 class PostTask(asyncio.Task[Entry]):
-    """The task of `AsyncLog.post`. Cancelling it, as the end of `asyncio.run` does, leaves the message queued."""
+    """The task of `AsyncLog.post`. Cancelling it leaves the message queued, so nothing but the program may cancel it.
+
+    It is not among `asyncio.all_tasks()`, which the end of `asyncio.run` cancels, and it outlives a task that awaits it.
+    """
 
     def __init__(self, call: Append, posts: Posts, get_entries: GetEntries) -> None:
         self._call = call
         self._posts = posts
+        self._get_entries = get_entries
         self._has_ended = asyncio.Event()
-        super().__init__(self._wait(get_entries))
+        super().__init__(self._wait())
+        asyncio._unregister_task(self)  # documented in "Extending asyncio"
+        self._log_destroy_pending = False  # `Posts` reports what a closed loop leaves unfinished
         call.on_done = lambda _: self._settle()
         self.add_done_callback(_silence_asyncio)
 
     def __await__(self) -> Generator[Any, None, Entry]:
         if not self.done():
-            yield from super().__await__()
+            yield from _wait_without_cancelling(self)
         return self.result()
+
+    def done(self) -> bool:
+        return super().done() or self._has_ended_after_its_loop()
 
     def result(self) -> Entry:
         self.exception()
-        return super().result()
+        return self._get_entries(self._call)[0] if self._has_ended_after_its_loop() else super().result()
 
     def exception(self) -> BaseException | None:
-        error = super().exception()
+        error = self._find_error() if self._has_ended_after_its_loop() else super().exception()
         self._posts.note_told(self._call)
         return error
 
-    async def _wait(self, get_entries: GetEntries) -> Entry:
+    def _has_ended_after_its_loop(self) -> bool:
+        """Return whether the call has an outcome that the task cannot take over, because its event loop is closed."""
+        return self._call.is_done and not super().done() and self.get_loop().is_closed()
+
+    def _find_error(self) -> Exception | None:
+        try:
+            self._get_entries(self._call)
+        except Exception as error:  # noqa: BLE001 - the task passes it on
+            return error
+        return None
+
+    async def _wait(self) -> Entry:
         await self._has_ended.wait()
-        if isinstance(self._call.error, Closed):
-            raise asyncio.CancelledError
-        return get_entries(self._call)[0]
+        return self._get_entries(self._call)[0]
 
     def _settle(self) -> None:
-        self._has_ended.set()
+        if not self.get_loop().is_closed():
+            self._has_ended.set()
         self._posts.note_done(self._call)
+
+
+class PostTasks:
+    """The unfinished tasks of one log. One ordinary task stands for them, for programs that wait for `asyncio.all_tasks()`."""
+
+    def __init__(self) -> None:
+        self.unfinished: set[PostTask] = set()
+        self._waiter: asyncio.Task[None] | None = None
+
+    def add(self, task: PostTask) -> None:
+        """Keep a task until it is done."""
+        self.unfinished.add(task)
+        task.add_done_callback(self.unfinished.discard)
+        if self._waiter is None or self._waiter.done():
+            self._waiter = asyncio.Task(self._wait_for_tasks())
+            self._waiter._log_destroy_pending = False  # type: ignore[attr-defined]  # as for a `PostTask`
+
+    async def wait(self) -> None:
+        """Wait for the tasks that exist now. Unless others are added meanwhile, no task is left afterwards."""
+        if self.unfinished:
+            await asyncio.wait(self.unfinished)
+        if not self.unfinished and (waiter := self._waiter) is not None and not waiter.done():
+            self._waiter = None
+            waiter.cancel()
+            await asyncio.wait([waiter])
+
+    async def _wait_for_tasks(self) -> None:
+        while self.unfinished:
+            await asyncio.wait(self.unfinished)
+
+
+def _wait_without_cancelling(task: PostTask) -> Generator[Any, None, None]:
+    """Wait until a task is done. Unlike `asyncio.shield`, this does not look at its error, which would count as reported."""
+    ended = task.get_loop().create_future()
+
+    def wake(_: object) -> None:
+        if not ended.done():
+            ended.set_result(None)
+
+    task.add_done_callback(wake)
+    try:
+        yield from ended.__await__()
+    finally:
+        task.remove_done_callback(wake)
 
 
 def _silence_asyncio(task: asyncio.Task[Entry]) -> None:

@@ -60,6 +60,7 @@ class _Connection(asyncio.Protocol):
 
     def __init__(self, driver: AsyncDriver, link: Link) -> None:
         self.transport: asyncio.Transport | None = None
+        self.socket: socket.socket | None = None  # that of the transport
         self.is_paused = False  # the node does not read
         self._driver = driver
         self._link = link
@@ -91,6 +92,10 @@ class _Connection(asyncio.Protocol):
 
     def close(self) -> None:
         """Close the connection, or stop opening it."""
+        if self.opening.get_loop().is_closed():  # a transport needs its loop to close the socket
+            if self.socket is not None:
+                self.socket.close()
+            return
         self.opening.cancel()
         if self.transport is not None:
             self.transport.abort()
@@ -195,7 +200,7 @@ class AsyncDriver:
         loop = asyncio.get_running_loop()
         tls = self._credentials.tls
         try:
-            sock = await self._open_socket(link)
+            sock = connection.socket = await self._open_socket(link)
             host = None if tls is None else link.address.host
             transport, _ = await loop.create_connection(lambda: connection, sock=sock, ssl=tls, server_hostname=host)
             self._credentials.check(transport)

@@ -61,6 +61,14 @@ MUTANTS = (
         (f"{ENDINGS}[post-exit of a call in fork]",),
     ),
     Mutant(
+        "the end of the event loop cancels a post that is written",
+        "118",
+        "../votesync/posts.py",
+        "        asyncio._unregister_task(self)",
+        "        pass",
+        ("tests/component/node/client/test_log_outcomes.py::test_a_post_that_is_written_while_its_loop_ends_has_its_entry",),
+    ),
+    Mutant(
         "a cancelled append is sent later",
         "118",
         "client/writer.py",

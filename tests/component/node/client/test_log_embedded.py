@@ -14,7 +14,7 @@ from tests.support import log_programs
 from tests.support.gateway_node import FakeNode
 from tests.support.log_programs import texts
 from tests.support.ports import free_port
-from tests.support.waiting import until
+from tests.support.waiting import LIMIT, until
 from votesync_cli import Cluster
 from votesync_cli.errors import TimedOut
 
@@ -59,7 +59,8 @@ def test_a_post_does_not_claim_to_be_cancelled(monkeypatch):
     post = log.post("on its way")
     assert not post.cancel()
     log.close()
-    until(post.cancelled, "closing the log ends the post")
+    assert isinstance(post.exception(LIMIT), votesync.NotWritten)
+    assert not post.cancelled()
 
 
 def test_a_callback_may_log_and_append_and_flush_waits_for_it(written_by):
