@@ -10,7 +10,7 @@ from weakref import WeakSet
 
 from node_runtime.client.async_driver import sleep, time_limit
 from node_runtime.client.places import Locator
-from node_runtime.errors import ClientProtocolError
+from node_runtime.client.sockets import FAILURES
 from votesync import read_machine as machine
 from votesync.entries import Entry, EntryParser
 from votesync.read_blocking import RECEIVE_SIZE, execute_locally, start_read
@@ -116,7 +116,7 @@ class _Driver:
                 await sleep(action.seconds)
             else:
                 self.close()
-        except (OSError, ClientProtocolError) as error:
+        except FAILURES as error:
             return error
         return None
 

@@ -1,9 +1,8 @@
-"""Reads the log with blocking sockets: no thread, no event loop."""
+"""Reads the log without an event loop, over the same kind of connection as a blocking writer."""
 
 from __future__ import annotations
 
 import secrets
-import socket
 import time
 from collections.abc import Generator, Iterator
 from contextlib import closing
@@ -11,7 +10,7 @@ from weakref import WeakSet
 
 from node_runtime.client.places import Locator
 from node_runtime.client.real_time import monotonic
-from node_runtime.errors import ClientProtocolError
+from node_runtime.client.sockets import FAILURES, BlockingConnection
 from node_runtime.protocol.messages import MAX_NODES
 from votesync import read_machine as machine
 from votesync.entries import Entry, EntryParser
@@ -81,7 +80,7 @@ class _Driver:
 
     def __init__(self, locator: Locator) -> None:
         self._locator = locator
-        self._socket: socket.socket | None = None
+        self._connection: BlockingConnection | None = None
 
     def execute(self, action: machine.Action) -> object:
         """Execute an action and return its result. A connection error is returned, not raised."""
@@ -89,28 +88,21 @@ class _Driver:
             return execute_locally(self._locator, action)
         try:
             if isinstance(action, machine.Receive):
-                assert self._socket is not None
-                self._socket.settimeout(action.timeout)
-                return self._socket.recv(RECEIVE_SIZE)
+                assert self._connection is not None
+                return self._connection.receive(RECEIVE_SIZE, action.timeout)
             if isinstance(action, machine.Connect):
-                self._connect(action)
+                self._connection = BlockingConnection(action.address, action.credentials)
+                self._connection.open(action.request, action.timeout)
             elif isinstance(action, machine.Sleep):
                 time.sleep(action.seconds)
             else:
                 self.close()
-        except (OSError, ClientProtocolError) as error:
+        except FAILURES as error:
             return error
         return None
 
     def close(self) -> None:
         """Close the connection, if there is one."""
-        if self._socket is not None:
-            self._socket.close()
-            self._socket = None
-
-    def _connect(self, action: machine.Connect) -> None:
-        self._socket = socket.create_connection((action.address.host, action.address.port), action.timeout)
-        if action.credentials.tls is not None:
-            self._socket = action.credentials.tls.wrap_socket(self._socket)
-            action.credentials.check_peer(self._socket)
-        self._socket.sendall(action.request)
+        if self._connection is not None:
+            self._connection.close()
+            self._connection = None

@@ -23,6 +23,20 @@ from node_runtime.protocol.layout import STATE_DIR_NAME
 CLUSTER_ENV_VAR = "VOTESYNC"
 _CLI_TIMEOUT_S = 30.0
 _ADDRESS = re.compile(r"[^/\\,\s]+:\d{1,5}\Z")
+# Runs the command line, and exits with 0 whatever happens. The program may collect this child as one of its own: gunicorn 23
+# shuts down if a child exits with 3 or 4. And a program that ignores SIGCHLD passes that on, which hides all exit codes.
+_RUN_CLI = """
+import signal, sys
+if hasattr(signal, "SIGCHLD"):
+    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+try:
+    from votesync_cli.__main__ import main
+    main()
+except SystemExit:
+    pass
+except Exception as error:
+    print(f"votesync: cannot look for the cluster: {type(error).__name__}: {error}", file=sys.stderr)
+"""
 
 Where = str | os.PathLike[str] | None
 
@@ -154,10 +168,10 @@ def _find_python() -> str:
 
 
 def _ask_cli(path: Path) -> ClusterLocation:
-    """Run `votesync access` to find the cluster of a project, whichever engine runs it."""
+    """Run `votesync access` to find the cluster of a project, whichever engine runs it. Only its output tells the result."""
     file_option = ["--file", str(path)] if path.is_file() else []
     # With -P, a file of the project such as `secrets.py` does not shadow a standard module.
-    command = [_find_python(), "-P", "-m", "votesync_cli", *file_option, "access", "--here", "--json"]
+    command = [_find_python(), "-P", "-c", _RUN_CLI, *file_option, "access", "--here", "--json"]
     python_path = platform.python_path(os.environ.get("PYTHONPATH", ""))
     try:
         process = subprocess.run(
@@ -167,15 +181,18 @@ def _ask_cli(path: Path) -> ClusterLocation:
             capture_output=True,
             stdin=subprocess.DEVNULL,
             encoding="utf-8",
+            errors="replace",
             timeout=_CLI_TIMEOUT_S,
             check=False,
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         raise NoClusterError(f"cannot look for a cluster in {path}: {error}") from None
-    if process.returncode:
+    try:
+        fields = json.loads(process.stdout.rstrip().rpartition("\n")[2])  # a `sitecustomize` may have printed something
+        access = parse_access(fields)
+    except (ValueError, KeyError, TypeError):
         _, _, reason = process.stderr.rpartition("votesync: ")  # progress lines may precede the error
-        raise NoClusterError(" ".join(reason.split()) or f"no cluster in {path}")
-    access = json.loads(process.stdout)
-    output = Path(access["output"]) if access.get("output") else None
-    history = Path(access["history"]) if access.get("history") else None
-    return ClusterLocation(parse_access(access), output, history)
+        raise NoClusterError(" ".join(reason.split()) or f"no cluster in {path}") from None
+    output = Path(fields["output"]) if fields.get("output") else None
+    history = Path(fields["history"]) if fields.get("history") else None
+    return ClusterLocation(access, output, history)

@@ -1,4 +1,4 @@
-"""The sockets of a session that is driven without an event loop. Only `wait` blocks, and gevent can patch it."""
+"""The sockets of a session or a read that is driven without an event loop. Only `wait` blocks, and gevent can patch it."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from node_runtime.protocol.config import Address
 _READ_BYTES = 16 * 1024
 _NO_SIGPIPE = getattr(socket, "MSG_NOSIGNAL", 0)  # the program may have restored the default action, which ends it
 _CONNECTING = {0, errno.EINPROGRESS, errno.EWOULDBLOCK}
-_FAILURES = (OSError, UnicodeError, ClientProtocolError)  # refused, unreachable, an invalid name, or not a node
+FAILURES = (OSError, UnicodeError, ClientProtocolError)  # refused, unreachable, an invalid name, or not a node
 _TUNNEL_TIMEOUT_S = 10.0  # opening one may start a process, or log in to another machine
 
 
@@ -107,7 +107,7 @@ class _Connection:
     def continue_opening(self) -> None:
         """Take the next steps that need no waiting.
 
-        Raises: one of `_FAILURES`.
+        Raises: one of `FAILURES`.
         """
         if self.socket is None:
             address = self._link.address
@@ -171,14 +171,14 @@ class _Connection:
             raise OSError(code, os.strerror(code))
         return True
 
-    def receive(self) -> bytes:
+    def receive(self, size: int = _READ_BYTES) -> bytes:
         """Return what has arrived, which may be nothing.
 
-        Raises: one of `_FAILURES`.
+        Raises: one of `FAILURES`.
         """
         assert self.socket is not None
         try:
-            data = self.socket.recv(_READ_BYTES)
+            data = self.socket.recv(size)
         except BlockingIOError:
             data = b""
         else:
@@ -206,6 +206,51 @@ class _Connection:
             self.socket = None
 
 
+class BlockingConnection:
+    """A connection to one node, for a caller that waits for each step. Its methods raise TimeoutError or one of `FAILURES`."""
+
+    def __init__(self, address: Address, credentials: Credentials) -> None:
+        self._connection = _Connection(Link(0, address, math.inf), credentials, Lookups())
+
+    def open(self, request: bytes, timeout: float) -> None:
+        """Connect, and begin to send a request. The timeout counts from the attempt at the host's last address."""
+        connection = self._connection
+        deadline = math.inf
+        connection.continue_opening()
+        while not connection.is_open:
+            if connection.is_connected or (connection.socket is not None and not connection.addresses):
+                deadline = min(deadline, monotonic() + timeout)
+            if monotonic() >= deadline:
+                raise TimeoutError
+            self._wait(JOB_POLL_S if deadline == math.inf else deadline - monotonic())
+            connection.continue_opening()
+        connection.send(request)
+
+    def receive(self, size: int, timeout: float) -> bytes:
+        """Return the next bytes from the node, of which there is at least one."""
+        connection = self._connection
+        deadline = monotonic() + timeout
+        while not (data := connection.receive(size)):
+            if connection.unsent:
+                connection.send(b"")
+            if monotonic() >= deadline:
+                raise TimeoutError
+            self._wait(deadline - monotonic())
+        return data
+
+    def close(self) -> None:
+        """Close the connection."""
+        self._connection.close()
+
+    def _wait(self, seconds: float) -> None:
+        connection = self._connection
+        descriptors = [] if connection.socket is None else [connection.socket.fileno()]
+        if connection.unsent or not connection.is_connected:
+            wait((), descriptors, max(0.0, seconds))
+        else:
+            wait(descriptors, (), max(0.0, seconds))
+
+
 class Sockets:
     """One connection for each link of a session. After `send`, the driver waits for `readers` and `writers`."""
 
@@ -225,7 +270,7 @@ class Sockets:
                 continue
             try:
                 data = connection.receive()
-            except _FAILURES:
+            except FAILURES:
                 session.drop(link, monotonic())
                 continue
             if data:
@@ -292,7 +337,7 @@ def _continue_opening(session: Session, link: Link, connection: _Connection) -> 
             connection.send(session.connected(link, monotonic()))
     except ssl.SSLCertVerificationError:
         session.drop_untrusted(link, monotonic())
-    except _FAILURES:
+    except FAILURES:
         session.drop(link, monotonic())
 
 
