@@ -21,7 +21,7 @@ from node_runtime.client.credentials import NO_CREDENTIALS, Access, Credentials,
 from node_runtime.client.failover import HelloReply, Link
 from node_runtime.client.history import History
 from node_runtime.client.real_time import monotonic
-from node_runtime.client.session import Message, NodeDisconnected, Session
+from node_runtime.client.session import Message, NodeConnected, NodeDisconnected, Session
 from node_runtime.client.writer import LOGGER, describe_event
 from node_runtime.errors import ClientProtocolError, NodeError
 from node_runtime.protocol.blocks import find_text_problem, is_session
@@ -316,6 +316,9 @@ class Client(AsyncDriver):
             LOGGER.log(logging.INFO, describe_event(self.session, event))
             if isinstance(event, NodeDisconnected) and event.is_silent and self._on_silence is not None:
                 self._on_silence(event.node)
+            if isinstance(event, NodeConnected) and self._history is not None:
+                with contextlib.suppress(OSError):  # the lines then go to the file that is open
+                    self._history._follow_path(may_complete=False)
         if now >= self._flush_at:
             self._flush_at = now + _FLUSH_S
             if self._history is not None:

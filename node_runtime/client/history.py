@@ -34,6 +34,7 @@ from node_runtime.client.real_time import monotonic, unix_time
 _DISK_FULL_RETRY_S = 0.1
 _NUMBERED_EVENTS = ("begin", "fail", "done")
 _CHUNK = 1024 * 1024
+_COMPARED_BYTES = 4096  # at the end of a copy; every line has a time in microseconds
 
 
 def now_mono() -> int:
@@ -192,6 +193,8 @@ class History:
         Raises:
             OSError: The file cannot be written.
         """
+        with contextlib.suppress(OSError):  # the line then goes to the file that is open
+            self._follow_path(may_complete=False)
         counts = {"acked": acked, "unknown": unknown, "failed": failed}
         self._add_event({"event": "done", **counts, "complete": complete, "ts": unix_time()}, now_mono())
         self.flush()
@@ -219,6 +222,35 @@ class History:
                 time.sleep(_DISK_FULL_RETRY_S)
         if self.size > self._trim_at:
             self._trim()
+
+    def _follow_path(self, *, may_complete: bool) -> bool:
+        """Continue in a copy that has taken the file's place, as after a move to another disk or the restore of a backup.
+
+        Return False if the path has no such copy. One that lacks the last lines counts only with `may_complete`, and then gets
+        them. For that, the caller has to know that the log still has all acknowledged messages.
+
+        Raises: OSError.
+        """
+        own = os.fstat(self._descriptor)
+        try:
+            if os.path.samestat(own, self._path.stat()):
+                return True
+            copy = os.open(self._path, os.O_RDWR | os.O_APPEND | platform.O_BINARY)
+        except FileNotFoundError:
+            return False
+        try:
+            size = os.fstat(copy).st_size
+            if not (size == own.st_size or (may_complete and size < own.st_size)):
+                return False
+            start = max(0, size - _COMPARED_BYTES)
+            if platform.read_at(copy, size - start, start) != platform.read_at(self._descriptor, size - start, start):
+                return False
+            while data := platform.read_at(self._descriptor, _CHUNK, size):
+                size += os.write(copy, data)
+            self._descriptor, copy = copy, self._descriptor
+        finally:
+            os.close(copy)
+        return True
 
     def _trim(self) -> None:
         """Drop the older half. If that is not possible now, try again when the file has grown by a tenth of its limit."""

@@ -32,6 +32,20 @@ class NameLock:
                     self._held = (path, descriptor)
         return True
 
+    def renew(self) -> bool:
+        """Lock the file again if its directory was replaced by a copy; return False if another writer has it now.
+
+        Raises: OSError.
+        """
+        if self._held is None:
+            return True
+        path, descriptor = self._held
+        with contextlib.suppress(FileNotFoundError):
+            if os.path.samestat(os.fstat(descriptor), path.stat()):
+                return True
+        self.release()
+        return self.acquire(path)
+
     def release(self) -> None:
         """Remove the lock file. Closing it would not be enough, because forked processes keep it open."""
         held, self._held = self._held, None  # in one step: the end of a process may release it in another thread

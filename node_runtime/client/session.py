@@ -423,6 +423,12 @@ class Session:
 
     # --- another writer under the same name ---
 
+    def leave_name(self) -> None:
+        """Continue under another name as soon as the outcome of all sent messages is known."""
+        self._is_name_shared = True
+        if self._invoked == self.acked_seq:
+            self.rename()
+
     def rename(self) -> None:
         """Continue under a name of this writer's own. No message may have an unknown outcome."""
         assert self._writer is not None

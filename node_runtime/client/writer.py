@@ -95,7 +95,7 @@ class Writer:
         self._waiting: deque[Call] = deque()
         self._running: deque[Call] = deque()  # their messages are in the session
         self._deadlines: list[tuple[float, int, Call]] = []  # a heap
-        self._history: History | None = None
+        self._history: _BestEffortHistory | None = None
         self.name_lock = NameLock()
         self.starting_clients = 0  # how many callers wait for a node without having a message
         self._acked_before_history = 0
@@ -336,18 +336,32 @@ class Writer:
                 if event.missing:
                     lost = f"{event.missing} acknowledged messages of {session.name} are not in it"
                     self.log_records.append((logging.WARNING, f"the log was replaced: {lost}"))
-                if event.missing or not self._has_linked:
-                    self._begin_history()
+                self._continue_history(is_log_replaced=bool(event.missing))
                 self._has_linked = True
             self.log_records.append((logging.INFO, describe_event(session.name, event)))
             del session.events[0]
 
-    def _begin_history(self) -> None:
-        self._acked_before_history = self.session.acked
+    def _continue_history(self, *, is_log_replaced: bool) -> None:
+        """Prepare the history for a new connection. Its directory may have been moved or restored since the last one."""
+        try:
+            if not self.name_lock.renew():
+                self._drop_history()
+                self.session.leave_name()
+                return
+        except OSError as error:
+            self.log_records.append((logging.INFO, f"cannot lock the session's name: {error}"))
+        if is_log_replaced or not self._has_linked or (self._history is not None and not self._history.follow_path()):
+            self._begin_history()
+
+    def _drop_history(self) -> None:
         previous = self._history
         self._history = self.session.history = None
         if previous is not None:
             previous.close()
+
+    def _begin_history(self) -> None:
+        self._acked_before_history = self.session.acked
+        self._drop_history()
         directory = self._locator.location().history
         if not self._settings.keeps_history or directory is None:
             return
@@ -427,6 +441,13 @@ class _BestEffortHistory(History):
     def __init__(self, path: Path, session: str, notes: deque[tuple[int, str]]) -> None:
         super().__init__(path, session)
         self._notes = notes
+
+    def follow_path(self) -> bool:
+        """Continue in the file that is at the path now. Return False if a new history has to begin there."""
+        try:
+            return self._is_abandoned or self._follow_path(may_complete=True)
+        except OSError:  # the new history reports it
+            return False
 
     def flush(self) -> None:
         if self._is_abandoned:
