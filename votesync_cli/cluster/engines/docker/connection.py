@@ -2,20 +2,26 @@
 
 from __future__ import annotations
 
+import contextlib
+import ipaddress
 import math
 import os
-from collections.abc import Mapping
+import re
+from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Any
 from urllib.parse import urlsplit
 
 from docker.api.client import APIClient
 from docker.auth import load_config
 from docker.errors import DockerException
+from docker.tls import TLSConfig
 from docker.utils import kwargs_from_env, parse_host
 from docker.utils.config import find_config_file
+from requests.utils import get_environ_proxies
 
 from node_runtime import platform
-from votesync_cli.cluster.engines.docker.contexts import Endpoint, find_endpoint
+from votesync_cli.cluster.engines.docker.contexts import DEFAULT_TLS_ADDRESS, Endpoint, find_endpoint, read_tls_variables
 from votesync_cli.cluster.engines.docker.images.registry_auth import tolerate_failing_helpers
 from votesync_cli.cluster.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT, translate_sdk_errors
 from votesync_cli.cluster.engines.docker.ssh import connect_over_ssh
@@ -24,6 +30,9 @@ from votesync_cli.errors import EnvironmentFault
 _INFO_TIMEOUT = 20.0  # seconds for `docker info` after a successful ping: Podman asks its helpers for their versions
 _PING_API_VERSION = "1.41"  # any version works for a ping
 _LOCAL_HOSTS = {None, "localhost", "127.0.0.1", "::1"}
+_DEFAULT_PORT = 2375  # of a tcp:// address, also with TLS
+# Without one of these variables, the SDK connects as the docker command does.
+_SDK_VARIABLE = re.compile(r"DOCKER_(TLS|TLS_VERIFY|CERT_PATH)|(HTTPS?|ALL)_PROXY|(REQUESTS|CURL)_CA_BUNDLE", re.IGNORECASE)
 _SSH_LOGIN_TIMEOUT = 60  # seconds; ssh may ask for a passphrase
 _REQUEST_TIMEOUT = 120  # seconds for each later request: a busy machine starts containers slowly
 # The SDK has a pool for each URL, and closes the oldest even if a thread is about to use it. `down` stops 64 nodes at once.
@@ -42,12 +51,14 @@ def open_api(timeout: float) -> tuple[APIClient, Mapping[str, Any]]:
     """
     _check_config_file()
     endpoint = find_endpoint()
+    if re.fullmatch(r"tcp://([^:/]+|\[.*\]):?", endpoint.address):
+        endpoint = endpoint._replace(address=f"{endpoint.address.removesuffix(':')}:{_DEFAULT_PORT}")
     if not endpoint.address.startswith("ssh://"):
         with translate_sdk_errors("answer"):
             parse_host(endpoint.address, is_win32=not platform.IS_POSIX)
     try:
+        api = _connect(endpoint, timeout)
         with translate_sdk_errors("answer", address=endpoint.address or _DEFAULT_ADDRESS):
-            api = _connect(endpoint, timeout)
             info = api.info()
     except EnvironmentFault as error:
         if os.environ.get("DOCKER_HOST"):
@@ -61,13 +72,69 @@ def open_api(timeout: float) -> tuple[APIClient, Mapping[str, Any]]:
 
 
 def _connect(endpoint: Endpoint, timeout: float) -> APIClient:
-    if endpoint.address.startswith("ssh://"):
-        return connect_over_ssh(endpoint.address, version=_PING_API_VERSION, timeout=_SSH_LOGIN_TIMEOUT)
-    address = endpoint.address or None
-    tls = endpoint.tls or kwargs_from_env().get("tls", False)
-    with APIClient(address, version=_PING_API_VERSION, timeout=math.ceil(timeout), tls=tls) as probe:
+    """Connect as the docker command does, or else as the SDK reads the variables, which earlier releases relied on.
+
+    Raises: the EnvironmentFault of the first attempt.
+    """
+    faults = []
+    for attempt in _plan_attempts(endpoint, timeout):
+        try:
+            with translate_sdk_errors("answer", address=endpoint.address or _DEFAULT_ADDRESS):
+                return attempt()
+        except EnvironmentFault as fault:
+            faults.append(fault)
+    raise faults[0]
+
+
+def _plan_attempts(endpoint: Endpoint, timeout: float) -> list[Callable[[], APIClient]]:
+    address = endpoint.address
+    if address.startswith("ssh://"):
+        return [partial(connect_over_ssh, address, version=_PING_API_VERSION, timeout=_SSH_LOGIN_TIMEOUT)]
+    attempts: list[Callable[[], APIClient]] = []
+    if str(parse_host(address, is_win32=not platform.IS_POSIX)).startswith(("http://", "https://")):
+        attempts.append(partial(_connect_like_docker, endpoint, timeout))
+        if endpoint.tls is not None or any(map(_SDK_VARIABLE.fullmatch, os.environ)):
+            attempts.append(partial(_connect_like_sdk, endpoint, timeout))
+        return attempts
+    attempts.append(partial(_open_client, APIClient, address, None, timeout))  # a socket or a pipe has no TLS
+    if not address and not endpoint.is_named and os.environ.get("DOCKER_TLS"):  # second: clusters may exist behind the socket
+        attempts.append(partial(_connect_like_docker, Endpoint(DEFAULT_TLS_ADDRESS), timeout))
+    return attempts
+
+
+def _connect_like_docker(endpoint: Endpoint, timeout: float) -> APIClient:
+    tls = endpoint.tls if endpoint.is_named else read_tls_variables()
+    return _open_client(_TcpClient, endpoint.address, tls, timeout)
+
+
+def _connect_like_sdk(endpoint: Endpoint, timeout: float) -> APIClient:
+    """Connect over TCP. To the SDK, DOCKER_CERT_PATH alone asks for TLS, also in a context, and DOCKER_TLS means nothing."""
+    has_certificates = endpoint.tls is not None and (endpoint.tls.cert or endpoint.tls.ca_cert)
+    tls = endpoint.tls if has_certificates else kwargs_from_env().get("tls")
+    return _open_client(APIClient, endpoint.address, tls, timeout)
+
+
+def _open_client(client: type[APIClient], address: str, tls: TLSConfig | None, timeout: float) -> APIClient:
+    with client(address or None, version=_PING_API_VERSION, timeout=math.ceil(timeout), tls=tls or False) as probe:
         probe.get(f"{probe.base_url}/_ping", timeout=probe.timeout).close()
-    return APIClient(address, timeout=math.ceil(max(timeout, _INFO_TIMEOUT)), tls=tls, num_pools=_CONNECTION_POOLS)
+    seconds = math.ceil(max(timeout, _INFO_TIMEOUT))
+    return client(address or None, timeout=seconds, tls=tls or False, num_pools=_CONNECTION_POOLS)
+
+
+class _TcpClient(APIClient):
+    """Like the docker command, it uses no proxy for this machine, and ignores ALL_PROXY and REQUESTS_CA_BUNDLE."""
+
+    def merge_environment_settings(self, url: Any, proxies: Any, stream: Any, verify: Any, cert: Any) -> Any:
+        """Return the settings of a request."""
+        found = {} if _is_loopback(urlsplit(url).hostname or "") else get_environ_proxies(url)
+        proxies = {scheme: found[scheme] for scheme in ("http", "https") if scheme in found}
+        return {"proxies": proxies, "stream": bool(stream), "verify": self.verify, "cert": self.cert}
+
+
+def _is_loopback(host: str) -> bool:
+    with contextlib.suppress(ValueError):  # it is a name
+        return ipaddress.ip_address(host).is_loopback
+    return host == "localhost"
 
 
 def has_feature(info: Mapping[str, Any], feature: str) -> bool:

@@ -1,4 +1,4 @@
-"""Reads the context that the docker command uses: where its engine is, and the certificates for it.
+"""Reads the context and the variables that the docker command uses: where its engine is, and the certificates for it.
 
 The SDK looks for contexts beside config.json, and finds none if that file is missing, as it is after `docker context create`.
 """
@@ -17,12 +17,15 @@ from docker.tls import TLSConfig
 from votesync_cli.cluster.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT
 from votesync_cli.errors import EnvironmentFault
 
+DEFAULT_TLS_ADDRESS = "tcp://localhost:2376"  # where the docker command looks if a variable asks for TLS
+
 
 class Endpoint(NamedTuple):
-    """Where an engine listens; the address of the default engine is "". `tls` is None if its context has no certificates."""
+    """Where an engine listens; the address of the default engine is "". `tls` is None if its context does not ask for TLS."""
 
     address: str = ""
     tls: TLSConfig | None = None
+    is_named: bool = False  # it is that of a context, to which the variables for TLS do not apply
 
 
 def find_endpoint() -> Endpoint:
@@ -35,7 +38,7 @@ def find_endpoint() -> Endpoint:
     directory = _find_config_directory()
     name = find_context_name()
     if name == "default":
-        return Endpoint()
+        return Endpoint(DEFAULT_TLS_ADDRESS if os.environ.get("DOCKER_TLS_VERIFY") else "")
     hint = "Run `docker context use default`"
     if os.environ.get("DOCKER_CONTEXT"):
         hint = "Set DOCKER_CONTEXT to one of `docker context ls`, or unset it"
@@ -55,6 +58,22 @@ def find_context_name() -> str:
     return os.environ.get("DOCKER_CONTEXT") or _read_current_context(_find_config_directory() / "config.json")
 
 
+def read_tls_variables() -> TLSConfig | None:
+    """Return what the variables for TLS mean to the docker command, as in `cli/flags/options.go` of its source.
+
+    Raises: TLSParameterError if the certificate of the authority is missing.
+    """
+    verify = bool(os.environ.get("DOCKER_TLS_VERIFY"))
+    if not verify and not os.environ.get("DOCKER_TLS"):
+        return None
+    directory = Path(os.environ.get("DOCKER_CERT_PATH") or _find_config_directory())
+    authority = directory / "ca.pem"
+    if verify and not os.path.isfile(authority):
+        raise TLSParameterError(f"DOCKER_TLS_VERIFY is set, but there is no {authority}")
+    client_cert = (str(directory / "cert.pem"), str(directory / "key.pem"))
+    return TLSConfig(client_cert if all(map(os.path.isfile, client_cert)) else None, str(authority), verify=verify)
+
+
 def _find_config_directory() -> Path:
     return Path(os.environ.get("DOCKER_CONFIG") or os.path.expanduser("~/.docker"))
 
@@ -72,7 +91,8 @@ def _read_context(directory: Path, name: str) -> Endpoint:
     settings = json.loads((directory / "meta" / context_id / "meta.json").read_bytes())["Endpoints"]["docker"]
     address = str(settings.get("Host") or "")
     files = {path.stem: str(path) for path in (directory / "tls" / context_id / "docker").glob("*.pem")}
-    if not files:
-        return Endpoint(address)
+    verify = not settings.get("SkipTLSVerify")
+    if not files and verify:
+        return Endpoint(address, is_named=True)
     client_cert = (files["cert"], files["key"]) if "cert" in files else None
-    return Endpoint(address, TLSConfig(client_cert, files.get("ca"), verify=not settings.get("SkipTLSVerify")))
+    return Endpoint(address, TLSConfig(client_cert, files.get("ca"), verify=verify), is_named=True)
