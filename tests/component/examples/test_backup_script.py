@@ -3,12 +3,14 @@
 `votesync` is a script here, which records its calls. tests/e2e/test_operating.py has a real cluster.
 """
 
+import contextlib
 import os
 import shutil
 import subprocess
 
 import pytest
 
+from node_runtime import platform
 from tests.support.guides import read_blocks
 from tests.support.waiting import LIMIT
 
@@ -40,6 +42,14 @@ def back_up(lab, command="bash backup.sh", state="running", on_pause=""):
     return done.returncode, (lab.parent / "calls").read_text().split(), list(lab.parent.glob("backup*"))
 
 
+@contextlib.contextmanager
+def hold_lock(path):
+    path.parent.mkdir(parents=True)
+    with path.open("w") as file:
+        assert platform.try_lock(file.fileno())
+        yield
+
+
 def test_links_are_followed_and_hard_links_and_modes_are_kept(lab):
     disk = lab.parent / "disk"
     (disk / "lost+found").mkdir(parents=True)
@@ -60,6 +70,22 @@ def test_links_are_followed_and_hard_links_and_modes_are_kept(lab):
 def test_a_stopped_cluster_is_copied_as_it_is(lab):
     code, calls, backups = back_up(lab, state="exited (0)")
     assert (code, calls, len(backups)) == (0, ["ps"], 1)
+
+
+@pytest.mark.parametrize("lock", [".votesync/data/cluster_sync_1/lock", "shared_data/.votesync/output.txt.locks/0.books"])
+def test_nodes_that_ps_does_not_list_are_not_copied(lab, lock):
+    with hold_lock(lab / lock):
+        assert back_up(lab, state="") == (1, ["ps"], [])
+    assert back_up(lab, state="")[0] == 0
+
+
+@pytest.mark.parametrize("name", ["shared_data/output.txt", ".votesync/data/cluster_sync_1/journal/00000001.log"])
+def test_data_that_changes_during_the_copy_is_no_backup(lab, name):
+    (lab / name).parent.mkdir(parents=True)
+    (lab / name).touch()
+    (lab.parent / "tar").write_text(f'#!/bin/sh\necho written >>{name}\nexec {shutil.which("tar")} "$@"\n')
+    (lab.parent / "tar").chmod(0o755)
+    assert back_up(lab) == (1, ["ps", "pause", "unpause"], [])
 
 
 @pytest.mark.parametrize("trouble", ["exit 1", "kill -TERM $PPID", "ln -s unmounted shared_data", "rmdir ../.partial-*/"])
@@ -86,3 +112,20 @@ def test_without_a_backup_of_this_project_nothing_is_touched(lab, heading):
     before = set(lab.parent.rglob("*"))
     assert back_up(lab, "bash pasted")[1] == []
     assert set(lab.parent.rglob("*")) == before
+
+
+@pytest.mark.parametrize(("obstacle", "calls"), [("mount point", []), ("running node", ["down"])])
+@pytest.mark.parametrize(("guide", "heading"), [("backup.md", "Restore a backup"), ("disk-space.md", "Data on another disk")])
+def test_nothing_is_moved_from_a_mount_point_or_from_under_a_running_node(lab, guide, heading, obstacle, calls):
+    lab = lab.rename(lab.with_name("lab"))
+    for directory in lab.parent / "backup-lab-20270131-030000", lab.parent / "disk", lab / "shared_data":
+        directory.mkdir()
+    (lab.parent / "calls").touch()
+    (lab.parent / "mountpoint").write_text(f"#!/bin/sh\nexit {0 if obstacle == 'mount point' else 32}\n")
+    (lab.parent / "mountpoint").chmod(0o755)
+    (lab / "pasted").write_text(read_blocks(guide)[heading].replace("/srv/lab", ".").replace("/mnt/disk", "../disk"))
+    with hold_lock(lab / ".votesync" / "data" / "cluster_sync_1" / "lock"):
+        before = set(lab.rglob("*")), set(lab.parent.iterdir())
+        assert back_up(lab, "bash pasted")[1] == calls
+    assert (set(lab.rglob("*")), set(lab.parent.iterdir())) == before
+    assert not (lab / "shared_data").is_symlink()
