@@ -2,11 +2,11 @@
 
 import contextlib
 import itertools
+import json
 import os
 import re
 import shutil
 import subprocess
-import sys
 import threading
 
 import pytest
@@ -39,10 +39,10 @@ class Operator(Workspace):
         self.words |= {"lab": self.name, "trial": self.trial.name, "docker": engine, "5100": RESERVED[10]}
         self.words |= {str(5000 + node): RESERVED[node] for node in range(3)}
 
-    def run(self, code, program=("bash", "-e")):
+    def run(self, code):
         code = re.sub("|".join(self.words), lambda match: str(self.words[match[0]]), code)
         options = {"cwd": self.directory, "env": self.environment, "capture_output": True, "text": True}
-        done = subprocess.run([*program, "-c", code], timeout=3 * LIMIT, check=False, **options)
+        done = subprocess.run(["bash", "-e", "-c", code], timeout=3 * LIMIT, check=False, **options)
         assert done.returncode == 0, f"{code}\n{done.stdout}{done.stderr}"
         return done.stdout
 
@@ -137,8 +137,8 @@ def test_routine_work_succeeds_twice(operator, tmp_path):
     operator.cli("down")
     with pytest.raises(votesync.NoClusterError):
         votesync.open(operator.directory)
-    printed = operator.run(read_blocks("reading.md", "python")["Read without a cluster"], [sys.executable])
-    assert set(printed.split()[1::2]) == read_messages(operator.output)
+    printed = operator.run(read_blocks("reading.md")["Read without a cluster"])
+    assert {json.loads(line)["text"] for line in printed.splitlines()} == read_messages(operator.output)
 
 
 @pytest.mark.long
