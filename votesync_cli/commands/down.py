@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -47,7 +48,9 @@ def down(
         removal.clear_member_count(project)
         removal.remove_markers(project)
     outcome = "nothing to remove"
-    has_removed_data = any(str(node.data_dir) in result.others for node in project.nodes)
+    has_removed_data = any(
+        Path(path).is_relative_to(node.data_dir) for path in result.others for node in project.nodes if node.data_dir
+    )
     if removed:
         outcome = f"removed {plural(len(removed), 'service')}"
     elif has_removed_data:
@@ -72,7 +75,7 @@ def _describe_remaining_data(project: ComposeProject) -> str:
             return "Journals that lie outside of .votesync were kept too."
         return f"The journals are gone: continue it with {format_command('recover')}, or start again with {start_over}."
     if has_data:
-        return "The nodes' data that lies outside of .votesync was kept too."
+        return "The nodes' data that lies outside of .votesync, or that another service mounts, was kept too."
     if journals.find_lost_journals(project):
         return f"The nodes' data is gone: start again with {start_over}."
     return f"{format_command('up')} continues it, and {start_over} starts again."

@@ -1,7 +1,8 @@
 """The one place that moves or deletes a project's data: for a fresh start, for `down -v`, and for a recovery.
 
 It accepts only what votesync has created in `.votesync`, and what the compose file declares as the cluster's: the shared file,
-the histories, the marker files, and the nodes' data directories. What is moved aside stays on its disk.
+the histories, the marker files, and the nodes' data directories. What another service mounts in one of these
+directories stays where it is. What is moved aside stays on its disk.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ from __future__ import annotations
 import contextlib
 import os
 import stat
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from node_runtime.file_system import find_relative_path, ignore_refusal, is_inside, is_same_path, remove_tree
@@ -18,6 +19,7 @@ from votesync_cli import system
 from votesync_cli.cluster.project import journals
 from votesync_cli.cluster.project.compose.hand_written import list_common_data_dirs
 from votesync_cli.cluster.project.moves import can_move, is_kept_name, is_on_same_mount, list_entries, move_path
+from votesync_cli.cluster.project.other_mounts import list_other_mounts
 from votesync_cli.cluster.project.project_files import (
     HISTORY_DIR,
     MEMBERS_FILE,
@@ -47,6 +49,8 @@ def choose_target(project: ComposeProject, source: Path, usual: Path, folder: st
     targets = [usual, *(root / folder / usual.name for root in _list_roots(project) if is_inside(source.parent, root))]
     if os.path.isdir(source) and not _has_other_data(project, source):
         targets.append(source / folder)
+    if any(is_inside(source.parent, directory) for directory in _list_data_dirs(project).values()):
+        targets.append(source.parent / folder / source.name)
     with translate_os_errors(source):
         # A link to another disk stays if it can, so that the new data goes there too.
         if not _links_to_unknown_files(project, source):
@@ -66,6 +70,10 @@ def list_folders(project: ComposeProject, folder: str) -> list[Path]:
     return [parent / folder for parent in parents if os.path.isdir(parent / folder)]
 
 
+def _list_data_dirs(project: ComposeProject) -> dict[str, Path]:
+    return journals.list_data_dirs(project) | list_common_data_dirs(project)
+
+
 def _list_roots(project: ComposeProject) -> list[Path]:
     return [project.state_dir / "data", project.shared_dir, project.shared_dir / HISTORY_DIR]
 
@@ -75,7 +83,7 @@ def _links_to_unknown_files(project: ComposeProject, path: Path) -> bool:
     is_journal = project.node_kind.is_built_in and path in journals.list_data_dirs(project).values()
     if not is_journal or not path.is_symlink() or not os.access(path, os.R_OK):
         return False
-    return any(name.partition(".")[0] not in _NODE_FILE_STEMS for name in list_entries(path))
+    return not all(_is_node_file(path / name) for name in list_entries(path))
 
 
 def _has_other_data(project: ComposeProject, directory: Path) -> bool:
@@ -139,6 +147,60 @@ def _require_cluster_path(project: ComposeProject, path: Path) -> None:
         )
 
 
+# --- what other services mount ---
+
+
+def _list_protected_paths(project: ComposeProject, directory: Path, other_mounts: Sequence[Path]) -> list[Path]:
+    """Return what has to stay of a data directory or of the histories, because a service mounts it for another purpose.
+
+    A service that mounts a directory above it, such as the whole project, says nothing about its content. Nor does one that
+    looks at the files which votesync itself writes there.
+    """
+    node_mounts = [
+        mount.source
+        for node in project.nodes
+        for mount in node.volumes
+        if not any(is_same_path(mount.source, own) for own in (directory, node.mounted_data_dir, node.shared_dir) if own)
+    ]
+    paths = [path for path in (*other_mounts, *node_mounts) if _leads_through(path, directory) and os.path.lexists(path)]
+    is_history = directory == project.shared_dir / HISTORY_DIR
+    if not paths or not (is_history or project.node_kind.keeps_journals):
+        return paths
+    is_own = _is_history_file if is_history else _is_node_file
+    unknown = [directory / name for name in list_entries(directory) if not is_own(directory / name)]
+    if any(is_same_path(path, directory) for path in paths) and unknown:
+        return unknown
+    return [path for path in paths if any(_leads_through(path, entry) for entry in unknown)]
+
+
+def _is_node_file(path: Path) -> bool:
+    return path.name.partition(".")[0] in _NODE_FILE_STEMS
+
+
+def _leads_through(path: Path, directory: Path) -> bool:
+    """Return whether a path is in a directory, or follows a link that is."""
+    return any(is_inside(step, directory) for step in (path, *path.parents))
+
+
+def _list_parts_without(path: Path, protected: Sequence[Path]) -> Iterator[Path]:
+    """Yield the largest parts of a file or a directory that have none of the `protected` paths."""
+    if not any(_leads_through(each, path) for each in protected):
+        yield path
+    elif not any(is_same_path(each, path) for each in protected):
+        for name in list_entries(path):
+            entry = path / name
+            if not entry.is_symlink() or not any(_leads_through(each, entry) for each in protected):
+                yield from _list_parts_without(entry, protected)
+
+
+def _report_protected_paths(project: ComposeProject, paths: Sequence[Path]) -> None:
+    if names := dict.fromkeys(_display_path(path, project) for path in paths):
+        print_progress(
+            f"note: Left as it is, since another service mounts it: {', '.join(names)}."
+            " If your nodes keep anything there, remove that yourself."
+        )
+
+
 # --- a fresh start ---
 
 
@@ -153,8 +215,21 @@ def plan_fresh_start(project: ComposeProject) -> list[Move]:
 
 
 def _list_needed_moves(project: ComposeProject, stamp: str) -> list[Move]:
+    protected = _map_protected_paths(project)
+    moves = []
     with translate_os_errors(project.directory):
-        return [move for move in _list_moves(project, stamp) if _has_content(move[0])]
+        for source, target in _list_moves(project, stamp):
+            parts = filter(_has_content, _list_parts_without(source, protected.get(source, ())))
+            moves += [(part, target / part.relative_to(source)) for part in parts]
+    return moves
+
+
+def _map_protected_paths(project: ComposeProject) -> dict[Path, list[Path]]:
+    """Return what has to stay of each data directory, and of the histories."""
+    directories = list(filter(_has_content, (project.shared_dir / HISTORY_DIR, *_list_data_dirs(project).values())))
+    other_mounts = list_other_mounts(project) if directories else []
+    with translate_os_errors(project.directory):
+        return {directory: _list_protected_paths(project, directory, other_mounts) for directory in directories}
 
 
 def _list_moves(project: ComposeProject, stamp: str) -> Iterator[Move]:
@@ -172,7 +247,7 @@ def _list_moves(project: ComposeProject, stamp: str) -> Iterator[Move]:
     yield journals.find_markers_dir(project), old / "marks"
     yield project.state_dir / "data" / MEMBERS_FILE, old / MEMBERS_FILE
     yield RecoveryDir(project).path, old / "recovery"
-    for name, directory in (journals.list_data_dirs(project) | list_common_data_dirs(project)).items():
+    for name, directory in _list_data_dirs(project).items():
         yield directory, old / name
 
 
@@ -206,7 +281,9 @@ def start_fresh(project: ComposeProject, moves: list[Move]) -> None:
         undo.pop_all()
     for source, target in moves:
         _report_move(project, source, target)
-    if kept := _list_kept_places(project):
+    protected = _map_protected_paths(project)
+    _report_protected_paths(project, [path for paths in protected.values() for path in paths])
+    if kept := _list_kept_places(project, [directory for directory, paths in protected.items() if paths]):
         print_progress(
             f"note: Left as it is, since it is not declared as the cluster's data: {', '.join(kept)}."
             " If your nodes keep anything there, remove that yourself."
@@ -239,14 +316,15 @@ def _move_back(project: ComposeProject, source: Path, target: Path) -> None:
         move_path(target, source)
 
 
-def _list_kept_places(project: ComposeProject) -> list[str]:
-    """Return the names of all places with content to which nodes of the user's can write."""
+def _list_kept_places(project: ComposeProject, reported: Sequence[Path]) -> list[str]:
+    """Return the names of all places with content to which nodes of the user's can write, except those already `reported`."""
     nodes = [node for node in project.nodes if not node.runs_votesync]
     paths = [mount.source for node in nodes for mount in node.volumes if not mount.read_only]
     paths = [path for path in paths if not is_same_path(path, project.shared_dir)]
     if nodes:
         earlier = ("output-", f"{HISTORY_DIR}-", ".")
         paths += [path for path in sorted(project.shared_dir.glob("*")) if not path.name.startswith(earlier)]
+    paths = [path for path in paths if path not in reported]
     names = [_display_path(path, project) for path in paths if not is_kept_name(path.name) and _has_content(path)]
     return list(dict.fromkeys([*names, *(volume for node in nodes for volume in node.other_volumes)]))
 
@@ -255,14 +333,17 @@ def _list_kept_places(project: ComposeProject) -> list[str]:
 
 
 def remove_journals(project: ComposeProject) -> list[str]:
-    """Remove those data directories of nodes that are inside the project's `.votesync`. Return their paths.
+    """Remove those data directories of nodes that are inside the project's `.votesync`. Return what was removed.
 
     Raises: EnvironmentFault.
     """
     if not project.node_kind.is_built_in and all(map(journals.is_fresh, project.nodes)):
         return []  # their empty directories show that they can continue the file
     directories = [*journals.list_data_dirs(project).values(), RecoveryDir(project).path]
-    removed = [path for path in directories if path.exists() and is_inside(path.resolve().parent, project.state_dir)]
+    directories = [path for path in directories if path.exists() and is_inside(path.resolve().parent, project.state_dir)]
+    protected = _map_protected_paths(project) if directories else {}
+    with translate_os_errors(project.directory):
+        removed = [part for path in directories for part in _list_parts_without(path, protected.get(path, ()))]
     if removed:
         # A killed node has not synced the file, and without the journals nothing could restore it.
         for output in filter(Path.is_file, {project.output, *project.outputs.values()}):
@@ -270,6 +351,7 @@ def remove_journals(project: ComposeProject) -> list[str]:
                 system.sync_path(output)
     for path in removed:
         delete_data(project, path)
+    _report_protected_paths(project, [path for directory in directories for path in protected.get(directory, ())])
     return list(map(str, removed))
 
 

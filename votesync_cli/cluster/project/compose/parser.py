@@ -375,7 +375,7 @@ def _env_files(fields: _Fields, directory: Path, environment: Mapping[str, str])
             entry.fail("`env_file` must be a path or a list of paths")
         if "format" in raw:
             entry.fail("votesync does not support `format` in `env_file`", "format", hint=advise_to_flatten())
-        path = _absolute_path(raw["path"], directory, environment)
+        path = to_absolute_path(raw["path"], directory, environment)
         if os.path.isfile(path):
             yield path
         elif os.path.exists(path) or entry.get("required", _parse_bool) is not False:
@@ -475,7 +475,7 @@ def _read_build(fields: _Fields, directory: Path, environment: Mapping[str, str]
         build.fail("votesync does not support `dockerfile_inline`", "dockerfile_inline", hint="Move it to a Dockerfile.")
     dockerfile = build.get("dockerfile", _parse_string) or ""
     return Build(
-        context=_absolute_path(context, directory, environment),
+        context=to_absolute_path(context, directory, environment),
         args=_fill_from(environment, build.pairs("args")),
         dockerfile="" if dockerfile == "Dockerfile" else dockerfile,
         stage=build.get("target", _parse_string) or "",
@@ -541,14 +541,15 @@ def _read_mounts(
     others = []
     for index, item in enumerate(fields.items("volumes", lambda item: item)):
         try:
-            mounts.append(fields.convert(lambda value: _parse_mount(value, directory, environment), item, "volumes", index))
+            mounts.append(fields.convert(lambda value: parse_mount(value, directory, environment), item, "volumes", index))
         except ComposeFileError as error:
             obstacles.append(error)
             others.append(str(item.get("source") or item.get("target")) if isinstance(item, dict) else str(item))
     return mounts, others
 
 
-def _parse_mount(value: Any, directory: Path, environment: Mapping[str, str]) -> Mount:
+def parse_mount(value: Any, directory: Path, environment: Mapping[str, str]) -> Mount:
+    """Parse an item of `volumes`. Raises: ValueError unless it names a path of this machine."""
     if isinstance(value, dict) and value.get("type") == "bind" and value.get("source") and value.get("target"):
         source = str(value["source"])
         target = str(value["target"])
@@ -563,10 +564,10 @@ def _parse_mount(value: Any, directory: Path, environment: Mapping[str, str]) ->
         read_only = modes[-1:] == ["ro"]  # the last mode counts
     else:
         raise ValueError("directories on this machine, such as ./shared_data:/shared")
-    return Mount(_absolute_path(source, directory, environment), posixpath.normpath(target), read_only)
+    return Mount(to_absolute_path(source, directory, environment), posixpath.normpath(target), read_only)
 
 
-def _absolute_path(text: str, directory: Path, environment: Mapping[str, str]) -> Path:
+def to_absolute_path(text: str, directory: Path, environment: Mapping[str, str]) -> Path:
     """Return an absolute path as compose makes it: symlinks are not resolved, because compose compares the path."""
     if text.partition("/")[0] == "~" and os.name == "posix" and environment.get("HOME"):
         text = environment["HOME"] + text[1:]
