@@ -102,9 +102,9 @@ def name_compose() -> str:
     return " ".join(command) or "docker compose"
 
 
-def format_compose_command(words: str) -> str:
+def format_compose_command(words: str, flags: ProjectFlags | None = None) -> str:
     """Return a command of Compose in backticks, with the options that select the project."""
-    flags = get_project_flags()
+    flags = flags or get_project_flags()
     options = [f"{name} {quote_word(value)}" for name, value in (("-p", flags.project), ("-f", flags.file)) if value]
     return f"`{' '.join([name_compose(), *options, words])}`"
 

@@ -9,6 +9,7 @@ import typer
 
 from votesync_cli.advice import format_command, format_command_line
 from votesync_cli.cluster.engines.context import compose_sources, read_project_or_empty, warn_of_project_above
+from votesync_cli.cluster.engines.existing import describe_other_containers
 from votesync_cli.cluster.project import journals, removal
 from votesync_cli.cluster.project.services import ComposeProject, describe_other_services
 from votesync_cli.errors import UsageError
@@ -42,12 +43,13 @@ def down(
         result = remove_project(global_options, project, record=keep, volumes=volumes)
     if project.other_services:
         print_progress(f"note: {describe_other_services(project.other_services)}")
+    keeps_data = volumes and not project.services and any(project.state_dir.glob("data/*/*"))
     removed = result.services
     run = result.run
     if volumes:
         removal.clear_member_count(project)
         removal.remove_markers(project)
-    outcome = "nothing to remove"
+    outcome = "removed nothing" if result.other_containers or keeps_data else "nothing to remove"
     has_removed_data = any(
         Path(path).is_relative_to(node.data_dir) for path in result.others for node in project.nodes if node.data_dir
     )
@@ -60,6 +62,10 @@ def down(
         text += f" {project.output.relative_to(project.shared_dir.parent)} was kept."
         if volumes:
             text += f" {_describe_remaining_data(project)}"
+    if keeps_data:
+        text += f" The nodes' data was kept, because only a usable {project.file.name} says what belongs to it."
+    if result.other_containers:
+        text += f"\n{describe_other_containers(project.name, result.other_containers)}"
     if run is not None:
         text += f"\nThe run was recorded: {format_command_line(f'runs show {run.name}')}"
     facts = {"project": project.name, "removed": removed, "also": list(result.others)}

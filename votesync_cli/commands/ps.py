@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from votesync_cli.cluster.engines.base import EXITED_STATES, ServiceState
+from votesync_cli.cluster.engines.existing import describe_other_containers
 from votesync_cli.cluster.project.services import describe_other_services
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.inspection import list_services
@@ -25,6 +26,11 @@ def ps(global_options: GlobalOptions) -> CommandResult:
     listing = list_services(global_options)
     if listing.other_services:
         print_progress(f"note: {describe_other_services(listing.other_services)}")
+    if listing.other_containers:
+        description = describe_other_containers(listing.project, listing.other_containers)
+        if not listing.services:
+            return CommandResult((description,), [])
+        print_progress(f"note: {description}")
     return service_table(listing.project, listing.engine, listing.services)
 
 

@@ -99,6 +99,8 @@ def _show_plan(
         if diagnosis.state is ProjectState.OTHER_ENGINE:  # the plan would be for the wrong engine
             diagnosis.require(Intent.DISCARD)
         engine.check_start(project)
+        if draft.notice:
+            print_progress(draft.notice)
         if diagnosis.prevents(choose_intent(engine, fresh=fresh, wait=wait)):
             print_progress(f"note: `up` would refuse. {diagnosis}")
         return describe_plan(project.name, engine.name, plan_start(engine, global_options, draft))

@@ -15,7 +15,13 @@ from node_runtime.file_system import find_relative_path
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine
-from votesync_cli.cluster.engines.context import compose_file_path, compose_sources, read_project, resolve_project_name
+from votesync_cli.cluster.engines.context import (
+    compose_file_path,
+    compose_sources,
+    make_empty_project,
+    read_project,
+    resolve_project_name,
+)
 from votesync_cli.cluster.engines.docker.images.build_context import (
     STANDALONE_IMAGE,
     find_shared_name,
@@ -54,6 +60,7 @@ from votesync_cli.cluster.project.unmet_options import find_unmet_options
 from votesync_cli.errors import ComposeFileError, EnvironmentFault, UsageError
 from votesync_cli.evidence.runs import store
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations import lost_settings
 from votesync_cli.operations.rendering import render_project
 from votesync_cli.operations.standalone import require_source, warn_if_clone_cannot_start
 from votesync_cli.progress import Step, print_progress, report_step
@@ -70,7 +77,8 @@ _NOT_OURS = {"edited": "was edited since votesync wrote it", "foreign": "was not
 class ComposeDraft:
     """The text of a compose file, and the project it describes. `old_text` is in the file now, and `author` wrote that.
 
-    `reset` has the old values of the options that went back to their defaults.
+    `reset` has the old values of the options that went back to their defaults. `notice` says what becomes of the settings of
+    a file that was lost.
     """
 
     text: str
@@ -78,6 +86,7 @@ class ComposeDraft:
     old_text: str | None
     author: Authorship | None
     reset: Mapping[str, Any] = field(default_factory=dict)
+    notice: str = ""
 
     @property
     def needs_write(self) -> bool:
@@ -95,8 +104,9 @@ def draft_compose_file(
 ) -> ComposeDraft:
     """Return the compose file for these options, without writing it.
 
-    Missing options are taken from the existing file, or from the defaults if `from_defaults` is set. With `fresh`, the
-    cluster starts over, so all of its nodes are initial members.
+    Missing options are taken from the existing file, or from the defaults if `from_defaults` is set. If the file of an
+    existing cluster is lost, they are taken from its services. With `fresh`, the cluster starts over, so all of its nodes are
+    initial members.
 
     Raises: UsageError if that would change a file that the user wrote or edited; ComposeFileError.
     """
@@ -113,9 +123,17 @@ def draft_compose_file(
         return ComposeDraft(old_text, project, old_text, author)
     if from_defaults and stored.get("standalone"):  # otherwise the user's source would silently stop running
         requested["standalone"] = True
-    settings = {} if from_defaults else stored
+    empty = make_empty_project(global_options)
+    is_pinned = bool(stored.get("pinned"))
+    is_fallback = is_pinned and _yields_to_default_file(global_options, sources)
+    is_lost = not fresh and (lost_settings.has_run_from_other_file(empty) if is_fallback else not stored)
+    lost = lost_settings.find_lost_file(empty, global_options.engine, requested) if is_lost and not from_defaults else None
+    if lost is not None and not force and (not lost.settings or lost.edited_text):
+        return _restore_edited_file(global_options, lost, requested, is_pinned=is_pinned)
+    continued = lost.settings if lost is not None else {}
+    settings = {} if from_defaults else continued or stored
     spec = _build_spec(global_options, settings, requested, _service_user(global_options, None if from_defaults else old_text))
-    spec = _fit_to_data(global_options, spec, settings, stored, fresh=fresh)
+    spec = _fit_to_data(global_options, spec, settings, continued or stored, fresh=fresh)
     if old_text is not None and is_protected:
         is_repeated = all(_is_stored(name, value, stored) for name, value in requested.items())
         if author != "edited" or not is_repeated or _find_reset_settings(stored, spec, requested):
@@ -124,12 +142,33 @@ def draft_compose_file(
         print_progress(f"note: Kept your edits in {sources.main.name}, which was generated with the same options.")
         return ComposeDraft(old_text, project, old_text, author)
     text, project = render_project(global_options, sources, spec, fresh=fresh)
-    if stored.get("pinned") and text != old_text:
+    if is_pinned and text != old_text:
         sources = _choose_file_beside(global_options, sources)
         text, project = render_project(global_options, sources, replace(spec, pinned=False), fresh=fresh)
     _comment_on_new_text(project, spec, requested, is_first=old_text is None, has_changed=text != old_text)
     reset = _find_reset_settings(stored, spec, requested) if from_defaults else {}
-    return ComposeDraft(text, project, old_text, author if project.file.exists() else None, reset)
+    notice = ""
+    if continued:
+        notice = lost_settings.describe_continued_settings(spec, requested)
+    elif is_lost:
+        notice = lost_settings.describe_reset_settings(empty, spec, requested)
+    return ComposeDraft(text, project, old_text, author if project.file.exists() else None, reset, notice)
+
+
+def _restore_edited_file(
+    global_options: GlobalOptions, lost: lost_settings.LostFile, requested: Mapping[str, Any], *, is_pinned: bool
+) -> ComposeDraft:
+    """Return the copy of an edited file that is lost, if it describes the services that exist.
+
+    Raises: UsageError if there is no such copy; ComposeFileError.
+    """
+    sources = compose_sources(global_options)
+    text = lost.edited_text
+    if is_pinned or text is None or not lost.is_described_by(load_project(sources, global_options.project, text)):
+        raise lost.refuse(sources.directory / DEFAULT_FILE if is_pinned else sources.main)
+    project = _read_unchanged(global_options, text, lost.settings, requested, fresh=False)
+    notice = "note: The compose file of the cluster was lost, so the copy in its run is used, which has your edits."
+    return ComposeDraft(text, project, None, None, notice=notice)
 
 
 def _fit_to_data(
@@ -243,10 +282,15 @@ def _warn_of_overridden_options(project: ComposeProject, spec: ClusterSpec, requ
         _warn_of_unmet_options(project, _find_unmet_options(project, spec, requested), causes)
 
 
+def _yields_to_default_file(global_options: GlobalOptions, sources: ComposeSources) -> bool:
+    """Return whether commands would find a compose.yml before the present main file."""
+    is_named = global_options.file is not None or sources.environment.get("COMPOSE_FILE")
+    return not is_named and FILE_NAMES.index(sources.main.name) > FILE_NAMES.index(DEFAULT_FILE)
+
+
 def _choose_file_beside(global_options: GlobalOptions, sources: ComposeSources) -> ComposeSources:
     """Return the sources with compose.yml in place of a pinned file, if later commands will find that file first."""
-    is_named = global_options.file is not None or sources.environment.get("COMPOSE_FILE")
-    if is_named or FILE_NAMES.index(sources.main.name) <= FILE_NAMES.index(DEFAULT_FILE):
+    if not _yields_to_default_file(global_options, sources):
         return sources
     print_progress(
         f"note: {sources.main.name} stays as it is. These settings go into {DEFAULT_FILE}, which takes precedence until you"
@@ -282,9 +326,7 @@ def read_or_draft_project(global_options: GlobalOptions) -> tuple[ComposeProject
 
 def read_last_run_settings(state_dir: Path) -> Mapping[str, Any]:
     """Return the settings of the cluster that ran last in a directory. Empty if no run is recorded."""
-    run = store.latest_run(state_dir / store.RUNS)
-    settings = None if run is None else store.read_json(run.path / store.SETTINGS).get("cluster")
-    return settings if isinstance(settings, dict) else {}
+    return lost_settings.read_run_settings(store.latest_run(state_dir / store.RUNS))
 
 
 def _find_cluster_name(directory: Path) -> object:
@@ -335,6 +377,8 @@ def write_compose_file(draft: ComposeDraft) -> None:
     project = draft.project
     require_own_data(project)
     path = project.file
+    if draft.notice:
+        print_progress(draft.notice)
     if draft.needs_write:
         if draft.author in _NOT_OURS:
             backup = draft.backup

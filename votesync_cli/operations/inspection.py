@@ -17,12 +17,16 @@ STATUS_TIMEOUT = 2.0  # seconds
 
 
 class ServiceList(NamedTuple):
-    """The names of a project and of its engine, and the services that exist there. `other_services` are Compose's."""
+    """The names of a project and of its engine, and the services that exist there. `other_services` are Compose's.
+
+    `other_containers` run too, but only a compose file, which is missing or unusable, could say what they are.
+    """
 
     project: str
     engine: str
     services: Sequence[ServiceState]
     other_services: Sequence[str] = ()
+    other_containers: Sequence[str] = ()
 
 
 class ClusterStatus(NamedTuple):
@@ -40,7 +44,8 @@ def list_services(global_options: GlobalOptions) -> ServiceList:
     """
     project = read_project_or_empty(global_options)
     with open_engine(global_options, project) as engine:
-        return ServiceList(project.name, engine.name, engine.observe(project), project.other_services)
+        others = () if project.services else engine.list_other_containers(project)
+        return ServiceList(project.name, engine.name, engine.observe(project), project.other_services, others)
 
 
 def query_cluster(global_options: GlobalOptions, timeout: float = STATUS_TIMEOUT) -> ClusterStatus:

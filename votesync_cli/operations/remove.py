@@ -25,11 +25,15 @@ from votesync_cli.progress import print_progress, report_activity
 
 @dataclass(frozen=True, slots=True)
 class RemovalResult:
-    """The removed services, the other resources removed with them, and the run that was recorded."""
+    """The removed services, the other resources removed with them, and the run that was recorded.
+
+    `other_containers` still run, because only a compose file, which is missing or unusable, could say what they are.
+    """
 
     services: Sequence[str]
     others: Sequence[str]
     run: store.Run | None
+    other_containers: Sequence[str] = ()
 
 
 def remove_project(
@@ -82,7 +86,8 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
     selection.record_engine(project, None)
     if has_nodes:
         recorder.drop_run(project, engine.name)
-    return RemovalResult([service.service for service in services], others, run)
+    other_containers = () if project.services else engine.list_other_containers(project)
+    return RemovalResult([service.service for service in services], others, run, other_containers)
 
 
 def _release_journals(engine: Engine, project: ComposeProject) -> None:

@@ -17,7 +17,7 @@ from votesync_cli.advice import format_command, format_retry
 from votesync_cli.cluster.engines.capabilities import Capabilities
 from votesync_cli.cluster.engines.node_report import NodeReport, decode_report
 from votesync_cli.cluster.engines.open_ports import OpenPorts, PortWait
-from votesync_cli.cluster.project.services import BUILT_IN, ComposeProject, Mount, NodeKind, Role, Service
+from votesync_cli.cluster.project.services import BUILT_IN, ComposeProject, Mount, NodeKind, Port, Role, Service
 from votesync_cli.errors import CommandFailed, TimedOut
 from votesync_cli.progress import print_progress
 
@@ -146,6 +146,15 @@ class NodeStatus:
 
 
 @dataclass(frozen=True, slots=True)
+class Creation:
+    """What a service was created with. `port` is where a node's client port is published."""
+
+    command: Sequence[str]
+    environment: Mapping[str, str]
+    port: Port | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class LogLine:
     """A line of a service's log. `ts` is when it was written, in Unix seconds, or 0 if that is unknown."""
 
@@ -215,6 +224,14 @@ class Engine(Protocol):
         Only this finds the `config_hash` of a container that Compose has created, because Compose has to be run for that.
         """
         return self.observe(project)
+
+    def list_other_containers(self, project: ComposeProject) -> Sequence[str]:
+        """Return the containers that run for the project in its directory, but are not known to be the cluster's."""
+        return ()
+
+    def read_creation(self, project: ComposeProject, name: str) -> Creation | None:
+        """Return what an existing service was created with, or None if the engine cannot tell."""
+        return None
 
     def describe_placement(self, project: ComposeProject) -> Mapping[str, str]:
         """Return the host of each service with the reason, such as "vm1 has its volume".

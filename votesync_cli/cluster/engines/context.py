@@ -11,6 +11,7 @@ from pathlib import Path
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine, ServiceState, no_such_service_error
+from votesync_cli.cluster.engines.existing import describe_other_containers, find_existing_services
 from votesync_cli.cluster.engines.log_files import lines_from_chunks
 from votesync_cli.cluster.project.compose import file as files
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, ComposeSources, find_sources
@@ -23,6 +24,7 @@ from votesync_cli.cluster.project.spec import BASE_IMAGE_VARIABLE, DEFAULT_BASE_
 from votesync_cli.errors import CommandFailed, UsageError, VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
+from votesync_cli.result import plural
 
 
 def compose_sources(global_options: GlobalOptions) -> ComposeSources:
@@ -85,20 +87,49 @@ def read_project(global_options: GlobalOptions) -> ComposeProject:
 
     Raises: UsageError, ComposeFileError, EnvironmentFault.
     """
-    return load_project(compose_sources(global_options), global_options.project)
+    sources = compose_sources(global_options)
+    try:
+        return load_project(sources, global_options.project)
+    except UsageError as error:
+        if not os.path.lexists(sources.main):
+            error.hint = _advise_without_file(global_options) or error.hint
+        raise
+
+
+def _advise_without_file(global_options: GlobalOptions) -> str:
+    """Return what exists of a project whose compose file is missing, and how to go on. Empty if nothing does."""
+    project = make_empty_project(global_options)
+    try:
+        existing = find_existing_services(project, global_options.engine)
+    except VotesyncError as error:
+        return f"Put it back, or name it with --file. Whether its cluster still exists is unknown: {error.message}"
+    if existing.services:
+        return (
+            f"Its cluster still exists, with {plural(len(existing.services), 'service')}: put the file back, or name it with"
+            f" --file. If it was generated, {format_command('up')} writes it again with the settings of these services."
+        )
+    if existing.other_containers:
+        return f"Put it back, or name it with --file. {describe_other_containers(project.name, existing.other_containers)}"
+    return ""
+
+
+def make_empty_project(global_options: GlobalOptions) -> ComposeProject:
+    """Return the project without reading its services. That is enough to find its runs, and to ask an engine for it."""
+    file = compose_file_path(global_options)
+    return ComposeProject(name=resolve_project_name(global_options), directory=file.parent, file=file, services=())
 
 
 def read_project_or_empty(global_options: GlobalOptions) -> ComposeProject:
     """Read the project. If the file is missing or invalid, return one without services, so that `down` still works."""
     try:
-        return read_project(global_options)
+        return load_project(compose_sources(global_options), global_options.project)
     except UsageError as error:
         file = compose_file_path(global_options)
         if isinstance(error, NoNodeService):
             print_progress(f"note: No service of {file.name} has ID and PEERS, so all of them are left to Compose.")
         elif file.exists():
             print_progress(f"{error.message} Continuing without the file.")
-        return ComposeProject(name=resolve_project_name(global_options), directory=file.parent, file=file, services=())
+        return make_empty_project(global_options)
 
 
 @contextlib.contextmanager

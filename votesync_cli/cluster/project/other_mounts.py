@@ -25,7 +25,7 @@ def list_other_mounts(project: ComposeProject) -> list[Path]:
     """
     sources = find_sources(None if project.is_found else project.file, os.environ)
     environment = {**sources.environment, "COMPOSE_PROJECT_NAME": project.name}
-    paths = []
+    paths: list[Path] = []
     for document in _read_documents(project, environment):
         for name in document.data.get("services") or ():
             paths += _list_service_mounts(document, name, project, environment)

@@ -164,7 +164,7 @@ def _list_protected_paths(project: ComposeProject, directory: Path, other_mounts
     ]
     paths = [path for path in (*other_mounts, *node_mounts) if _leads_through(path, directory) and os.path.lexists(path)]
     is_history = directory == project.shared_dir / HISTORY_DIR
-    if not paths or not (is_history or project.node_kind.keeps_journals):
+    if not paths or not (is_history or project.node_kind.is_built_in):
         return paths
     is_own = _is_history_file if is_history else _is_node_file
     unknown = [directory / name for name in list_entries(directory) if not is_own(directory / name)]

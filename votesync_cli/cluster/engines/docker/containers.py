@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from votesync_cli.cluster.engines.base import no_such_service_error
+from votesync_cli.cluster.engines.base import ACTIVE_STATES, no_such_service_error
 from votesync_cli.cluster.engines.docker import labels
 from votesync_cli.cluster.engines.docker.images.identity import find_image
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
@@ -108,6 +108,12 @@ class ContainerFinder:
         for summary in self.list_ours(project):
             replicas.setdefault(labels.labelled_service(summary), []).append(summary)
         return replicas
+
+    def list_others_running(self, project: ComposeProject) -> list[Summary]:
+        """Return the running containers from the project's directory that are not ours."""
+        summaries = [each for each in self.list_labelled(project) if each.get("State") in ACTIVE_STATES]
+        here = [each for each in summaries if labels.other_directory(project, each["Labels"]) is None]
+        return [each for each in here if not self._is_ours(project, each)]
 
     def list_on_network(self, network: str) -> list[Summary]:
         """Return the containers of any project that are connected to a network, whether they run or not."""

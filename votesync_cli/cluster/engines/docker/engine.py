@@ -18,6 +18,7 @@ from docker.api.client import APIClient
 
 from votesync_cli.advice import ProjectFlags, format_command, format_retry
 from votesync_cli.cluster.engines.base import (
+    Creation,
     Engine,
     ExecResult,
     LineFilter,
@@ -56,7 +57,7 @@ from votesync_cli.cluster.engines.docker.tunnel import connect_through_exec
 from votesync_cli.cluster.engines.kept_logs import find_kept_log, may_keep_logs, read_log_file
 from votesync_cli.cluster.engines.open_ports import OpenPorts
 from votesync_cli.cluster.project import removal
-from votesync_cli.cluster.project.services import ComposeProject, Service
+from votesync_cli.cluster.project.services import ComposeProject, Port, Service
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 from votesync_cli.progress import print_progress
 
@@ -297,6 +298,18 @@ class DockerEngine(Engine):
 
     def observe_with_hashes(self, project: ComposeProject) -> Sequence[ServiceState]:
         return self._observe(project, asks_compose=True)
+
+    def list_other_containers(self, project: ComposeProject) -> Sequence[str]:
+        return sorted(map(get_container_name, self._containers.list_others_running(project)))
+
+    def read_creation(self, project: ComposeProject, name: str) -> Creation:
+        inspected = self._containers.inspect(self._containers.find(project, name))
+        environment = container_environment(inspected)
+        target = environment.get("PORT", "")
+        bindings = ((inspected.get("HostConfig") or {}).get("PortBindings") or {}).get(f"{target}/tcp") or ()
+        fixed = [each for each in bindings if str(each.get("HostPort")).isdecimal()]
+        port = Port(int(target), int(fixed[0]["HostPort"]), fixed[0].get("HostIp") or "") if fixed else None
+        return Creation(inspected["Config"].get("Cmd") or (), environment, port)
 
     def _observe(self, project: ComposeProject, *, asks_compose: bool) -> Sequence[ServiceState]:
         network = labels.network_name(project)

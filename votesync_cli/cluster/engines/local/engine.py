@@ -29,6 +29,7 @@ from node_runtime.net.faults.store import FAULTS_FILE
 from votesync_cli.advice import format_command, format_retry
 from votesync_cli.cluster.engines import log_files
 from votesync_cli.cluster.engines.base import (
+    Creation,
     Engine,
     ExecResult,
     LineFilter,
@@ -208,6 +209,10 @@ class LocalEngine(Engine):
         names = lifecycle.service_names()
         with ThreadPoolExecutor(len(names) or 1) as pool:  # each node may take a while to say whether it is healthy
             return list(pool.map(lambda name: _observe_service(project, lifecycle, name), names))
+
+    def read_creation(self, project: ComposeProject, name: str) -> Creation | None:
+        record = self._load_lifecycle(project).state.records.get(name)
+        return None if record is None else Creation(record.command, record.environment)
 
     def logs(
         self,
