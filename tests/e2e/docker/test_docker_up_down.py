@@ -255,3 +255,18 @@ def test_a_changed_file_recreates_only_the_affected_services(make_cluster):
     assert "Recreating client_1: configuration changed" in stderr
     assert cluster.inspect("cluster_sync_1")["Id"] == node
     assert cluster.inspect("client_1")["Id"] != client
+
+
+def test_down_without_the_compose_file_removes_the_nodes_and_names_what_still_runs(make_cluster, base_image):
+    cluster = make_cluster("unusable")
+    common = f"image: '{base_image}', init: true, command: [sleep, infinity]"
+    node = f"{{{common}, environment: {{ID: 0, PEERS: '0=n0:6000'}}}}"
+    file = cluster.directory / "compose.yml"
+    file.write_text(f"services:\n  n0: {node}\n  db: {{{common}}}\n", "utf-8")
+    cluster.compose("up", "-d")
+    file.unlink()
+    said = cluster.cli("down", "--engine", "docker").stdout
+    assert "removed 1 service" in said
+    assert re.search(r"Still running.*db.1\. To remove", said)
+    assert "Still running" in cluster.cli("ps", "--engine", "docker").stdout
+    assert len(containers(cluster.name)) == 1

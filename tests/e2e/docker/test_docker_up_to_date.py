@@ -40,7 +40,7 @@ def test_containers_of_compose_are_compared_although_the_compose_file_was_delete
     cluster.compose("up", "-d")
     file = cluster.directory / "compose.yml"
     file.unlink()
-    options = "--engine", "docker", *ALONE
+    options = "--engine", "docker"  # the other settings are those of the containers
     assert list_planned_changes(cluster, *options) == []
     assert list_planned_changes(cluster, *options, "--writer", "winner") == ["configuration changed"]
     assert not file.exists()

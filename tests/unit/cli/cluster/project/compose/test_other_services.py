@@ -133,7 +133,14 @@ def test_a_container_is_an_orphan_only_if_its_service_has_left_exactly_these_fil
     project = read(tmp_path, {"app": {"image": "x"}, "monitor": {"image": "x", "profiles": ["debug"]}})
     container = {"Labels": {labels.SERVICE: service, labels.CONFIG_FILES: files, labels.WORKING_DIR: str(tmp_path)}}
     assert labels.is_orphan(project, container) == is_orphan
-    assert not labels.is_orphan(replace(project, services=()), container), "files that were not read say nothing"
+
+
+@pytest.mark.parametrize(("files", "is_orphan"), [("compose.yml", True), ("gone.yml", True), ("other.yml", False), ("", False)])
+def test_without_a_usable_file_the_containers_of_another_file_are_no_orphans(tmp_path, files, is_orphan):
+    project = replace(read(tmp_path, {}), services=())
+    (tmp_path / "other.yml").touch()
+    container = {"Labels": {labels.SERVICE: "n0", labels.CONFIG_FILES: files, labels.WORKING_DIR: str(tmp_path)}}
+    assert labels.is_orphan(project, container) == is_orphan
 
 
 @pytest.mark.parametrize(
