@@ -17,8 +17,8 @@ from node_runtime.protocol.status import RaftRole
 T = TypeVar("T")
 
 _MAX_AMOUNT = 1e300  # a larger integer may not fit into a float
-# Nodes up to 0.11.0 have no `why_without_advice`. These are the beginnings of their advice.
-_RELEASED_ADVICE = re.compile(r"(?:; start any stopped nodes and|: run `votesync fault timeout NODE`) .*")
+# Nodes up to 0.11.0 have no `why_without_advice`. This finds the two pieces of advice that they give.
+_RELEASED_ADVICE = re.compile(r"; start any stopped nodes and .*|(?<=its election timer is held): .*")
 
 
 class PeerLink(NamedTuple):
