@@ -184,7 +184,11 @@ def not_working_reason(service: ServiceState) -> str:
 
 
 def advise_on_idle_nodes(nodes: Sequence[ServiceState]) -> str:
-    """Return the commands that bring back those of these nodes that do not run. Empty if all of them run."""
+    """Return the commands that bring back those of these nodes that do not run. Empty if there are none.
+
+    A node on a host with a problem is left out, because these commands would fail for it.
+    """
+    nodes = [node for node in nodes if not node.problem]
     stopped = " ".join(str(node.id) for node in nodes if node.state in EXITED_STATES)
     paused = " ".join(str(node.id) for node in nodes if node.state == "paused")
     steps = []

@@ -227,7 +227,7 @@ class ProjectRoute:
                 if not self._failover:
                     observed = observe_nodes(self._engine, self._project)
                     hint = advise_on_idle_nodes([node for node in observed if node.service == preferred.name])
-                    raise CommandFailed(f"{preferred.display_name} is not running.", hint)
+                    raise CommandFailed(f"{preferred.display_name} is not running.", hint or f"See {format_command('status')}.")
                 print_progress(f"{preferred.display_name} is not running. Sending through {nodes[0].display_name}.")
         self._preferred = nodes[0]
         return nodes if self._failover else nodes[:1]
