@@ -287,6 +287,35 @@ def test_an_image_that_exists_needs_neither_its_registry_nor_the_build_of_anothe
 
 
 @on_docker
+def test_a_file_without_peers_starts_after_its_dependency_and_keeps_its_files(project):
+    write_listeners(project)
+    check = {"test": "test -e /tmp/checked || ! touch /tmp/checked", "interval": "1s", "retries": 99}
+    node = {**NODE, "environment": {"PORT": "5000"}, "depends_on": {"store": {"condition": "service_healthy"}}}
+    services = {"a": node, "b": node, "client": {"build": ".", "command": "true"}}
+    services["store"] = declare_service(project, "sleep 600", healthcheck=check)
+    services["side"] = declare_service(project, "sleep 600", network_mode="service:a")
+    text = json.dumps({"services": services})
+    file = project.directory / "compose.yml"
+    file.write_text(text.replace("volumes", "volums"), "utf-8")
+    assert "volums" in project.cli(*UP, code=2).stderr
+    file.write_text(text, "utf-8")
+    assert "Taken as the nodes: a, b. Taken as the clients: client." in project.cli(*UP).stderr
+    assert project.inspect("store")["State"]["Health"]["Status"] == "healthy"
+
+    project.compose("up", "--detach", "--no-deps", "side")
+    docker("wait", "lab-client-1")
+    docker("kill", "lab-a-1")
+    again = project.cli(*UP)
+    assert "up -d --no-deps --force-recreate side" in again.stderr
+    assert "client has ended with exit code 0" in again.stdout
+    for refused in "send hello", "up --nodes 3", "up --force", "generate --force":
+        project.cli(*refused.split(), code=2)
+    project.cli("down", "--volumes")
+    assert (containers("lab"), list_running(project)) == (["lab-side-1", "lab-store-1"], ["lab-side-1"])
+    assert file.read_text("utf-8") == text
+
+
+@on_docker
 def test_only_commands_that_compare_settings_ask_compose(project, tmp_path, monkeypatch):
     write_project(project, "nothing special")
     project.cli(*UP)

@@ -13,6 +13,7 @@ from typing import Any
 
 from node_runtime.file_system import find_relative_path
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
+from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.context import (
@@ -22,6 +23,7 @@ from votesync_cli.cluster.engines.context import (
     read_project,
     resolve_project_name,
 )
+from votesync_cli.cluster.engines.docker.compose_refusal import explain_with_compose
 from votesync_cli.cluster.engines.docker.images.build_context import (
     STANDALONE_IMAGE,
     find_shared_name,
@@ -33,6 +35,7 @@ from votesync_cli.cluster.project.compose.file import Authorship, authorship, re
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, FILE_NAMES, ComposeSources
 from votesync_cli.cluster.project.first_members import load_project
 from votesync_cli.cluster.project.journals import find_marked_cluster, initial_member_count, is_compacted
+from votesync_cli.cluster.project.node_kinds import HAND_WRITTEN
 from votesync_cli.cluster.project.old_images import describe_different_images
 from votesync_cli.cluster.project.ownership import record_owner, require_own_data
 from votesync_cli.cluster.project.project_files import (
@@ -117,6 +120,8 @@ def draft_compose_file(
     sources = compose_sources(global_options)
     old_text, stored = _read_existing(sources.main, force=force, from_defaults=from_defaults)
     author = authorship(old_text) if old_text is not None else None
+    if author == "foreign" and (force or from_defaults):
+        _keep_file_without_peers(global_options)
     is_protected = author in _NOT_OURS and not force
     if old_text is not None and is_protected and not from_defaults:
         project = _read_unchanged(global_options, old_text, stored, requested, fresh=fresh)
@@ -209,10 +214,10 @@ def _read_unchanged(
     sources = compose_sources(global_options)
     try:
         project = load_project(sources, global_options.project, text, starts_over=fresh)
-    except ComposeFileError:
+    except ComposeFileError as error:
         if requested and not stored:  # the file describes something else than a cluster
             raise _refuse_to_replace(_format_flags(requested), sources.main, text) from None
-        raise
+        raise explain_with_compose(error, sources, global_options.project) from None
     _print_notes(project)
     if not requested:
         return project
@@ -233,6 +238,23 @@ def _read_unchanged(
     _warn_of_unmet_options(project, unmet_in_file, [edit, *(file.name for file in project.overrides)])
     _warn_of_unmet_options(project, set(unmet).difference(unmet_in_file), [file.name for file in project.overrides])
     return project
+
+
+def _keep_file_without_peers(global_options: GlobalOptions) -> None:
+    """Refuse to replace a file that declares no nodes, once votesync has run it. Until then, `--force` does as released."""
+    path = compose_file_path(global_options)
+    run = store.latest_run(path.parent / STATE_DIR_NAME / store.RUNS)
+    if run is None or run.node_kind != HAND_WRITTEN.name:
+        return
+    try:
+        project = read_project(global_options)
+    except UsageError:  # `--force` is the way to replace a damaged file
+        return
+    if project.has_assumed_roles:
+        raise UsageError(
+            f"{path.name} runs nodes of your own, so votesync does not replace it with a generated file.",
+            f"To start them, run {format_command('up', global_options.project_flags)}. Or use another directory.",
+        )
 
 
 def _is_repeated(name: str, value: object, stored: Mapping[str, Any]) -> bool:

@@ -356,7 +356,7 @@ class ComposeProject:
         """Make sure that messages may be sent to the nodes. Raises: UsageError."""
         if not self.takes_requests:
             raise UsageError(
-                f"votesync does not know what the nodes of {self.file.name} expect of a client, so it sends them nothing.",
+                f"{self.file.name} does not say which protocol its nodes speak, so votesync sends them nothing.",
                 "If they follow docs/reference/node-contract.md, add `x-votesync: {node_protocol: json}` to the compose file.",
             )
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import copy
 import json
 import os
 import re
@@ -12,21 +11,19 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from votesync_cli.advice import format_compose_command
+from votesync_cli.cluster.engines.docker.compose_refusal import describe_refusal
 from votesync_cli.cluster.engines.docker.containers import ContainerFinder, get_container_name
 from votesync_cli.cluster.engines.docker.labels import is_oneoff, labelled_service
 from votesync_cli.cluster.engines.docker.sdk_errors import known_error
 from votesync_cli.cluster.engines.docker.tool_output import ToolOutput, print_last_lines, run_docker_tool
 from votesync_cli.cluster.project.compose.assumed_roles import list_dependencies
-from votesync_cli.cluster.project.compose.sources import ComposeSources
 from votesync_cli.cluster.project.compose_reading import (
     QUERY_TIMEOUT,
     find_current_compose,
-    is_left_to_compose,
-    list_compose_options,
     list_file_options,
 )
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.errors import CommandFailed, ComposeFileError, EnvironmentFault, TimedOut, UsageError
+from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut, UsageError
 from votesync_cli.programs import find_compose
 from votesync_cli.progress import print_progress
 
@@ -62,29 +59,6 @@ def find_compose_tool(project: ComposeProject, containers: ContainerFinder) -> C
     """Return Compose for a hand-written project, if version 2 or newer is installed."""
     command = find_current_compose() if project.node_kind.is_hand_written else ()
     return ComposeTool(command, project, containers) if command else None
-
-
-def find_refusal(sources: ComposeSources, name: str) -> UsageError | None:
-    """Return why Compose refuses the hand-written files of a project that votesync cannot load. None if it does not."""
-    command = find_current_compose() if is_left_to_compose(sources) else ()
-    if not command:
-        return None
-    options = list_compose_options(name, sources.files, is_found=sources.is_found)
-    output = run_docker_tool([*command, *options, "config", "--quiet"], None, _VARIABLES, QUERY_TIMEOUT)
-    return _make_refusal(sources.main, output) if output.has_failed and not output.has_timed_out else None
-
-
-def blame_on_refusal(error: ComposeFileError, refusal: UsageError) -> ComposeFileError:
-    """Return votesync's error about a file with the text of Compose's. votesync may only have seen what follows from that."""
-    blamed = copy.copy(error)
-    blamed.args = refusal.args
-    blamed.message = refusal.message
-    blamed.hint = refusal.hint
-    return blamed
-
-
-def _make_refusal(file: Path, config: ToolOutput) -> UsageError:
-    return UsageError(f"Compose refuses {file.name}: {config.last_line}.", "Correct the file.")
 
 
 def list_hashed_dependencies(version: str, depends_on: Mapping[str, Iterable[str]], names: Sequence[str]) -> list[str]:
@@ -137,7 +111,7 @@ class ComposeTool:
             not self._config.has_failed and _JSON_OBJECT.search(self._config.text)
         ):
             return None
-        return _make_refusal(self._project.file, self._config)
+        return describe_refusal(self._project.file, self._config)
 
     @cached_property
     def services(self) -> Mapping[str, Mapping[str, Any]]:

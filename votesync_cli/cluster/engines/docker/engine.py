@@ -27,7 +27,8 @@ from votesync_cli.cluster.engines.base import (
     already_exists_error,
 )
 from votesync_cli.cluster.engines.docker import CAPABILITIES, labels
-from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool, blame_on_refusal, find_compose_tool
+from votesync_cli.cluster.engines.docker.compose_refusal import blame_on_refusal
+from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool, find_compose_tool
 from votesync_cli.cluster.engines.docker.config_hash import ComposeHashes
 from votesync_cli.cluster.engines.docker.connection import has_feature, open_api, remote_engine_address
 from votesync_cli.cluster.engines.docker.container_facts import read_container_facts, read_container_ports

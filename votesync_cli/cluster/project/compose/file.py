@@ -286,7 +286,8 @@ def _build_project(
     active = [each for each in names if each in source.data["services"] and is_active(source, each, environment)]
     by_name = _read_services(source, active, sources.directory, environment, obstacles, author)
     services = [each for each in by_name.values() if each and not (each.role == "node" and each.name in no_nodes)]
-    others = tuple(each for each in active if by_name[each] not in services)
+    members = {service.name for service in services}
+    others = tuple(each for each in active if each not in members)
     kind = decide_node_kind(services, source.settings, sources.directory / STATE_DIR_NAME)
     users = [each.name for each in services if kind.is_hand_written or not each.runs_votesync]
     switched_off = tuple(each for each in users if count_containers(source, each) == 0)
@@ -300,7 +301,9 @@ def _build_project(
     role_note = describe_assumed_roles(services)
     dependency_notes = list(_notes_on_dependencies(services, others))
     start_notes = [*(dependency_notes if role_note else ()), *limit_notes] if kind.is_hand_written else []
-    notes = sources.note, role_note, *dependency_notes, *limit_notes, describe_other_services(others)
+    needed = {each for service in services for each in service.depends_on} if role_note else set()  # Compose starts these
+    others_note = describe_other_services([each for each in others if each not in needed])
+    notes = sources.note, role_note, *dependency_notes, *limit_notes, others_note
     return ComposeProject(
         name=name,
         directory=sources.directory,

@@ -24,7 +24,7 @@ KEYS_FOR_COMPOSE = ("entrypoint", "network_mode", "networks", "links", "volumes_
 def mark_custom_nodes(services: Sequence[Service], kind: NodeKind, directory: Path) -> list[Service]:
     """Return the services of the project in `directory`, with what is known of the nodes that run a program of the user's."""
     if kind.is_hand_written:
-        services = [_find_shared_path(service, directory / SHARED_DIR_NAME) for service in services]
+        services = [_find_shared_path(each, directory / SHARED_DIR_NAME) if each.role == "node" else each for each in services]
     marked = []
     for service in services:
         if service.role == "node" and not kind.is_built_in and not names_runtime(service.command):
@@ -35,7 +35,7 @@ def mark_custom_nodes(services: Sequence[Service], kind: NodeKind, directory: Pa
 
 
 def _find_shared_path(service: Service, shared_dir: Path) -> Service:
-    """Return the service with the place where it mounts the project's `shared_data`, unless it declares another directory."""
+    """Return the node with the place where it mounts the project's `shared_data`, unless it declares another directory."""
     if not service.has_assumed_role:
         is_mounted = any(mount.is_of(shared_dir) for mount in service.volumes)
         if not is_mounted or service.shared_dir or "SHARED_DIR" in service.environment or names_runtime(service.command):

@@ -85,6 +85,13 @@ def test_a_warning_about_what_compose_has_read_names_a_line_of_the_users_file(tm
     assert load_project(sources, "lab").warnings[0].startswith("compose.yml:1: a: no directory")
 
 
+def test_up_gives_the_reason_of_compose_for_a_file_that_both_refuse(tmp_path, calls):
+    write_files(tmp_path, {"services": {"a": {"image": "node", "enviroment": VARIABLES["a"]["environment"]}}}, {})
+    assert "enviroment" in votesync(tmp_path, "up", code=2).stderr
+    write_files(tmp_path, {"services": {"a": WHOLE["a"], "b": WHOLE["a"]}}, {})
+    assert "ID 0 is already used by a" in votesync(tmp_path, "up", code=2).stderr
+
+
 def test_only_the_last_file_option_counts_and_a_note_names_the_variable_that_merges(tmp_path):
     write_files(tmp_path, {"services": {"web": BASE}}, WHOLE)
     for words in ("-f compose.yml -f other.yml ps", "-f compose.yml ps -f other.yml"):
