@@ -63,7 +63,10 @@ def verify(
     run: RunOption = None,
     strict: StrictOption = False,
 ) -> Report | CommandResult:
-    """Check that a file follows the rules. The exit code is 1 for a violation, 3 if there is nothing to check.
+    """Check that a file follows the rules.
+
+    The exit code is 1 for a violation, and 3 if the file is empty or the project's nodes have not written it yet. It is 4 if
+    the file cannot be read, or if there is neither a file nor a project.
 
     Examples:
       votesync verify                 the project's output.txt, with all evidence
@@ -96,8 +99,8 @@ def verify(
             show_progress=show_progress,
         )
     if global_options.json or not sys.stdout.isatty():
-        report = _move_details_to_stderr(report)
-    return replace(report, is_strict=strict)
+        return replace(_move_details_to_stderr(report), is_strict=strict)
+    return replace(report, is_strict=strict, is_brief=True)
 
 
 # \b keeps Click from wrapping these lines.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import tempfile
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, BinaryIO
@@ -22,10 +22,11 @@ from votesync_cli.verify.rules_copies import check_copies
 from votesync_cli.verify.rules_file import RESTART_HINT, STOP_HINT, FramingChecker, RoundOrderChecker, SessionOrderChecker
 from votesync_cli.verify.rules_history import HistoryChecker
 from votesync_cli.verify.rules_journal import FileFacts, JournalChecker
-from votesync_cli.verify.rules_sections import check_sections, choose_result
+from votesync_cli.verify.rules_sections import check_sections, choose_result, describe_extra_sections
 from votesync_cli.verify.rules_votes import VotesChecker
 from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, Verdict
 from votesync_cli.verify.vote_evidence import VoteIndex
+from votesync_cli.verify.wording import NO_VOTE_EVENTS
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,6 +86,7 @@ class _Checker:
             self._histories = HistoryChecker(evidence.histories, allows_any_node=not evidence.node_kind.is_built_in)
         self._votes = VotesChecker(evidence.votes) if evidence.votes else None
         self._notes = list(evidence.notes)
+        self._repeated_notes = [NO_VOTE_EVENTS]
 
     def run(
         self, size: int | None, progress: Callable[[int], None] | None, observers: Sequence[Callable[[BlockBatch], None]]
@@ -110,6 +112,7 @@ class _Checker:
             seconds=time.monotonic() - started,
             verdicts=verdicts,
             notes=tuple(self._notes),
+            repeated_notes=tuple(self._repeated_notes),
             unchecked_bytes=unchecked_bytes,
             last_round=self._votes.last_round if self._votes else 0,
             repairs=self._evidence.votes.list_file_repairs() if self._evidence.votes else (),
@@ -158,10 +161,11 @@ class _Checker:
             results += histories.finish()
             if histories.reworded:
                 self._framing.reject_free_form()
-            results.append(self._sessions.finish(histories.swaps, histories.recorded_sessions(), histories.disputed_sessions()))
-        else:
-            results.append(self._sessions.finish(Violations(), ()))
+        results.append(self._finish_session_order())
         results += self._finish_rules_of_nodes()
+        is_none_lost = any(each.rule == "no-loss" and each.coverage.is_complete and not each.findings.count for each in results)
+        if evidence.sections is not None and not is_none_lost and not is_growing:  # the logs were read after `end.size`
+            self._notes += filter(None, [describe_extra_sections(evidence.sections, self._framing)])
         synced_sizes = {}
         if evidence.journals:
             journals = self._read_journals(end.size)
@@ -173,6 +177,20 @@ class _Checker:
             results.append(check_copies(evidence.copies, evidence.copy_sizes, synced_sizes, is_final=is_final, hint=hint))
         return results
 
+    def _finish_session_order(self) -> RuleResult:
+        """Return the result of `session-order`. For nodes of the user's, a note on a gap takes the place of its remark."""
+        recorded: Collection[bytes] = ()
+        if histories := self._histories:
+            recorded = histories.recorded_sessions()
+            result = self._sessions.finish(histories.swaps, recorded, histories.disputed_sessions())
+        else:
+            result = self._sessions.finish(Violations(), recorded)
+        gap = self._sessions.describe_gap(recorded, self._framing.blocks)
+        if not gap or self._evidence.node_kind.is_built_in:
+            return result
+        self._notes.append(gap)
+        return result._replace(remark="")
+
     def _finish_rules_of_nodes(self) -> list[RuleResult]:
         """Return the results of `majority` and `one-writer`, as far as the nodes have logged votes or printed sections."""
         results = {result.rule: result for result in self._votes.finish()} if self._votes else {}
@@ -180,6 +198,8 @@ class _Checker:
             by_sections, note = check_sections(printed, self._framing, self._evidence.histories)
             if note and (printed.sections or self._votes is None):  # nodes that log their votes need not print any
                 self._notes.insert(0, note)
+            if by_sections.coverage.is_complete:
+                self._repeated_notes.append(note)
             results["one-writer"] = choose_result(results.get("one-writer"), by_sections)
         return list(results.values())
 

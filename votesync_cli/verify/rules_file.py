@@ -22,6 +22,7 @@ from votesync_cli.verify.findings import (
 )
 from votesync_cli.verify.reader import BlockBatch, FileEnd, Malformed
 from votesync_cli.verify.verdict import Coverage, Place
+from votesync_cli.verify.wording import capitalize
 
 EXPECTED_FORM = """Each message is two lines, the first with a space at its end, and a line of 56 # ends each round:
   Container <node id>
@@ -201,6 +202,7 @@ class SessionOrderChecker:
         self._next_number: dict[bytes, int] = {}  # of each session whose texts have been consecutive integers so far
         self._unnumbered: set[bytes] = set()  # all other sessions
         self._jumps: dict[bytes, str] = {}  # by session: where its numbers stopped being consecutive
+        self._skipping: set[bytes] = set()  # those whose next number was too high there
 
     @property
     def session_count(self) -> int:
@@ -244,6 +246,25 @@ class SessionOrderChecker:
                 self._jumps[session] = (
                     f"session {printable_text(session)} goes from {expected - 1} to {number} at line {batch.line_of(index)}"
                 )
+                if number > expected:
+                    self._skipping.add(session)
+
+    def describe_gap(self, recorded: Collection[bytes], block_count: int) -> str:
+        """Return a note on numbers that the file lacks, in a session that is not `recorded` in a history; or else "".
+
+        Clients may begin with any number. So a high first one is mentioned only if the file has no second message of any
+        session, which is what remains of a file that is overwritten each time.
+        """
+        for session, jump in self._jumps.items():
+            if session in self._skipping and session not in recorded:
+                return f"{capitalize(jump)}. If its client counts its messages, those in between are missing or out of order."
+        for session, next_number in self._next_number.items():
+            if block_count == self.session_count and next_number - 1 > 1 and session not in recorded:
+                return (
+                    f"The only message of session {printable_text(session)} has the number {next_number - 1}. "
+                    "If its client counts from 0 or 1, the earlier ones were overwritten or lost."
+                )
+        return ""
 
     def finish(self, swaps: Violations, recorded: Collection[bytes], disputed: Collection[bytes] = ()) -> RuleResult:
         """Return the result. `swaps` were found with the histories, which have every block of the `recorded` sessions."""

@@ -48,6 +48,17 @@ def check_sections(printed: PrintedSections, file: FramingChecker, histories: Hi
     return result, f"No two nodes were in the critical section at once ({plural(total, 'section')})."
 
 
+def describe_extra_sections(printed: PrintedSections, file: FramingChecker) -> str:
+    """Return a note if the nodes have finished more sections than the file has messages. It proves no violation."""
+    count = sum(section.has_left for section in printed.sections)
+    if count <= file.blocks or file.findings.count:  # malformed lines may be the other messages
+        return ""
+    return (
+        f"The nodes printed {plural(count, 'critical section')}, but the file has only {plural(file.blocks, 'message')}. "
+        "If each section wrote a message to this file, the others were overwritten or lost."
+    )
+
+
 def _find_file_start(file: FramingChecker, histories: Histories | None) -> int | None:
     """Return when the first message was sent, in Unix microseconds, if its client's history or its own timestamp says so."""
     if file.first_message is None:

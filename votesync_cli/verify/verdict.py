@@ -218,6 +218,8 @@ class Report:
         last_lines: The printed lines that show why, each after the name of its service.
         failed_clients: How many clients have exited with an error. That breaks no rule either.
         details: Those sentences of `notes` and `stall` that `verify` prints on stderr in a pipe and with `--json`.
+        repeated_notes: The sentences that say only what the table of a pass says too, if they are among the `notes`.
+        is_brief: Whether the text of a pass says nothing twice, as on a terminal.
     """
 
     file: str
@@ -239,6 +241,8 @@ class Report:
     last_lines: tuple[tuple[str, str], ...] = ()
     failed_clients: int = 0
     details: tuple[str, ...] = ()
+    repeated_notes: tuple[str, ...] = ()
+    is_brief: bool = False
 
     @property
     def failed(self) -> tuple[Verdict, ...]:
@@ -288,13 +292,16 @@ class Report:
         if self.is_empty:
             return (*stall, self.sentence)
         rows = [_make_row(verdict) for verdict in self.verdicts]
-        parts = (
-            [*describe_failure(rows), *_describe_causes(self)] if self.failed else [*describe_success(rows, self.unanswered)]
-        )
+        is_brief = self.is_brief and not self.failed
+        if self.failed:
+            parts = [*describe_failure(rows), *_describe_causes(self)]
+        else:
+            parts = [*describe_success(rows, self.unanswered, is_brief=is_brief)]
         parts.extend(_describe_repairs(self))
-        if self.last_round > self.rounds and not self.failed:
+        if self.last_round > self.rounds and not self.failed and not is_brief:
             parts.append(f"The last round is number {self.last_round:,}: rounds without messages are not in the file.")
-        parts.extend((*self.notes, *stall))
+        parts.extend(note for note in self.notes if not (is_brief and note in self.repeated_notes))
+        parts.extend(stall)
         if self.exit_code == 3:
             parts.append(STRICT_HINT)
         parts.append(self.sentence)

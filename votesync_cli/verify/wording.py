@@ -11,6 +11,7 @@ from votesync_cli.verify.promises import RULES
 
 NEEDS_INTACT_FILE = "an undamaged file"  # instead of evidence, if that is not what a rule lacks
 NEEDS_KNOWN_FORM = "lines in the form that votesync's nodes write"
+NO_VOTE_EVENTS = "These nodes print no vote-log events (docs/reference/vote-log.md), so their votes cannot be checked."
 _COLUMNS = ("rule", "verdict", "detail")
 _DETAIL_WIDTH = 52  # what the other columns leave of 80
 
@@ -28,11 +29,12 @@ class RuleRow(NamedTuple):
     found_by: str
 
 
-def describe_success(rows: Sequence[RuleRow], unanswered: int) -> Iterator[PagePart]:
-    """Yield a row for each rule, what has been shown in a few sentences, and the evidence that is missing for the rest."""
+def describe_success(rows: Sequence[RuleRow], unanswered: int, *, is_brief: bool) -> Iterator[PagePart]:
+    """Yield a row for each rule, the same in a few sentences unless it `is_brief`, and the evidence that is missing."""
     yield Table(_COLUMNS, tuple((row.rule, row.status, _describe_rule(row)) for row in rows))
     yield ""
-    yield from _describe_findings(rows, unanswered)
+    if not is_brief:
+        yield from _describe_findings(rows, unanswered)
     rules_by_needs = defaultdict[str, list[str]](list)
     for row in rows:
         if row.status != "NOT CHECKED":

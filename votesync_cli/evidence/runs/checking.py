@@ -35,6 +35,7 @@ from votesync_cli.verify.rules_journal import FileFacts, JournalChecker, find_jo
 from votesync_cli.verify.unanswered import drop_written, find_unanswered
 from votesync_cli.verify.verdict import Report, Status, Verdict, diagnose_violations
 from votesync_cli.verify.vote_evidence import VoteIndex, load_votes
+from votesync_cli.verify.wording import NO_VOTE_EVENTS
 
 
 def check_file(
@@ -203,7 +204,7 @@ def _read_votes(run_evidence: RunEvidence, notes: list[str], keep_logs: bool) ->
             cluster.take_snapshot()
         votes = load_votes(_chain_vote_logs(run_evidence))
         if cluster and not run_evidence.node_kind.is_built_in and not votes.event_count:
-            notes.append("These nodes print no vote-log events (docs/reference/vote-log.md), so their votes cannot be checked.")
+            notes.append(NO_VOTE_EVENTS)
             return votes
         if not (cluster and cluster.is_growing) or votes.written_size >= run_evidence.size or time.monotonic() > deadline:
             return votes

@@ -1,12 +1,14 @@
 """What `verify` says when nothing fails: only what was checked, and every repair."""
 
 import re
+from dataclasses import replace
 
 import pytest
 
 from tests.support.verify_builders import file_of, good_rounds, report, write_histories
 from tests.support.vote_builders import NODES, load_logs, logs_of
 from votesync_cli.verify.promises import RULES
+from votesync_cli.verify.wording import NO_VOTE_EVENTS
 from votesync_cli.views.page import render_page_text
 
 ROUNDS = good_rounds(10, sessions=NODES)
@@ -23,6 +25,14 @@ def below_table(result):
 def test_with_all_evidence_three_sentences_answer_the_question(tmp_path):
     result = report(tmp_path, GOOD, write_histories(tmp_path, ROUNDS), votes=load_logs(logs_of(ROUNDS)))
     assert below_table(result) == [ONCE, ORDER, VOTES]
+
+
+def test_a_brief_pass_has_the_table_and_one_sentence(tmp_path):
+    result = report(tmp_path, GOOD, write_histories(tmp_path, ROUNDS), votes=load_logs(logs_of(ROUNDS)))
+    result = replace(result, last_round=12, notes=(NO_VOTE_EVENTS,))
+    assert len(below_table(result)) == 5
+    assert below_table(replace(result, is_brief=True)) == []
+    assert below_table(replace(result, is_brief=True, notes=("A note.",))) == ["A note."]
 
 
 def test_the_file_alone_shows_only_the_order(tmp_path):
