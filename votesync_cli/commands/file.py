@@ -15,7 +15,7 @@ import typer
 from votesync.entries import Entry, EntryParser, LogReplaced
 from votesync.read_cursor import Cursor
 from votesync.read_file import read_chunk
-from votesync_cli.advice import ProjectFlags, format_command, format_command_line
+from votesync_cli.advice import ProjectFlags, format_command
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.context import is_remote, open_engine, read_project
 from votesync_cli.cluster.engines.log_files import lines_from_chunks
@@ -24,6 +24,7 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands.options import parse_point_in_time
 from votesync_cli.errors import CommandFailed, Inconclusive, TimedOut, VotesyncError
 from votesync_cli.escapes import escape_codes
+from votesync_cli.evidence.runs.missing_file import advise_on_missing_output
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.progress import print_progress
@@ -170,9 +171,7 @@ def _read_project_file(global_options: GlobalOptions, project: ComposeProject, c
             yield b""
             time.sleep(POLL_INTERVAL)
     if not cursor.position and not project.output.exists():
-        raise Inconclusive(
-            f"There is no {project.output} yet.", f"It appears with the first message: {format_command_line('send hello')}"
-        )
+        raise Inconclusive(f"There is no {project.output} yet.", advise_on_missing_output(project, is_running=False))
     if not cursor.is_within(end):
         raise _truncated_error(project)
 

@@ -45,14 +45,16 @@ def wait(global_options: GlobalOptions, timeout: TimeoutOption = None) -> Comman
       votesync wait --timeout 60 && votesync verify
     """
     with open_project(global_options) as (engine, project):
+        can_send = project.node_protocol == "json"  # nodes with another protocol may crash on `send`
         if not project.clients and project.other_services:
             raise Inconclusive(
                 f"{project.file.name} declares no service as a client. {describe_other_services(project.other_services)}",
-                f"{DECLARE_CLIENT_HINT} Or send messages with {format_command('send')}.",
+                f"{DECLARE_CLIENT_HINT} Or send messages with {format_command('send')}." if can_send else DECLARE_CLIENT_HINT,
             )
         if not project.clients:
             raise Inconclusive(
-                f"{project.file.name} has no clients to wait for.", f"Send messages with {format_command('send')}."
+                f"{project.file.name} has no clients to wait for.",
+                f"Send messages with {format_command('send')}." if can_send else DECLARE_CLIENT_HINT,
             )
         deadline = float("inf") if timeout is None else time.monotonic() + timeout
         ended = await_clients(engine, project, deadline)

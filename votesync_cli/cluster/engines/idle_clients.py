@@ -40,23 +40,25 @@ def describe_ended_clients(clients: Sequence[ServiceState]) -> str:
 def idle_clients_hint(engine: Engine, project: ComposeProject) -> str:
     """Return why nothing is being sent, and the commands that send more. Empty while a client runs."""
     reason = idle_clients_reason(engine, project)
-    if not reason:
-        return ""
-    return "\n".join([f"{reason} To see more (Ctrl-C ends this view):", *format_command_list(_list_suggestions(project))])
+    suggestions = _list_suggestions(project)
+    if not reason or not suggestions:
+        return reason
+    return "\n".join([f"{reason} To see more (Ctrl-C ends this view):", *format_command_list(suggestions)])
 
 
 def idle_clients_line(engine: Engine, project: ComposeProject) -> str:
     """Return the same in one line, with only the first command."""
     reason = idle_clients_reason(engine, project)
-    if not reason:
-        return ""
-    command, _ = _list_suggestions(project)[0]
+    suggestions = _list_suggestions(project)
+    if not reason or not suggestions:
+        return reason
+    command, _ = suggestions[0]
     return f"{reason} To see more: {format_command_line(command)}"
 
 
 def _list_suggestions(project: ComposeProject) -> list[tuple[str, str]]:
-    """Return the commands that send more messages, each with its effect."""
-    suggestions = [('send "some text"', "send a line yourself")]
+    """Return the commands that send more messages, each with its effect. Nodes with another protocol may crash on `send`."""
+    suggestions = [('send "some text"', "send a line yourself")] if project.node_protocol == "json" else []
     if project.clients:
         suggestions.insert(0, ("start clients", "each sends its messages once more"))
     return suggestions

@@ -37,6 +37,7 @@ from votesync_cli.evidence.runs.earlier_runs import (
 from votesync_cli.evidence.runs.extent import file_size, files_in, measure_extent
 from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles, read_file_lines
 from votesync_cli.evidence.runs.lost_votes import explain_lost_votes
+from votesync_cli.evidence.runs.missing_file import advise_on_missing_output
 from votesync_cli.evidence.runs.recorded_services import list_recorded_services, read_recorded_output
 from votesync_cli.evidence.runs.sharing import unshare_files
 from votesync_cli.evidence.runs.verdicts import RunVerdict, hash_checked_bytes, read_verdict, write_verdict
@@ -143,11 +144,13 @@ class RunEvidence:
     is_live: bool = False
     observed_at: float | None = None  # when the evidence was found or recorded, in Unix seconds
     services: Sequence[ServiceState] = ()  # as they were then
+    has_recorded_services: bool = False  # `services` come from the record of a run, and not from the engine
     read_output: Callable[[ServiceState], Sequence[str]] = lambda _: ()  # the lines that may show why one of them failed
     is_original: bool = False  # the file is the one that all nodes write, and not a copy of it
     notes: list[str] = field(default_factory=list)  # where evidence comes from, and what was not recorded
     problems: list[str] = field(default_factory=list)  # what the engine could not deliver
     lost_vote_notes: list[str] = field(default_factory=list)  # shown only if the vote logs do not cover the file
+    missing_file_hint: str = ""  # for a project
     _continued_parts: list[EarlierPart] | None = field(default=None, init=False, repr=False)
 
     # --- finding the evidence ---
@@ -226,6 +229,8 @@ class RunEvidence:
         found.copies = project.outputs if project.has_copies else {}
         if not overrides.votes:
             found._find_vote_logs(project, engine)
+        is_running = isinstance(found.logs, ClusterLogs) and found.logs.is_growing
+        found.missing_file_hint = advise_on_missing_output(project, is_running=is_running)
         return found
 
     def _find_vote_logs(self, project: ComposeProject, engine: Engine | None) -> None:
@@ -258,6 +263,7 @@ class RunEvidence:
     def _read_end_of_run(self, run: store.Run) -> None:
         self.observed_at = run.kept.timestamp() if run.kept else None
         self.services = list_recorded_services(run)
+        self.has_recorded_services = True
         self.read_output = partial(read_recorded_output, run, self.node_kind)
 
     def name_earlier_runs(self, skipped: int = 0) -> str:
@@ -280,8 +286,7 @@ class RunEvidence:
         if self.directory is not None and not self.file.exists():
             raise Inconclusive(f"Run {self.title} has no {self.file.name}.", self.advise_on_missing_file())
         if self.is_live and not self.file.exists():
-            hint = f"It appears with the first message: {format_command_line('send hello')}"
-            raise Inconclusive(f"There is no {self.file} yet.", hint)
+            raise Inconclusive(f"There is no {self.file} yet.", self.missing_file_hint)
         self.file.stat()
 
     def earlier_lines(self) -> Iterable[bytes]:

@@ -119,10 +119,9 @@ def gather_evidence(engine: Engine, project: ComposeProject, run: Run, stage: Pa
     if is_copied and project.has_copies:
         copies = _record_copies(project, stage, budget)
     return replace(
-        add_services(run, services),
+        add_services(replace(run, node_kind=project.node_kind.name if project.nodes else run.node_kind), services),
         nodes=max(run.nodes, node_count),  # the cluster may have grown since it was opened
         node_names=project.name_recorded_nodes() or run.node_names,
-        node_kind=project.node_kind.name if project.nodes else run.node_kind,
         histories={path.name: length for path, length in histories.items()},
         size=size,
         messages=count.counts[BLOCK_START] if is_copied else None,

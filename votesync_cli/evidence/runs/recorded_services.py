@@ -10,7 +10,7 @@ from node_runtime.protocol import votelog
 from votesync_cli.cluster.deploy.failures import excerpt_from_offset, has_crashed
 from votesync_cli.cluster.engines.base import EXITED_STATES, ServiceState, State
 from votesync_cli.cluster.engines.log_files import read_last_lines
-from votesync_cli.cluster.project.services import NodeKind
+from votesync_cli.cluster.project.services import BUILT_IN, NodeKind
 from votesync_cli.cluster.project.spec import node_service_name, parse_node_service_name
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.logs import read_file_lines
@@ -19,8 +19,12 @@ from votesync_cli.printed_errors import LAST_LINES
 
 
 def add_services(run: store.Run, services: Iterable[ServiceState]) -> store.Run:
-    """Return the run with the states of its nodes, and of the other services that have ended."""
-    kept = [each for each in services if each.role == "node" or each.restarts or each.state in EXITED_STATES]
+    """Return the run with the states of its nodes, and of the other services that have ended.
+
+    Beside nodes of the user's, the clients that run are stored too: without a history, only they show that the run hangs.
+    """
+    roles = ("node",) if run.node_kind == BUILT_IN.name else ("node", "client")
+    kept = [each for each in services if each.role in roles or each.restarts or each.state in EXITED_STATES]
     exit_codes = {each.id: each.exit_code for each in kept if each.role == "node" and each.state in EXITED_STATES}
     return replace(run, exit_codes=exit_codes, services=tuple(pick_attributes(each, *store.SERVICE_FIELDS) for each in kept))
 

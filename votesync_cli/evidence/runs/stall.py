@@ -30,12 +30,18 @@ from votesync_cli.cluster.deploy.failures import (
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.engines.node_status import not_working_reason
 from votesync_cli.evidence.runs.evidence import RunEvidence
+from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.evidence.votelog.text import format_duration, format_nodes
 from votesync_cli.result import plural
 
 MAX_SESSIONS = 5  # further ones are only counted
 STALL_SECONDS = 5.0  # for which the file has to be unchanged before a run counts as stalled
+# Without a history that shows a waiting message, a client may only be making a pause. So that takes longer to be mentioned.
+IDLE_SECONDS = 3 * STALL_SECONDS
+BUFFERING_HINT = (
+    "In a container, Python holds back what it prints, unless the service has PYTHONUNBUFFERED=1 in its `environment`."
+)
 
 OutputReader = Callable[[ServiceState], Sequence[str]]
 
@@ -78,25 +84,38 @@ class Statement(NamedTuple):
         return self.sentence + format_quote(self.quote)
 
 
+class Pause(NamedTuple):
+    """For how many `seconds` the `file` has not grown: until now or, if it `is_past`, until the run was recorded."""
+
+    file: Path
+    seconds: float
+    has_waiting_messages: bool  # a history shows that a client has waited long for an answer
+    is_past: bool = False
+
+
 def describe_run(
     run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessage], *, only_problems: bool = False
 ) -> Iterator[Statement]:
     """Yield what keeps a run from being finished; nothing if it has finished without a failure. Raises: OSError."""
     services = run_evidence.services
-    are_ours = run_evidence.node_kind.is_built_in
     read_output = cache(run_evidence.read_output)
     yield from describe_unanswered(unanswered)
+    are_ours = run_evidence.node_kind.is_built_in
     has_trouble = unanswered or any(each.restarts or (has_ended(each) and not has_finished(each)) for each in services)
-    failures = find_failures(services if has_trouble else filter(has_finished, services), read_output)
+    # If histories show that no message waits, a dead thread has done no harm: it may have served a request for `status`.
+    may_have_trouble = has_trouble or not (are_ours or files_in(run_evidence.history, "*.jsonl"))
+    failures = find_failures(services if may_have_trouble else filter(has_finished, services), read_output)
     if not run_evidence.node_kind.is_hand_written:  # to stop the clients is the usual way to end a generated load
         failures = [each for each in failures if each.service.role != "client" or each.error or has_crashed(each.service)]
     yield from describe_failures(failures)
-    if are_ours or failures:
+    if are_ours:
         return
-    is_quiet = measure_quiet_seconds(run_evidence.file, services, run_evidence.observed_at or 0.0) >= STALL_SECONDS
-    if is_quiet and list_stalled(unanswered):
-        yield from describe_waiting_nodes(services, read_output)
-    elif not only_problems and (running := sum(each.role == "client" and not has_ended(each) for each in services)):
+    seconds = measure_quiet_seconds(run_evidence.file, services, run_evidence.observed_at or 0.0)
+    pause = Pause(run_evidence.file, seconds, bool(list_stalled(unanswered)), is_past=run_evidence.has_recorded_services)
+    statements = list(describe_pause(pause, services, read_output, has_failures=bool(failures)))
+    yield from statements
+    is_explained = statements or any(has_ended(each.service) for each in failures)
+    if not (is_explained or only_problems or pause.is_past) and (running := sum(map(is_running_client, services))):
         yield Statement(f"The run is not over: {plural(running, 'client')} {'is' if running == 1 else 'are'} still running.")
 
 
@@ -111,6 +130,11 @@ def measure_quiet_seconds(file: Path, services: Iterable[ServiceState], now: flo
     with contextlib.suppress(FileNotFoundError, PermissionError):  # it appears late, and a container may keep it private
         changes.append(file.stat().st_mtime)
     return now - max(changes, default=now)
+
+
+def is_running_client(service: ServiceState) -> bool:
+    """Return whether a service is a client that may still send messages."""
+    return service.role == "client" and not has_ended(service)
 
 
 def list_stalled(unanswered: Iterable[UnansweredMessage]) -> list[UnansweredMessage]:
@@ -159,6 +183,8 @@ def describe_failures(failures: Sequence[Failure], *, is_news: bool = False) -> 
             )
         if service.restarts:
             statements.append(Statement(f"{subject} {was} started again by the `restart` policy."))
+        elif error is not None and error.is_uncaught and not has_ended(service):
+            statements.append(Statement(f"An uncaught error ended a thread or a task of {name_services(group)}."))
         if error is not None:
             statements.append(Statement(f"{subject} printed {escape_for_terminal(error.message)}", is_detail=is_detail))
         elif not statements:
@@ -186,7 +212,45 @@ def _name_subject(group: Sequence[Failure]) -> str:
     return format_nodes(sorted(failure.service.id for failure in group)).capitalize()
 
 
-def describe_waiting_nodes(services: Sequence[ServiceState], read_output: OutputReader) -> Iterator[Statement]:
+def describe_pause(
+    pause: Pause, services: Sequence[ServiceState], read_output: OutputReader, *, has_failures: bool
+) -> Iterator[Statement]:
+    """Yield what is known of a file that the user's nodes have stopped writing; nothing if no client seems to wait.
+
+    With `has_failures`, the caller has named services that have failed, so no other cause is looked for.
+    """
+    if pause.has_waiting_messages:
+        if pause.seconds >= STALL_SECONDS and not has_failures:
+            yield from _describe_waiting_nodes(services, read_output)
+        return
+    if pause.seconds < IDLE_SECONDS or not any(map(is_running_client, services)):
+        return
+    if pause.is_past and not pause.file.exists():  # it may have been too large to be recorded
+        return
+    running = [each for each in services if not has_ended(each) and each.role != "links"]
+    running.sort(key=lambda each: (each.role != "node", each.id))
+    if not has_failures:
+        yield from describe_failures(find_failures(running, read_output, is_hanging=True))
+    duration = format_duration(round(pause.seconds * 1e6))
+    sentence = f"{pause.file.name} has not grown for {duration}, although clients run."
+    if pause.is_past:
+        sentence = f"When the run was recorded, {pause.file.name} had not grown for {duration}, although clients ran."
+    last_lines = _find_last_lines(running, read_output)
+    yield Statement(sentence, list(last_lines.items()))
+    if not pause.is_past:
+        yield from map(Statement, filter(None, map(not_working_reason, running)))
+    if silent := [each for each in running if each.service not in last_lines]:
+        hint = f" {BUFFERING_HINT}" if any(each.container for each in silent) else ""
+        yield Statement(f"There is no output from {', '.join(each.service for each in silent)}.{hint}")
+
+
+def _find_last_lines(services: Iterable[ServiceState], read_output: OutputReader) -> dict[str, str]:
+    """Return the last line of each service that has printed any, by service."""
+    last_lines = {each.service: line for each in services for line in read_output(each) if line.strip()}
+    return {name: escape_for_terminal(line) for name, line in last_lines.items()}
+
+
+def _describe_waiting_nodes(services: Sequence[ServiceState], read_output: OutputReader) -> Iterator[Statement]:
     """Yield why the user's nodes may not answer although none has ended: a pause, an error, or else a deadlock."""
     nodes = sorted((each for each in services if each.role == "node"), key=attrgetter("id"))
     if reasons := list(filter(None, map(not_working_reason, nodes))):
@@ -195,8 +259,7 @@ def describe_waiting_nodes(services: Sequence[ServiceState], read_output: Output
     failures = find_failures(services, read_output, is_hanging=True)
     yield from describe_failures(failures)
     if nodes and not any(each.error and each.error.is_uncaught for each in failures):  # other errors may have been handled
-        last_lines = {node.service: line for node in nodes for line in read_output(node) if line.strip()}
-        quote = [(name, escape_for_terminal(line)) for name, line in last_lines.items()]
+        quote = list(_find_last_lines(nodes, read_output).items())
         premise = "If the printed error was handled, the nodes" if failures else "No node has exited, so they"
         yield Statement(f"{premise} may be slow, unable to reach each other, or waiting for each other (a deadlock).", quote)
         if any(each.role == "links" and not has_ended(each) for each in services):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping, Sequence
-from functools import partial
+from functools import cache, partial
 
 from votesync_cli.cluster.deploy.exits import await_cause, read_failures, read_output
 from votesync_cli.cluster.deploy.failures import Failure, has_ended, has_finished, may_lack_cause
@@ -14,17 +14,16 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.evidence.runs.open_messages import find_open_messages
 from votesync_cli.evidence.runs.stall import (
     STALL_SECONDS,
+    Pause,
     Statement,
     describe_failures,
+    describe_pause,
     describe_unanswered,
-    describe_waiting_nodes,
+    is_running_client,
     list_stalled,
     measure_quiet_seconds,
 )
-from votesync_cli.evidence.votelog.text import format_duration
 
-# Without a history that shows a waiting message, a client may only be making a pause. So that takes longer to be mentioned.
-IDLE_SECONDS = 3 * STALL_SECONDS
 _MAX_PATIENCE = 60.0  # seconds
 
 _Identity = tuple[str, float | None, bool]
@@ -89,7 +88,7 @@ class RunWatch:
 
     def _may_send(self, services: Sequence[ServiceState]) -> bool:
         """Return whether a client runs, or the messages come from somebody who is not declared as a client."""
-        return not self._project.clients or any(map(_is_running_client, services))
+        return not self._project.clients or any(map(is_running_client, services))
 
     def _measure_quiet_seconds(self, services: Sequence[ServiceState], now: float) -> float:
         """Return for how long nothing has happened, or 0 if the file is not on this machine."""
@@ -107,21 +106,9 @@ class RunWatch:
         statements = list(describe_unanswered(stalled))
         if project.node_kind.is_built_in:
             return statements
-        read_lines = partial(read_output, self._engine, project)
-        seconds = self._measure_quiet_seconds(services, now)
-        if stalled and not self._failures:
-            statements += describe_waiting_nodes(services, read_lines)
-        elif not stalled and seconds >= IDLE_SECONDS and any(map(_is_running_client, services)):
-            if not self._failures:
-                statements += describe_failures(read_failures(self._engine, project, services, is_hanging=True))
-            quote = [(each.service, line) for each in services if not has_ended(each) for line in read_lines(each)[-1:]]
-            duration = format_duration(round(seconds * 1e6))
-            statements.append(Statement(f"{project.output.name} has not grown for {duration}, although clients run.", quote))
-        return statements
-
-
-def _is_running_client(service: ServiceState) -> bool:
-    return service.role == "client" and not has_ended(service)
+        read_lines = cache(partial(read_output, self._engine, project))
+        pause = Pause(project.output, self._measure_quiet_seconds(services, now), bool(stalled))
+        return [*statements, *describe_pause(pause, services, read_lines, has_failures=bool(self._failures))]
 
 
 def _identify(service: ServiceState) -> _Identity:
