@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from itertools import islice, takewhile
 from pathlib import Path
 
+from node_runtime.protocol.block_parser import BODY_PREFIX, find_blocks
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.cluster.project.project_files import HISTORY_DIR
 from votesync_cli.evidence.runs.extent import file_size, files_in
@@ -29,7 +30,10 @@ class WrittenMessage:
 
 
 class FileFollower:
-    """Reads the rounds that are added to a file. If the file is deleted, the next round is round 1."""
+    """Reads the rounds that are added to a file. If the file is deleted, the next round is round 1.
+
+    `unreadable_line` has the number and the text of the first line that belongs to no block, and is no separator.
+    """
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -39,6 +43,9 @@ class FileFollower:
         self._offset = 0
         self._count = 0  # of the rounds that were returned
         self._open_round: list[bytes] = []
+        self._line_count = 0
+        self._is_in_block = False  # the last line was the first of a block
+        self.unreadable_line: tuple[int, bytes] | None = None
         self._histories = _Histories(self._path.with_name(HISTORY_DIR))
 
     def read_rounds(self, *, is_complete: bool) -> list[tuple[int, list[WrittenMessage]]]:
@@ -52,6 +59,8 @@ class FileFollower:
         for line in _read_lines_from(self._path, self._offset, is_complete=is_complete):
             self._offset += len(line)
             self._open_round.append(line)
+            if self.unreadable_line is None and line.endswith(b"\n"):
+                self._check_form(line)
             if is_complete or line == SEPARATOR:
                 ended += self._open_round
                 self._open_round = []
@@ -62,6 +71,20 @@ class FileFollower:
             self._histories.read_new_lines(is_complete=is_complete)
             self._histories.date_messages([message for messages in rounds for message in messages])
         return list(enumerate(rounds, first_number))
+
+    @property
+    def lacks_rounds(self) -> bool:
+        """Whether the file has content, but no round could be read from it so far."""
+        return not self._count and file_size(self._path) > 0
+
+    def _check_form(self, line: bytes) -> None:
+        """Remember the next line if it is unreadable. An empty line between two blocks hides nothing."""
+        self._line_count += 1
+        is_header = any(find_blocks(line + BODY_PREFIX))
+        is_readable = line.startswith(BODY_PREFIX) if self._is_in_block else is_header or line == SEPARATOR or line.isspace()
+        self._is_in_block = is_header
+        if not is_readable:
+            self.unreadable_line = self._line_count, line.removesuffix(b"\n")
 
 
 class _Histories:

@@ -15,8 +15,11 @@ from itertools import chain
 from operator import attrgetter
 from pathlib import Path
 
+from votesync_cli.cluster.deploy.failures import format_quote
 from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.evidence.runs.growing_file import FileFollower, WrittenMessage
+from votesync_cli.evidence.runs.stall import IDLE_SECONDS
+from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.evidence.votelog.rounds import ROUND
 from votesync_cli.evidence.votelog.stream import Selection
 from votesync_cli.jsonlines import pick_attributes
@@ -25,6 +28,7 @@ from votesync_cli.sections.markers import Marker, find_markers
 from votesync_cli.sections.reader import CriticalSection, SectionFollower
 
 LATE_SECONDS = 1.5  # by which a line may arrive after the file has changed, or after a later line of another node
+_EXPECTED_FORM = "A message is a line `Container <id>` and a line `Mensagem: <text>`, and a line of 56 # ends a round."
 
 
 @dataclass(slots=True)
@@ -52,6 +56,9 @@ class RoundReader:
         self._follower = SectionFollower()
         self._sections = defaultdict[int, deque[tuple[CriticalSection, float]]](deque)  # with the time of the LEAVE's line
         self._has_failed = False
+        self._name = file.name
+        self._has_explained_form = False
+        self._lacks_rounds_since = math.inf
         self._waiting = deque(deque(self._try_to_read(), keep))
 
     def add_lines(self, lines: Sequence[LogLine], nodes: Mapping[str, int]) -> list[LogLine]:
@@ -81,6 +88,22 @@ class RoundReader:
             if any(each.section_us is None and max(each.latest / 1e6, first.ts) > read_until for each in first.messages):
                 return
             yield self._waiting.popleft()
+
+    def explain_form(self, now: float, *, is_last: bool) -> str:
+        """Return a note if the form of the file keeps messages out of the table; only once. `now` is in seconds."""
+        if self._has_explained_form or self._has_failed:
+            return ""
+        self._lacks_rounds_since = min(self._lacks_rounds_since, now) if self._file.lacks_rounds else math.inf
+        if self._file.unreadable_line is not None:
+            number, line = self._file.unreadable_line
+            problem = f"The table cannot show line {number} of {self._name}, which is neither a message nor a separator:"
+            problem += format_quote([(str(number), escape_for_terminal(line.decode(errors="replace")))])
+        elif self._lacks_rounds_since <= (now if is_last else now - IDLE_SECONDS):
+            problem = f"There is no table, because no separator ends the round that begins at line 1 of {self._name}."
+        else:
+            return ""
+        self._has_explained_form = True
+        return f"note: {problem}\n{_EXPECTED_FORM}"
 
     def _try_to_read(self) -> Iterator[WrittenRound]:
         """Yield the new rounds. A container may keep its files private, which is no reason to hide its lines."""

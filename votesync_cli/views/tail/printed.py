@@ -9,7 +9,7 @@ import sys
 import time
 from bisect import bisect
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from operator import attrgetter
 from pathlib import Path, PurePath
@@ -34,13 +34,13 @@ from votesync_cli.views import terminal
 from votesync_cli.views.tail.file_rounds import LATE_SECONDS, RoundReader, WrittenRound
 from votesync_cli.views.tail.follow import take_batches
 from votesync_cli.views.tail.options import DisplayOptions
+from votesync_cli.views.tail.repeats import Item, count_repeats
 from votesync_cli.views.tail.round_table import MIN_WIDTH, MessageTable, describe_in_words
 
 START_SECONDS = 5.0  # after which nodes whose first line has not arrived are taken to print nothing
 MERGE_SECONDS = 0.3  # for which a new line waits for earlier ones from logs that are read a moment later
 
 Batches = Iterable[list[LogLine]]
-Item = LogLine | WrittenRound
 NewsSource = Callable[[bool], Iterable[str]]  # gives texts about the run, and is told whether the view ends after them
 
 
@@ -123,19 +123,25 @@ def print_output(
                     yield replace(item, line=event.fill(event.sentence)) if isinstance(event, ClusterEvent) else item
 
     items: Iterable[Iterable[Item]] = batches
-    if hides_lines or (sys.stdout.isatty() and not as_json):
-        items = _add_rounds(batches, nodes, RoundReader(file, selection, display.keep, follow=display.follow))
+    sources = [take_news]
+    is_on_terminal = sys.stdout.isatty() and not as_json
+    if hides_lines or is_on_terminal:
+        rounds = RoundReader(file, selection, display.keep, follow=display.follow)
+        items = _add_rounds(batches, nodes, rounds)
+        sources.insert(0, lambda is_last: filter(None, [rounds.explain_form(time.monotonic(), is_last=is_last)]))
     last = None if hides_lines else display.last_lines
     shown = _skip_to_last((list(select(batch)) for batch in items), last, follow=display.follow)
-    _print_items(_add_news(shown, take_news, follow=display.follow), display)
+    if is_on_terminal:
+        shown = count_repeats(shown, time.monotonic)
+    _print_items(_add_news(shown, sources, follow=display.follow), display)
 
 
-def _add_news(batches: Iterable[list[Item]], take_news: NewsSource, *, follow: bool) -> Iterator[Item | str]:
+def _add_news(batches: Iterable[list[Item]], sources: Sequence[NewsSource], *, follow: bool) -> Iterator[Item | str]:
     for batch in batches:
         yield from batch
         if follow:
-            yield from take_news(False)
-    yield from take_news(True)
+            yield from (text for take_news in sources for text in take_news(False))
+    yield from (text for take_news in sources for text in take_news(True))
 
 
 def _add_rounds(batches: Batches, nodes: Mapping[str, int], reader: RoundReader) -> Iterator[Iterable[Item]]:

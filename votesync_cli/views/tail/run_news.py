@@ -1,15 +1,19 @@
-"""What `tail` says on stderr about a run of the user's nodes: that a service has failed, that it hangs, or that it is over."""
+"""What `tail` says on stderr about a run of the user's nodes: that they are silent, that one has failed, or how it ends."""
 
 from __future__ import annotations
 
+import math
 import time
+from collections.abc import Sequence
 
 from votesync_cli.advice import format_command_line
 from votesync_cli.cluster.deploy.failures import has_ended
-from votesync_cli.cluster.engines.base import Engine
+from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.engines.idle_clients import describe_ended_clients
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
+from votesync_cli.evidence.runs.following import read_file_stamp
+from votesync_cli.evidence.runs.stall import BUFFERING_HINT
 from votesync_cli.evidence.runs.watching import RunWatch
 
 LOOK_SECONDS = 1.0  # between two looks at up to ten services
@@ -18,13 +22,15 @@ LOOK_SECONDS = 1.0  # between two looks at up to ten services
 class RunNews:
     """Looks at a run now and then. Each text is held until the next look, so that it follows the lines printed before it."""
 
-    def __init__(self, engine: Engine, project: ComposeProject) -> None:
+    def __init__(self, engine: Engine, project: ComposeProject, *, shows_lines: bool) -> None:
         self._engine = engine
         self._project = project
         self._watch = RunWatch(engine, project)
         self._held: list[str] = []
         self._next_look = 0.0
         self._state = ""  # what was last said about the run as a whole
+        self._may_be_blank = shows_lines  # until a node has printed a line, or their silence was explained
+        self._has_grown = False
 
     def take_texts(self, is_last: bool) -> list[str]:
         """Return the texts that are due. With `is_last`, the view ends, so all are."""
@@ -41,6 +47,8 @@ class RunNews:
         try:
             observed = self._engine.observe(self._project)
             texts = [str(statement) for statement in self._watch.take_news(observed, time.time(), is_last=is_last)]
+            if self._may_be_blank:
+                texts[:0] = self._explain_silence([each for each in observed if each.role == "node"], is_last=is_last)
             clients = [each for each in observed if each.role == "client"]
             if 0 < sum(map(has_ended, clients)) == len(self._project.clients) and not self._watch.is_awaiting_cause:
                 state = f"{describe_ended_clients(clients)} To check the file: {format_command_line('verify')}"
@@ -50,3 +58,20 @@ class RunNews:
             texts.append(state)
         self._state = state
         return texts
+
+    def _explain_silence(self, nodes: Sequence[ServiceState], *, is_last: bool) -> list[str]:
+        """Return a note if no node has printed anything, once the file has grown or the view ends. Raises: VotesyncError."""
+        if any(self._engine.last_lines(self._project, node.service, 1) for node in nodes):
+            self._may_be_blank = False
+            return []
+        is_due = is_last or self._has_grown  # it had grown at the last look, so the lines have had time to arrive
+        file = self._project.output
+        size, changed_ns = read_file_stamp(file)
+        self._has_grown = size > 0 and changed_ns / 1e9 >= min((node.started_at or 0 for node in nodes), default=math.inf)
+        if not is_due:
+            return []
+        self._may_be_blank = False
+        contrast = f", although {file.name} has grown" if self._has_grown else " so far"
+        is_unbuffered = all(node.environment.get("PYTHONUNBUFFERED") for node in self._project.nodes)
+        hint = f" {BUFFERING_HINT}" if any(node.container for node in nodes) and not is_unbuffered else ""
+        return [f"note: The nodes have printed nothing{contrast}.{hint}"]

@@ -104,7 +104,7 @@ def show_cluster(engine: Engine, project: ComposeProject, display: DisplayOption
     if global_options.json:
         return follow_logs(follower, pipeline, sampler, sample=False)
     if reason := idle_clients_reason(engine, project):
-        print_progress(f"{reason} These were the last rounds:")
+        print_progress(f"{reason} These were the last {'rounds' if _wants_rounds(display.selection) else 'matching events'}:")
     with _open_display(global_options, pipeline, engine, follower, nodes) as status_line:
         follow_logs(
             follower,
@@ -198,7 +198,7 @@ def _show_printed_lines(engine: Engine, project: ComposeProject, display: Displa
             {node.name: node.id for node in project.nodes},
             project.output,
             display,
-            RunNews(engine, project).take_texts,
+            RunNews(engine, project, shows_lines=display.selection.events != {ROUND}).take_texts,
         )
         if display.follow and not display.global_options.json:
             _explain_end()
@@ -207,19 +207,22 @@ def _show_printed_lines(engine: Engine, project: ComposeProject, display: Displa
 
 def show_recorded_lines(run_evidence: RunEvidence, nodes: Mapping[str, int], display: DisplayOptions) -> int:
     """Print the output of the custom nodes of a recorded run. `nodes` has their ids by log. Return the exit code."""
-    from votesync_cli.evidence.runs.stall import describe_run
+    from votesync_cli.evidence.runs.stall import BUFFERING_HINT, describe_run
     from votesync_cli.views.tail.printed import print_output, read_recorded_lines
 
     services = run_evidence.run.node_names if run_evidence.run else {}
     names = {log: services.get(node, log) for log, node in nodes.items()}
-    batches = read_recorded_lines(run_evidence, names)
+    batches = list(read_recorded_lines(run_evidence, names))
+    notes = []
+    if not any(batches) and display.selection.events != {ROUND}:
+        notes.append(f"note: The nodes printed nothing. {BUFFERING_HINT}")
     with contextlib.suppress(KeyboardInterrupt):
         print_output(
             batches,
             {names[log]: node for log, node in nodes.items()},
             run_evidence.file,
             display,
-            lambda _: map(str, describe_run(run_evidence, ())),
+            lambda _: [*notes, *map(str, describe_run(run_evidence, ()))],
         )
     return 0
 

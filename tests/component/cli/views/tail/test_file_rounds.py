@@ -285,3 +285,14 @@ def test_a_new_line_waits_for_its_cause_in_a_log_that_is_read_later():
     old, cause, effect = LogLine("a", "old", 5.0), LogLine("a", "cause", 10.01), LogLine("b", "effect", 10.02)
     clock = iter([10.0, 10.1, 10.2, 10.5])
     assert list(merge_batches([[old, effect], [cause], []], clock.__next__)) == [[old], [], [cause, effect], []]
+
+
+def test_a_file_without_a_separator_is_explained_once_after_a_while(tmp_path):
+    run = Run(tmp_path)
+    reader = RoundReader(run.file, Selection(), None, follow=True)
+    assert reader.explain_form(0, is_last=False) == ""
+    run.write(0, None)
+    assert list(reader.take_rounds(math.inf)) == []
+    assert reader.explain_form(100, is_last=False) == "", "the round may still be going on"
+    assert "no separator ends the round that begins at line 1" in reader.explain_form(120, is_last=False)
+    assert reader.explain_form(140, is_last=True) == ""

@@ -1,0 +1,188 @@
+"""What `verify` and `tail` say about a project of the user's that keeps no histories."""
+
+import json
+import os
+import time
+from dataclasses import replace
+
+import pytest
+
+from tests.support.cli import votesync
+from tests.support.printing_nodes import NODE, ROUNDS, TRACEBACK, open_nodes
+from tests.support.verify_builders import file_of
+from votesync_cli.cluster.engines.idle_clients import idle_clients_hint, idle_clients_line
+from votesync_cli.evidence.runs import recorder
+
+COMPOSE = "services:\n" + NODE.format(0) + NODE.format(1) + "  client0: {image: a, x-votesync: {role: client}}\n"
+DEAD_THREAD = ["Exception in thread Thread-1 (serve):", *TRACEBACK]
+
+
+@pytest.fixture
+def lab(tmp_path, monkeypatch):
+    (tmp_path / "compose.yml").write_text(COMPOSE, "utf-8")
+    (tmp_path / "shared_data").mkdir()
+    engine = open_nodes(tmp_path, monkeypatch)
+    engine.create(engine.project, engine.project.clients[0])
+    change_all(engine, started_at=time.time() - 1000)
+    return engine
+
+
+def change_all(lab, **fields):
+    lab.services.update({name: replace(service, **fields) for name, service in lab.services.items()})
+
+
+def write(lab, *numbers, age=0):
+    lab.project.output.write_bytes(file_of([[(0, "0", 100, str(number))] for number in numbers]))
+    os.utime(lab.project.output, (time.time() - age,) * 2)
+
+
+def print_sections(lab, count):
+    start = time.time() - 100
+    lab.printed["node0"] = [line for n in range(count) for line in (f"ENTER {start + n:.6f}", f"LEAVE {start + n + 0.5:.6f}")]
+
+
+def list_notes(lab, code=0):
+    return json.loads(votesync(lab.project.directory, "verify", "--json", code=code).stdout.splitlines()[-1])["notes"]
+
+
+def test_a_dead_thread_is_named_at_once_and_the_verdict_stays(lab):
+    write(lab, 1, 2)
+    lab.printed["node1"] = [*DEAD_THREAD, *["heartbeat"] * 20]
+    said = lab.run("verify")
+    assert "An uncaught error ended a thread or a task of node1." in said
+    assert "Node 1 printed NameError" in said
+    assert "node1 | Traceback" in said
+
+
+def test_it_is_not_named_if_histories_show_that_all_was_answered(lab):
+    lab.write(ROUNDS)
+    lab.printed["node1"] = DEAD_THREAD
+    assert "NameError" not in lab.run("verify")
+
+
+def test_a_thread_that_has_only_lost_its_connection_is_not_named(lab):
+    write(lab, 1, 2)
+    lab.printed["node1"] = [*DEAD_THREAD[:-1], "ConnectionResetError: [Errno 104]"]
+    assert "node1" not in lab.run("verify")
+
+
+def test_a_file_that_has_stopped_growing_is_named_with_the_last_lines_also_after_down(lab):
+    lab.printed = {"node0": ["round 3", "I wait for node 1", ""], "client0": ["sent 3"]}
+    write(lab, 1, 2)
+    assert "not grown" not in lab.run("verify")
+    write(lab, 1, 2, age=500)
+    running = lab.run("verify")
+    assert "output.txt has not grown for" in running
+    recorder.finish_run(lab, lab.project)
+    lab.services.clear()
+    removed = lab.run("verify")
+    assert "When the run was recorded, output.txt had not grown for" in removed
+    for said in running, removed:
+        assert "node0 | I wait for node 1 client0 | sent 3" in said
+        assert "There is no output from node1." in said
+        assert "still running" not in said
+
+
+def test_a_file_need_not_grow_after_the_clients_have_finished(lab):
+    write(lab, 1, 2, age=500)
+    lab.services["client0"] = replace(lab.services["client0"], state="exited", exit_code=0)
+    assert "not grown" not in lab.run("verify")
+
+
+@pytest.mark.parametrize(("sections", "is_named"), [(1, False), (2, False), (5, True)])
+def test_more_sections_than_messages_are_named(lab, sections, is_named):
+    write(lab, 1, 2)
+    print_sections(lab, sections)
+    assert any("critical sections, but the file has only 2 messages" in note for note in list_notes(lab)) == is_named
+
+
+def test_sections_that_are_printed_during_the_check_are_no_surplus(lab):
+    write(lab, 1, 2)
+    print_sections(lab, 3)
+    read_logs = lab.logs
+
+    def write_and_read_logs(*arguments, **options):
+        write(lab, 1, 2, 3)
+        return read_logs(*arguments, **options)
+
+    lab.logs = write_and_read_logs
+    said = lab.run("verify")
+    assert "(2 blocks in 2 rounds)" in said
+    assert "overwritten" not in said
+
+
+@pytest.mark.parametrize(
+    ("numbers", "note"),
+    [
+        ((1, 2, 4), "Session 0 goes from 2 to 4 at line 7. If its client counts its messages, those in between are missing"),
+        ((5,), "The only message of session 0 has the number 5."),
+        ((1,), ""),
+        ((100, 101), ""),
+        ((0, 1, 0, 1), ""),  # a second start
+    ],
+)
+def test_a_gap_in_the_numbers_is_named_and_fails_no_rule(lab, numbers, note):
+    write(lab, *numbers)
+    gaps = [each[: len(note)] for each in list_notes(lab) if "If its client counts" in each]
+    assert gaps == ([note] if note else [])
+
+
+def test_a_failure_of_another_rule_does_not_hide_a_gap(lab):
+    write(lab, 1, 3)
+    with lab.project.output.open("ab") as file:
+        file.write(b"#" * 56 + b"\n")
+    assert lab.run("verify", code=1).count("goes from 1 to 3") == 1
+
+
+@pytest.mark.parametrize("command", ["verify", "file"])
+def test_send_is_not_advised_for_nodes_with_a_protocol_of_their_own(lab, command):
+    said = lab.run(command, code=3)
+    assert "votesync send" not in said
+    assert "output.txt in the directory that is mounted at /shared" in said
+
+
+def test_nor_do_wait_and_the_displays_advise_it(tmp_path, monkeypatch):
+    (tmp_path / "compose.yml").write_text(COMPOSE.partition("  client0")[0], "utf-8")
+    nodes = open_nodes(tmp_path, monkeypatch)
+    assert "votesync send" not in nodes.run("wait", code=3)
+    assert idle_clients_hint(nodes, nodes.project) == idle_clients_line(nodes, nodes.project) == "This cluster has no clients."
+
+
+def test_send_is_advised_only_after_up(tmp_path, monkeypatch):
+    votesync(tmp_path, "generate", "--nodes", "2")
+    nodes = open_nodes(tmp_path, monkeypatch)
+    assert nodes.run("verify", code=3).endswith("first message: votesync send hello")
+    nodes.services.clear()
+    assert nodes.run("verify", code=3).endswith("run `votesync up`, and then `votesync send hello`.")
+
+
+@pytest.mark.parametrize("container", ["0123456789ab", None])
+def test_tail_says_why_it_is_blank(lab, container):
+    change_all(lab, container=container)
+    assert "The nodes have printed nothing so far." in lab.run("tail", "--no-follow")
+    write(lab, 1, 2)
+    said = lab.run("tail", "--no-follow")
+    assert "The nodes have printed nothing, although output.txt has grown." in said
+    assert ("PYTHONUNBUFFERED=1" in said) == bool(container)
+    assert "nothing" not in lab.run("tail", "--no-follow", "--event", "round")
+    lab.printed["node1"] = ["ready"]
+    assert "nothing" not in lab.run("tail", "--no-follow")
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "line"),
+    [
+        (b"#" * 56, b"#" * 40, "3 | " + "#" * 40),
+        (b"Mensagem", b"Message", "2 | Message: client 0"),
+        (b"Container", b"Node", "1 | Node 0"),
+        (b"\n", b"\r\n", "3 | " + "#" * 56 + "\\r"),
+        (b"0 \n", b"0\n", ""),
+        (b"#\n", b"#\n\n", ""),
+    ],
+)
+def test_tail_names_the_first_line_that_the_table_cannot_show(lab, old, new, line):
+    write(lab, 1, 2)
+    lab.project.output.write_bytes(lab.project.output.read_bytes().replace(old, new))
+    said = lab.run("tail", "--no-follow", "--event", "round")
+    assert said.count("The table cannot show line") == bool(line)
+    assert line in said
