@@ -55,7 +55,7 @@ class ContainerFinder:
         if len(ids) == 1:
             with translate_sdk_errors(f"inspect {name}", ignore=[404]):  # removed or replaced meanwhile
                 summaries = self._select_labelled(project, [_summarize(self._api.inspect_container(ids[0]))])
-                if ours := self._select_ours(project, summaries):
+                if ours := self.select_ours(project, summaries):
                     return ours
         return self.list_ours(project, [name])
 
@@ -97,9 +97,10 @@ class ContainerFinder:
         """Return our containers for these services (default: all)."""
         summaries = self._list_for_service(project, names[0]) if names and len(names) == 1 else self.list_labelled(project)
         matching = [summary for summary in summaries if names is None or labels.labelled_service(summary) in names]
-        return self._select_ours(project, matching)
+        return self.select_ours(project, matching)
 
-    def _select_ours(self, project: ComposeProject, summaries: Sequence[Summary]) -> list[Summary]:
+    def select_ours(self, project: ComposeProject, summaries: Sequence[Summary]) -> list[Summary]:
+        """Return our containers among those of `list_labelled`."""
         return [summary for summary in summaries if self._is_ours(project, summary) and not labels.is_oneoff(summary)]
 
     def list_by_service(self, project: ComposeProject) -> dict[str, list[Summary]]:

@@ -9,7 +9,8 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextvars import copy_context
 from itertools import chain
 from pathlib import Path
 from typing import Any
@@ -43,6 +44,7 @@ from votesync_cli.cluster.engines.docker.create import (
 )
 from votesync_cli.cluster.engines.docker.custom_nodes import CustomNodeConnector
 from votesync_cli.cluster.engines.docker.execute import ask_directly, ask_through_exec, exec_in_container
+from votesync_cli.cluster.engines.docker.images.buildkit import has_buildkit
 from votesync_cli.cluster.engines.docker.images.composed_builds import ensure_composed_images
 from votesync_cli.cluster.engines.docker.images.identity import find_compose_identity, find_image
 from votesync_cli.cluster.engines.docker.images.provision import (
@@ -69,6 +71,18 @@ def _run_uninterrupted(call: Callable[[], object]) -> None:
     """Run a call that creates something. Ctrl-C is delayed until it returns, so that the result can be rolled back."""
     with ThreadPoolExecutor(1) as pool:
         pool.submit(call).result()
+
+
+def _check_name_conflict(project: ComposeProject, containers: Sequence[Summary]) -> None:
+    """Raise EnvironmentFault if one of the containers with a project's name is from another directory."""
+    for summary in containers:
+        other = labels.other_directory(project, summary.get("Labels") or {})
+        if other is not None:
+            down = format_command("down", ProjectFlags(project.name))
+            raise EnvironmentFault(
+                f"Another project named {project.name} is running from {other}.",
+                f"Give this one another name (-p NAME), or run {down} in that directory.",
+            )
 
 
 class DockerEngine(Engine):
@@ -122,8 +136,15 @@ class DockerEngine(Engine):
         return find_image(self._api, name) is not None
 
     def check_start(self, project: ComposeProject) -> None:
-        compose = self._find_compose_tool(project)
-        refusal = None if compose is None else compose.refusal
+        with ThreadPoolExecutor() as pool:  # Docker's tools need a moment to start, so those for later steps run meanwhile
+            listing = pool.submit(self._containers.list_labelled, project)
+            early: list[Future[Any]] = [pool.submit(self._ask_for_hashes, project, listing.result)]
+            if project.node_kind.is_hand_written and any(service.build for service in project.services):
+                early.append(pool.submit(has_buildkit, self._api))
+            compose = self._find_compose_tool(project)
+            refusal = None if compose is None else compose.refusal
+        for answer in early:
+            answer.result()
         if refusal is not None and project.start_obstacle is not None:
             raise blame_on_refusal(project.start_obstacle, refusal)
         if self.choose_compose(project) is None:
@@ -134,7 +155,12 @@ class DockerEngine(Engine):
             raise refusal
         for warning in project.warnings:
             print_progress(f"warning: {warning}")
-        self._check_name_conflict(project)
+        _check_name_conflict(project, listing.result())
+
+    def _ask_for_hashes(self, project: ComposeProject, list_containers: Callable[[], Sequence[Summary]]) -> None:
+        """Ask for the hashes that `observe_with_hashes` will need, if Compose has created containers of a hand-written file."""
+        if project.node_kind.is_hand_written and any(labels.HASH not in each["Labels"] for each in list_containers()):
+            next(self._find_compose_hashes(project, project.nodes[0].name), None)
 
     def choose_compose(self, project: ComposeProject) -> ComposeTool | None:
         """Return Compose if it starts this project: a hand-written one, unless only votesync's own containers would work."""
@@ -178,9 +204,10 @@ class DockerEngine(Engine):
         if dry_run:
             return predict_images(self._api, project)
         if self._prepared_images is None or self._prepared_images[0] is not project:
-            self._check_name_conflict(project)
+            labelled = self._containers.list_labelled(project)
+            _check_name_conflict(project, labelled)
             check_mounts(self._api, project, is_snap=self._isolation.is_snap)
-            existing = self._containers.list_ours(project)
+            existing = self._containers.select_ours(project, labelled)
             if not existing:
                 for line in plain_compose_warnings(project, self._isolation, is_adapted=not is_composed):
                     print_progress(line)
@@ -278,14 +305,23 @@ class DockerEngine(Engine):
         for summary in ours:
             self._remove(project, str(summary["Id"]), labelled_service(summary))
         removal.delete_data(project, find_record_file(project))
+        with ThreadPoolExecutor(1) as pool:
+            images = pool.submit(copy_context().run, self._remove_images, project)
+            networks = self._remove_networks(project, removed) if ours == containers else []
+        images.result()
+        return removed + networks
+
+    def _remove_images(self, project: ComposeProject) -> None:
         remove_project_tags(self._api, project)
         remove_replaced_images(self._api, project)
-        if ours != containers:
-            return removed
+
+    def _remove_networks(self, project: ComposeProject, removed_containers: Sequence[str]) -> list[str]:
+        """Remove the project's networks that no other container uses, and return their names."""
+        removed = []
         only_default = () if project.node_kind.is_hand_written else (f"{labels.NETWORK}=default",)
         for network in self._list_networks(project, *only_default):
             users = {get_container_name(summary) for summary in self._containers.list_on_network(network["Name"])}
-            if guests := sorted(users.difference(removed)):
+            if guests := sorted(users.difference(removed_containers)):
                 print_progress(f"note: The network {network['Name']} was kept, because it is used by {', '.join(guests)}.")
                 continue
             with translate_sdk_errors(f"remove the network {network['Name']}", ignore=[404]):
@@ -445,17 +481,6 @@ class DockerEngine(Engine):
 
     def _container_id(self, project: ComposeProject, name: str) -> str:
         return str(self._containers.find(project, name)["Id"])
-
-    def _check_name_conflict(self, project: ComposeProject) -> None:
-        """Raise EnvironmentFault if a project with the same name runs from another directory."""
-        for summary in self._containers.list_labelled(project):
-            other = labels.other_directory(project, summary.get("Labels") or {})
-            if other is not None:
-                down = format_command("down", ProjectFlags(project.name))
-                raise EnvironmentFault(
-                    f"Another project named {project.name} is running from {other}.",
-                    f"Give this one another name (-p NAME), or run {down} in that directory.",
-                )
 
     def _start_or_remove(self, project: ComposeProject, container: str, service: str) -> None:
         try:

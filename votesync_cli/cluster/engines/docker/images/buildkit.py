@@ -9,6 +9,7 @@ import shutil
 import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
@@ -44,8 +45,9 @@ class NeedsBuildKit(EnvironmentFault):
         self.reason = reason
 
 
+@lru_cache(maxsize=1)
 def has_buildkit(api: APIClient) -> bool:
-    """Return whether `docker build` would use BuildKit on this engine."""
+    """Return whether `docker build` would use BuildKit on this engine. That is asked once for a connection."""
     if os.environ.get("DOCKER_BUILDKIT", "").lower() in {"0", "false"} or is_podman(api):
         return False
     return bool(command_output(["docker", "buildx", "version"], 30))
