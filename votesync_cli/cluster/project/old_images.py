@@ -1,4 +1,4 @@
-"""Recognizes the forms that images had in the projects of 0.6.0 to 0.10.0 (docs/guides/upgrades.md). Nothing else needs these.
+"""Recognizes the forms that images had in the projects of 0.6.0 to 0.11.0 (docs/guides/upgrades.md). Nothing else needs these.
 
 Up to 0.6.0, all services of all projects had one tag. In 0.7.0, the first service built the image for all. 0.8.0 recorded in a
 label under which name it had built an image.
@@ -13,7 +13,11 @@ from typing import Any
 from votesync_cli.cluster.project.node_source import DOCKERFILE, hash_files
 from votesync_cli.cluster.project.services import IMAGE_REPOSITORY, ComposeProject, Service
 
-_STANDALONE_DOCKERFILE_HASHES = {"a69becca0692", "6e4ae5e57074"}  # that of 0.7.0 and 0.8.0, and that of 0.9.0 and 0.10.0
+_STANDALONE_DOCKERFILE_HASHES = {
+    "a69becca0692",  # 0.7.0 and 0.8.0
+    "6e4ae5e57074",  # 0.9.0 and 0.10.0
+    "dabf660863ab",  # 0.11.0
+}
 _NAME_LABEL = "io.votesync.built-as"
 
 
@@ -71,7 +75,7 @@ def _has_same_image(project: ComposeProject, one: Service, other: Service) -> bo
 
 
 def is_old_standalone_dockerfile(data: bytes) -> bool:
-    """Return whether this is the unedited Dockerfile of a standalone project of 0.7.0 to 0.10.0."""
+    """Return whether this is the unedited Dockerfile of a standalone project of 0.7.0 to 0.11.0."""
     return hash_files({DOCKERFILE: data}) in _STANDALONE_DOCKERFILE_HASHES
 
 

@@ -11,7 +11,7 @@ from node_runtime.protocol.config import TUNABLES
 from node_runtime.standalone import prepare_first_start
 from tests.support.cli import ROOT, votesync
 from tests.support.posix import needs_flock
-from votesync_cli.cluster.engines.docker.images.build_context import STANDALONE_IMAGE, context_files
+from votesync_cli.cluster.engines.docker.images.build_context import STANDALONE_DOCKERFILE, STANDALONE_IMAGE, context_files
 from votesync_cli.cluster.project.compose.file import load, render
 from votesync_cli.cluster.project.compose.sources import find_sources
 from votesync_cli.cluster.project.node_source import SourceEdits, find_source_edits, hash_files, read_source
@@ -200,6 +200,12 @@ def test_an_edit_in_the_build_context_is_moved_aside(tmp_path, name):
     assert moved.name in note
     assert (moved / name).read_bytes().endswith(b"# mine")
     assert read_source(tmp_path / ".votesync/image") == context_files()
+
+
+def test_both_dockerfiles_begin_with_the_directive_against_the_warning_about_pythonpath():
+    # https://docs.docker.com/reference/dockerfile/#parser-directives: after a comment, a directive is only a comment.
+    for text in STANDALONE_DOCKERFILE, context_files()["Dockerfile"].decode():
+        assert text.startswith("# check=skip=UndefinedVar\n")
 
 
 def test_the_build_context_of_an_older_version_is_not_an_edit(tmp_path):

@@ -33,6 +33,10 @@ NO_PYTHON_EXIT_CODE = 78  # exit code of the build step that looks for a suitabl
 _HASH_PLACEHOLDER = "@content@"
 _STATED_HASH = re.compile(rb'io\.votesync\.content="([0-9a-f]{12})"')
 
+# BuildKit warns about `$PYTHONPATH` if the base image has none. An ARG would declare it, but is one more instruction. This
+# directive counts only before all comments and instructions, and is a comment to builders that do not know it.
+_SKIP_WARNING = "# check=skip=UndefinedVar"
+
 # Some images have only `python3`, some only `python`, which may be 2.7 in an old image. The symlink makes `python` in the
 # compose file's commands mean the right one. A virtual environment gets no link, because Python would not find the
 # environment's packages through it. The usual directories follow the base image's PATH, which may lack them.
@@ -58,6 +62,7 @@ ENV PATH={SOURCE_DIR}/bin${{PATH:+:$PATH}}:/usr/local/sbin:/usr/local/bin:/usr/s
 _COMPILE_SOURCE = "chmod -R a+rX . && python -m compileall -q -f --invalidation-mode unchecked-hash node_runtime"
 
 _DOCKERFILE = f"""\
+{_SKIP_WARNING}
 # Written by votesync (io.votesync.content="{_HASH_PLACEHOLDER}"), which moves this directory aside if it is edited.
 # For a source of your own, generate the project with --standalone.
 {_COMMON_STEPS}
@@ -69,6 +74,7 @@ CMD ["python", "-m", "node_runtime", "node"]
 """
 
 STANDALONE_DOCKERFILE = f"""\
+{_SKIP_WARNING}
 {_COMMON_STEPS} VOTESYNC_STANDALONE=1
 COPY Dockerfile .
 COPY node_runtime node_runtime
