@@ -135,8 +135,8 @@ def _assign_stop(stop: ManualStop, silences: Sequence[_Silence]) -> bool:
         candidates = [silence for silence in candidates if silence.restarted_at is not None and silence.last_event.t <= stop.t]
     else:
         candidates = [silence for silence in candidates if silence.measure_distance(stop.t) <= RECORDING_DELAY_US]
-        if stop.until is not None and not any(silence.restarted_at for silence in candidates):
-            return False  # the node was started again and has not logged that, so it writes no vote log
+        if stop.until is not None and not any(silence.restarted_at or silence.noticed_at for silence in candidates):
+            return False  # the node is back and has not logged that, so it writes no vote log
     if candidates:
         min(candidates, key=lambda silence: silence.measure_distance(stop.t)).stop = stop
     return bool(candidates)

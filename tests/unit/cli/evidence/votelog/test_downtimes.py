@@ -83,3 +83,10 @@ def test_a_node_without_a_vote_log_is_down_between_the_commands():
     at(maker, 15).fault(2, "cut", SECOND)
     commands = [(10, "kill", 2), (20, "start", 2), (30, "stop", 2)]
     assert list_downtimes(maker, *commands) == [(2, 10, 20, "killed"), (2, 30, 100, "stopped")]
+
+
+@pytest.mark.parametrize("next_command", ["start", "stop"])
+def test_a_kill_stays_the_cause_if_the_node_does_not_come_back_after_the_next_command(next_command):
+    maker = FakeCluster(3)
+    at(maker, 20).kill(2)
+    assert list_downtimes(maker, (20.3, "kill", 2), (30, next_command, 2)) == [(2, 20, 100, "killed")]
