@@ -211,7 +211,11 @@ def draw_without_votes(recording: Recording, rounds: Collection[int], start: int
 
 
 def _find_time_window(recording: Recording, traces: Mapping[int, RoundTrace], scope: DiagramScope) -> tuple[int, int]:
-    """Return the start and the end of the time to draw: the whole run, or the time of the chosen rounds."""
+    """Return the start and the end of the time to draw: the whole run, or the time of the chosen rounds.
+
+    That lasts until the last event of these rounds. A node that was down or cut off votes long after a round has ended, and
+    what brought it back has to be drawn before that vote.
+    """
     times = [event.t for event in (*recording.events[:1], *recording.events[-1:])]
     if scope.clients and scope.first is None and scope.last is None:
         for sent in recording.sent.values():
@@ -222,10 +226,12 @@ def _find_time_window(recording: Recording, traces: Mapping[int, RoundTrace], sc
     if spans and scope.first is not None:
         start = max(start, min(span.start for span in spans))
     if spans and scope.last is not None:
-        end = min(end, max(span.end for span in spans))
+        round_events = (event for event in recording.events if isinstance(event, RoundEvent) and event.round in traces)
+        end = min(end, max([*(span.end for span in spans), *(event.t for event in round_events)]))
     if scope.clients:
         send_times = [sent.first_sent_at for sent in recording.sent.values() if sent.round in traces]
         start = min([start, *send_times])
+        end = max([end, *(sent.answered_at or end for sent in recording.sent.values() if sent.round in traces)])
     return min([start, *scope.moments]), max([end, *scope.moments])
 
 

@@ -93,6 +93,33 @@ def test_a_killed_node_is_down_until_it_restarts():
     assert band.end - band.start >= 700_000
 
 
+def test_a_node_that_catches_up_votes_after_its_band_has_ended():
+    maker = FakeCluster(3)
+    first = maker.round(0)
+    maker.kill(0)
+    maker.elect(1)
+    last = maker.round(1)
+    maker.now += 9_000_000
+    maker.start(0)
+    maker.log_event(0, "vote", after=500, first=first + 1, round=last, digest="", ok=True)
+    maker.round(1)
+    picture = drawn(maker, DiagramScope(first, last))
+    assert [point.kind for point in picture.points if point.lane == 0][-3:] == ["start", "follow", "vote"]
+    svg = "".join(render_svg(picture, "t"))
+    band = re.search(r'<rect class="down" x="([\d.]+)" y="[\d.]+" width="([\d.]+)" height="36"', svg)
+    vote = re.search(rf'translate\(([\d.]+) \d+\)" r="3.6"><title>node 0, round {last}:', svg)
+    assert float(band[1]) + float(band[2]) < float(vote[1])
+
+
+def test_a_fault_is_healed_in_the_diagram_before_the_vote_that_it_has_delayed():
+    maker = FakeCluster(3)
+    maker.log_event(2, "fault", fault="cut", detail={"kind": "cut", "from": [0], "to": [2]})
+    number = maker.round(0, silent={2})
+    maker.log_event(2, "heal", after=5_000_000, fault="cut")
+    maker.log_event(2, "vote", after=500, first=number, round=number, digest="", ok=True)
+    assert [fault.ending for fault in drawn(maker, DiagramScope(number, number)).faults] == ["healed"]
+
+
 def test_a_manually_paused_node_has_a_band():
     recording = sample_run().recording()
     recording.paused = [(recording.events[0].t + 10_000, recording.events[0].t + 30_000, 3), (0, 1, 2)]
