@@ -22,6 +22,7 @@ from votesync_cli.views.report.event_rows import EventRow, event_rows, manual_ac
 from votesync_cli.views.report.highlights import Highlight, draw_highlights, find_highlights
 from votesync_cli.views.report.incidents import FaultSpan, Incident, list_incidents
 from votesync_cli.views.report.outages import find_outages
+from votesync_cli.views.report.repairs import RepairPeriod, find_repairs
 from votesync_cli.views.report.scan import RoundScan
 from votesync_cli.views.report.summary import OutageRow, RunFacts, describe_outage, summarize_run
 from votesync_cli.views.report.vote_stats import VoteStats
@@ -186,10 +187,11 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
     incidents, run_end = _find_incidents(recording, actions, busy[1])
     member_lists = list_members(recording.events)
     additions = find_additions(member_lists, run_end)
-    origin, end = _find_shown_time(recording, busy, incidents, additions)
+    repairs = find_repairs(recording.events)
+    origin, end = _find_shown_time(recording, busy, incidents, [*additions, *repairs])
     outages = find_outages(stats, client_stats, incidents, recording.events, run_end)
     end = max([end, *(outage.end for outage in outages)])
-    facts = RunFacts(origin, busy, stats, evidence.clients, incidents, member_lists, outages, additions)
+    facts = RunFacts(origin, busy, stats, evidence.clients, incidents, member_lists, outages, additions, repairs)
 
     highlights = find_highlights(stats.rounds, recording.events, evidence.scan.failures, evidence.violations)
     highlights = draw_highlights(highlights, evidence.votes, evidence.violations)
@@ -277,12 +279,12 @@ def _find_busy_time(recording: Recording, stats: VoteStats, client_stats: Client
 
 
 def _find_shown_time(
-    recording: Recording, busy: tuple[int, int], incidents: Sequence[Incident], additions: Sequence[Addition]
+    recording: Recording, busy: tuple[int, int], incidents: Sequence[Incident], changes: Sequence[Addition | RepairPeriod]
 ) -> tuple[int, int]:
     """Return the time that the report covers: the whole run, or only its messages and incidents if it was mostly idle."""
     if not recording.events:
         return busy
-    times = [*busy, *(incident.span.start for incident in incidents), *(addition.start for addition in additions)]
+    times = [*busy, *(incident.span.start for incident in incidents), *(change.start for change in changes)]
     times += [incident.span.end for incident in incidents if incident.span.ending != "open"]
     if incidents:
         times += [event.t for event in recording.events if isinstance(event, Leader) and event.t > incidents[0].span.start]

@@ -79,6 +79,4 @@ def _build_subtitle(model: RunReport) -> str:
     if "started" in values:
         parts.append(values["started"])
     parts += [f"{values[name]} {name}" for name in ("nodes", "clients", "messages", "rounds") if name in values]
-    if "active for" in values:
-        parts.append(f"active for {values['active for']}")
     return " · ".join(parts)

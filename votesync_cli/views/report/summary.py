@@ -1,4 +1,4 @@
-"""Summarizes a run in a few sentences: who sent how much, the longest outages, what else failed, and what was lost. No I/O."""
+"""Summarizes a run in a few sentences: who sent how much, what failed, what was repaired, and what was lost. Does no I/O."""
 
 from __future__ import annotations
 
@@ -13,11 +13,14 @@ from votesync_cli.verify.verdict import Report, Status
 from votesync_cli.views.report.clients import ClientSummary
 from votesync_cli.views.report.incidents import COMMAND_DELAY_US, Incident, find_causes, list_active
 from votesync_cli.views.report.outages import MIN_OUTAGE_US, Outage
+from votesync_cli.views.report.repairs import RepairPeriod
 from votesync_cli.views.report.vote_stats import LeadershipPeriod, VoteStats
 
-MAX_OUTAGES = 3  # shorter ones are only counted
-MAX_SENTENCES = 5  # about outages, other incidents and elections together; beyond that, only outages are told
+MAX_OUTAGES = 3  # with a known cause; shorter ones are only counted
+MAX_UNEXPLAINED_OUTAGES = 1
+MAX_SENTENCES = 5  # about outages with a known cause, other incidents and elections together; beyond that, they are counted
 MAX_NAMED = 3  # incidents in one sentence
+_DAMAGED_PARTS = {"file": "the file", "journal": "a journal", "checkpoint": "a checkpoint"}
 
 
 class RunFacts(NamedTuple):
@@ -31,6 +34,14 @@ class RunFacts(NamedTuple):
     member_lists: Sequence[MemberList]
     outages: Sequence[Outage]
     additions: Sequence[Addition] = ()
+    repairs: Sequence[RepairPeriod] = ()
+
+
+class _Statement(NamedTuple):
+    """The text of a sentence, and the time that it is about."""
+
+    t: int
+    text: str
 
 
 class OutageRow(NamedTuple):
@@ -43,24 +54,33 @@ class OutageRow(NamedTuple):
 
 
 def summarize_run(facts: RunFacts, verdict: Report | None) -> Iterator[str]:
-    """Yield the summary, one topic at a time."""
+    """Yield the summary, one topic at a time.
+
+    A busy machine causes outages and elections that nobody has asked for. They must not displace what the user did.
+    """
     yield from _describe_load(facts)
     by_length = sorted(facts.outages, key=lambda outage: outage.start - outage.end)
-    told = by_length[:MAX_OUTAGES]
-    for outage in told:
-        start, end, cause, ending = describe_outage(outage, facts.origin)
-        yield f"No progress for {format_seconds(end - start)}, from {format_seconds(start)} on. {cause} {ending}"
-    if shorter := by_length[MAX_OUTAGES:]:
-        total = format_seconds(sum(outage.end - outage.start for outage in shorter))
-        yield f"{plural(len(shorter), 'shorter outage')} took {total}{' in all' if len(shorter) > 1 else ''}."
-    sentences = _describe_other_events(facts, told)
-    if len(told) + len(sentences) > MAX_SENTENCES:
+    explained = [outage for outage in by_length if outage.causes]
+    unexplained = [outage for outage in by_length if not outage.causes]
+    yield from _describe_outages(explained, MAX_OUTAGES, facts.origin)
+
+    told = explained[:MAX_OUTAGES]
+    incidents, elections = _describe_other_events(facts, [*told, *unexplained[:MAX_UNEXPLAINED_OUTAGES]])
+    statements = [_describe_repair(repair, facts.origin) for repair in facts.repairs]
+    room = MAX_SENTENCES - len(told)
+    has_room_for_all = len(incidents) + len(elections) <= room
+    if len(incidents) <= room:
+        statements += incidents
+    if has_room_for_all:
+        statements += elections
+    yield from (_make_sentence(statement.text) for statement in sorted(statements))
+    if not has_room_for_all:
         yield _count_events(facts)
-    elif told or sentences:
-        yield from sentences
-    elif facts.stats.leaderships:
+    elif facts.stats.leaderships and not (facts.outages or incidents or elections):
         yield f"Node {facts.stats.leaderships[0].node} led all the time."
+
     yield from _describe_additions(facts)
+    yield from _describe_outages(unexplained, MAX_UNEXPLAINED_OUTAGES, facts.origin, " without a known cause")
     yield from _describe_verdict(verdict, facts.clients)
 
 
@@ -80,7 +100,25 @@ def _describe_additions(facts: RunFacts) -> Iterator[str]:
         yield _make_sentence(_join(phrases))
 
 
+def _describe_repair(repair: RepairPeriod, origin: int) -> _Statement:
+    first = format_seconds(repair.start - origin)
+    last = format_seconds(repair.end - origin)
+    when = f"at {first}" if first == last else f"between {first} and {last}"
+    part = _DAMAGED_PARTS.get(repair.part, "stored data")
+    return _Statement(repair.start, f"{part} was damaged, and {format_nodes(repair.nodes)} repaired it {when}")
+
+
 # --- outages ---
+
+
+def _describe_outages(by_length: Sequence[Outage], limit: int, origin: int, qualifier: str = "") -> Iterator[str]:
+    """Yield the first `limit` outages in full, and count the others."""
+    for outage in by_length[:limit]:
+        start, end, cause, ending = describe_outage(outage, origin)
+        yield f"No progress for {format_seconds(end - start)}, from {format_seconds(start)} on. {cause} {ending}"
+    if shorter := by_length[limit:]:
+        total = format_seconds(sum(outage.end - outage.start for outage in shorter))
+        yield f"{plural(len(shorter), 'shorter outage')}{qualifier} took {total}{' in all' if len(shorter) > 1 else ''}."
 
 
 def describe_outage(outage: Outage, origin: int) -> OutageRow:
@@ -174,12 +212,12 @@ def _has_ended_by(incident: Incident, t: int) -> bool:
 # --- incidents and elections ---
 
 
-def _describe_other_events(facts: RunFacts, outages: Sequence[Outage]) -> list[str]:
-    """Return a sentence for each incident and each election that the sentences about these outages do not name."""
+def _describe_other_events(facts: RunFacts, outages: Sequence[Outage]) -> tuple[list[_Statement], list[_Statement]]:
+    """Return the incidents, and the elections, that the sentences about these outages do not name."""
     named_causes = [cause for outage in outages for cause in outage.causes]
     named_leaders = [outage.elected for outage in outages]
     consequences: dict[Incident, str] = {}
-    sentences = []
+    elections = []
     for previous, leader in pairwise(facts.stats.leaderships):
         if leader in named_leaders:
             continue
@@ -190,11 +228,13 @@ def _describe_other_events(facts: RunFacts, outages: Sequence[Outage]) -> list[s
         text = f"node {leader.node} took the lead at {format_seconds(leader.start - facts.origin)}"
         if not causes and (active := _name_active(list_active(facts.incidents, previous.end, previous.end), facts.origin)):
             text += f". Active when node {previous.node} lost it: {active}"
-        sentences.append((leader.start, text))
+        elections.append(_Statement(leader.start, text))
+    incidents = []
     for incident in facts.incidents:
         if incident not in named_causes:
-            sentences.append((incident.span.start, _describe_start(incident, facts.origin) + consequences.get(incident, "")))
-    return [_make_sentence(text) for _, text in sorted(sentences)]
+            text = _describe_start(incident, facts.origin) + consequences.get(incident, "")
+            incidents.append(_Statement(incident.span.start, text))
+    return incidents, elections
 
 
 def _describe_consequence(cause: Incident, leader: LeadershipPeriod, origin: int) -> str:

@@ -104,7 +104,7 @@ def _size_facts(model: RunReport) -> Iterator[Fact]:
     if model.began is not None:
         yield Fact("started", f"{datetime.fromtimestamp(model.began, UTC):%Y-%m-%d %H:%M:%S} UTC", "0 on all time axes")
     busy = model.busy[1] - model.busy[0]
-    yield Fact("active for", format_duration(busy) if busy else "", "from the first message to the last answer")
+    yield Fact("time with messages", format_duration(busy) if busy else "", "from the first message to the last answer")
     policy = {"turns": "each writes its own messages", "winner": "one node writes the whole round"}.get(model.policy, "")
     yield Fact("nodes", str(len(votes.nodes) or ""), policy)
     yield Fact("clients", str(len(model.clients)) if model.clients is not None else "", "sessions with a history")
@@ -131,7 +131,7 @@ def _size_facts(model: RunReport) -> Iterator[Fact]:
 
 
 def _speed_facts(model: RunReport) -> Iterator[Fact]:
-    yield Fact("throughput", f"{model.rate:,.1f} messages/s" if model.rate else "", "average over the active time")
+    yield Fact("throughput", f"{model.rate:,.1f} messages/s" if model.rate else "", "average over the time with messages")
     if model.curves.rate:
         width = format_round_duration(model.curves.grid.width)
         yield Fact("peak", f"{max(model.curves.rate):,.1f} messages/s", f"within {width}; {model.curves.rate_source}")

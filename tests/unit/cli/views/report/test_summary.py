@@ -239,6 +239,56 @@ def test_an_outage_under_faults_that_prove_nothing_names_them_without_blame(tmp_
     )
 
 
+def stall(maker, seconds):
+    waiting = maker.send(2)
+    wait(maker, seconds)
+    maker.round(waiting)
+    wait(maker, 5)
+
+
+def test_what_the_user_did_comes_before_outages_without_a_known_cause(tmp_path):
+    maker = FakeCluster(3)
+    for seconds in (2, 4, 3):
+        stall(maker, seconds)
+    maker.kill(0)
+    maker.elect(1)
+    stall(maker, 2)
+    maker.log_event(1, "repaired", part="file", start=0, end=100)
+    assert maker.report(tmp_path).story[1:] == (
+        "Node 0 went down at 24 s, and node 1 led 0 s later.",
+        "The file was damaged, and node 1 repaired it at 31 s.",
+        "No progress for 4 s, from 7 s on. No fault was active, and no node was down. It ended at 11 s.",
+        "3 shorter outages without a known cause took 7 s in all.",
+        "Nothing was lost.",
+    )
+
+
+def test_many_elections_without_a_known_cause_do_not_displace_a_kill(tmp_path):
+    maker = FakeCluster(3)
+    for winner in (1, 0) * 3:
+        maker.round(2)
+        wait(maker, 2)
+        maker.elect(winner)
+    maker.kill(2)
+    maker.round(0)
+    assert maker.report(tmp_path).story[1:3] == ("Node 2 went down at 12 s.", "In all, the run had 1 downtime and 7 elections.")
+
+
+def test_the_repairs_of_each_part_are_one_sentence_and_lie_within_the_chart(tmp_path):
+    maker = FakeCluster(3)
+    maker.round(0)
+    maker.log_event(0, "kept", after=10 * SECOND, start=90, end=100, file="kept.txt")
+    maker.log_event(2, "repaired", after=10 * SECOND, part="file", start=0, end=90)
+    maker.log_event(1, "repaired", after=10 * SECOND, part="journal", start=1, end=2)
+    model = maker.report(tmp_path)
+    assert model.story[1:4] == (
+        "The file was damaged, and nodes 0 and 2 repaired it between 10 s and 20 s.",
+        "A journal was damaged, and node 1 repaired it at 30 s.",
+        "Node 0 led all the time.",
+    )
+    assert model.curves.grid.width * len(model.curves.rate) >= 30 * SECOND
+
+
 # --- members ---
 
 
