@@ -29,7 +29,7 @@ class ProjectFlags:
 
     The others are options of `up`, as they are typed. Every suggested `up` gets the `up_options`, which the compose file may
     not have yet. An `up` that has failed advises another attempt with the options that have had no lasting effect:
-    `retry_before_start` if no service has run, and otherwise `retry_after_start`.
+    `retry_before_start` if no service has run, and otherwise `retry_after_start`. `repeated` is the one that applies.
     """
 
     project: str | None = None
@@ -38,6 +38,7 @@ class ProjectFlags:
     up_options: tuple[str, ...] = ()
     retry_before_start: tuple[str, ...] = ()
     retry_after_start: tuple[str, ...] = ()
+    repeated: tuple[str, ...] = ()
 
 
 _of_this_thread: ContextVar[ProjectFlags] = ContextVar("project_flags")
@@ -68,7 +69,9 @@ def format_command_line(words: str, flags: ProjectFlags | None = None) -> str:
     given = _QUOTED.sub("", words).split()  # the command of a custom node may have a -p of its own
     added = [f"{name} {quote_word(value)}" for name, value in options.items() if value and name not in given]
     if given[:1] == ["up"]:
-        added = [option for option in flags.up_options if option.split()[0] not in given] + added
+        is_retry = given[1:] in ([], ["--no-wait"])  # one with settings of its own is other advice
+        options_of_up = dict.fromkeys((*(flags.repeated if is_retry else ()), *flags.up_options))
+        added = [option for option in options_of_up if option.split()[0] not in given] + added
     return " ".join(["votesync", words, *added])
 
 
@@ -80,8 +83,7 @@ def format_command(words: str, flags: ProjectFlags | None = None) -> str:
 def get_retry_flags(*, has_started: bool) -> ProjectFlags:
     """Return the options for another attempt of an `up` that fails now. `has_started` says whether services have run."""
     flags = get_project_flags()
-    repeated = flags.retry_after_start if has_started else flags.retry_before_start
-    return replace(flags, up_options=tuple(dict.fromkeys((*repeated, *flags.up_options))))
+    return replace(flags, repeated=flags.retry_after_start if has_started else flags.retry_before_start)
 
 
 def format_retry(words: str = "up", *, has_started: bool = False) -> str:

@@ -1,7 +1,7 @@
 """Decodes a node's answer to `status` (docs/reference/protocols.md). Does no I/O.
 
 A node of the user's may answer with any JSON object, so a field of another type counts as absent. The flags `healthy`,
-`connected` and `pre_candidate` take any value, because some languages write 1 and 0 for them.
+`connected` and `pre_candidate` take any value, because some languages write 1 and 0 for them, or text.
 """
 
 from __future__ import annotations
@@ -100,8 +100,8 @@ def decode_report(answer: Mapping[str, Any]) -> NodeReport:
     return NodeReport(
         role=next((role for role in get_args(RaftRole) if role == role_name), None),
         role_name=role_name,
-        is_pre_candidate=bool(answer.get("pre_candidate")),
-        is_healthy=bool(answer.get("healthy")),
+        is_pre_candidate=_decode_flag(answer.get("pre_candidate")),
+        is_healthy=_decode_flag(answer.get("healthy")),
         why=why,
         why_without_advice=_decode_text(answer.get("why_without_advice")) or _RELEASED_ADVICE.sub("", why),
         term=_decode_integer(answer.get("term")),
@@ -133,6 +133,10 @@ def _has_nullable(answer: Mapping[str, Any], name: str, expected: type) -> bool:
     return name in answer and (answer[name] is None or type(answer[name]) is expected)
 
 
+def _decode_flag(value: object) -> bool:
+    return bool(value) and str(value).lower() != "false"
+
+
 def _decode_integer(value: object) -> int | None:
     return value if isinstance(value, int) and not isinstance(value, bool) else None
 
@@ -152,7 +156,7 @@ def _decode_list(value: object, decode: Callable[[object], T | None]) -> tuple[T
 
 
 def _decode_link(link: Mapping[str, Any]) -> PeerLink:
-    return PeerLink(bool(link.get("connected")), _decode_integer(link.get("match")), _decode_integer(link.get("lag")))
+    return PeerLink(_decode_flag(link.get("connected")), _decode_integer(link.get("match")), _decode_integer(link.get("lag")))
 
 
 def _decode_turn(holder: Mapping[str, Any]) -> CurrentTurn | None:

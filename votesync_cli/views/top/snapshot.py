@@ -221,9 +221,16 @@ def build_who_result(snapshot: ClusterSnapshot) -> CommandResult:
     return CommandResult(lines, [row], 0 if snapshot.leader is not None else 1)
 
 
+def describe_leader(snapshot: ClusterSnapshot) -> str:
+    """Return who leads, and in which term if the node has told that."""
+    if snapshot.leader is None:
+        return "no leader"
+    return f"node {snapshot.leader} leads" + ("" if snapshot.term is None else f" term {snapshot.term}")
+
+
 def _describe_writer(snapshot: ClusterSnapshot) -> str:
     turn = snapshot.turn
-    leads = f"(node {snapshot.leader} leads term {snapshot.term})"
+    leads = f"({describe_leader(snapshot)})"
     if snapshot.leader is None:
         return "No node may write: no reachable node leads a majority."
     if turn is None:

@@ -21,7 +21,7 @@ from votesync_cli.result import PagePart, Table
 from votesync_cli.views import page
 from votesync_cli.views.rounds import DenseTable
 from votesync_cli.views.terminal import colorize, create_console, print_lines
-from votesync_cli.views.top.snapshot import ClusterSnapshot, NodeSnapshot
+from votesync_cli.views.top.snapshot import ClusterSnapshot, NodeSnapshot, describe_leader
 
 MAX_ROUNDS_WIDTH = 110  # a wider table of rounds would add details that nobody can read while it scrolls
 DEFAULT_HEIGHT = 40  # lines, if the output is not a terminal
@@ -75,7 +75,7 @@ def headline_lines(snapshot: ClusterSnapshot) -> list[str]:
     else:
         vote_times = "no votes in the last 10 s"
     headline = [
-        f"{snapshot.project}: {_describe_leader(snapshot)}, {snapshot.healthy} of {len(snapshot.nodes)} nodes healthy",
+        f"{snapshot.project}: {describe_leader(snapshot)}, {snapshot.healthy} of {len(snapshot.nodes)} nodes healthy",
         f"{snapshot.rounds_per_second:,.1f} rounds/s, {snapshot.messages_per_second:,.1f} messages/s, "
         f"{format_count(snapshot.written)} bytes written",
         f"time to quorum: {vote_times}",
@@ -123,19 +123,13 @@ def event_lines(snapshot: ClusterSnapshot, zone: tzinfo | None) -> list[str]:
 def _describe_state(snapshot: ClusterSnapshot) -> Iterator[str]:
     """Yield the facts that stay true until something happens: the leader, each node's role and health, the faults."""
     if snapshot.has_details:
-        yield _describe_leader(snapshot)
+        yield describe_leader(snapshot)
     for node in snapshot.nodes:
         health = "healthy" if node.healthy else node.why or "not healthy"
         yield f"node {node.node}: {_describe_role(node) if snapshot.has_details else node.state}, {health}"
     faults = _describe_faults((node, replace(rule, left_ms=None)) for node, rule in snapshot.faults)
     yield from page.page_in_words(f"fault: {fault}" for fault in faults or ["none"])
     yield from page.page_in_words(filter(None, [snapshot.advice, snapshot.idle_hint]))
-
-
-def _describe_leader(snapshot: ClusterSnapshot) -> str:
-    if snapshot.leader is None:
-        return "no leader"
-    return f"node {snapshot.leader} leads term {snapshot.term}"
 
 
 def _describe_writer(snapshot: ClusterSnapshot) -> str:

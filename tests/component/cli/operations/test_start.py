@@ -7,6 +7,7 @@ import pytest
 
 from tests.support.cli import votesync
 from tests.support.memory_engine import MemoryEngine
+from votesync_cli.advice import ProjectFlags, advise_for, format_retry
 from votesync_cli.chaos.inject import inject_fault
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.engines.docker.compose_tool import Forecast
@@ -105,3 +106,9 @@ def test_a_failed_up_advises_the_options_that_have_had_no_lasting_effect(engine,
     engine.after_create = lambda service: ServiceState(service.name, service.role, service.id, "exited", exit_code=exit_code)
     done = votesync(tmp_path, "up", "--nodes", "3", "--fresh", switch, "--engine", "local", code=exit_code)
     assert f"run `votesync {repeated} --engine local` again" in done.stderr
+
+
+def test_advice_that_continues_the_data_does_not_get_the_options_of_a_failed_up():
+    with advise_for(ProjectFlags(retry_after_start=("--nodes 3", "--fresh"))):
+        assert format_retry("up --no-wait", has_started=True) == "`votesync up --no-wait --nodes 3 --fresh`"
+        assert format_retry("up --nodes 2", has_started=True) == "`votesync up --nodes 2`"

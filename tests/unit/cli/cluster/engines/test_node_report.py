@@ -87,7 +87,8 @@ ANSWERS = st.one_of(
 @example([FULL | {"peers": [1]}, FULL | {"peers": {"node0": {"connected": True}, "1": 1}}], HAND_WRITTEN)
 def test_every_command_shows_any_answer_and_json_keeps_it(answers, kind):
     nodes = tuple(NodeStatus(f"n{node}", node, "running", answer, "silent", kind) for node, answer in enumerate(answers))
-    has_majority = 2 * sum(bool(answer and answer.get("healthy")) for answer in answers) > len(answers)
+    flags = [answer and answer.get("healthy") for answer in answers]
+    has_majority = 2 * sum(bool(flag) and str(flag).lower() != "false" for flag in flags) > len(answers)
 
     status = status_table("p", nodes)
     assert status.exit_code == (not has_majority)
@@ -167,3 +168,4 @@ def test_a_role_of_another_algorithm_keeps_its_name():
 def test_a_node_may_write_1_for_true_and_name_its_peers():
     report = decode_report({"healthy": 1, "peers": {"node1": {"connected": 1}, "node2": {"connected": 0}}})
     assert (report.is_healthy, report.connections) == (True, 1)
+    assert not decode_report({"healthy": "false"}).is_healthy
