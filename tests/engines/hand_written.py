@@ -282,6 +282,9 @@ def test_an_image_that_exists_needs_neither_its_registry_nor_the_build_of_anothe
     (project.directory / "compose.yml").write_text(json.dumps({"services": services}), "utf-8")
     assert f"Continuing with the image that exists: {loaded} (from builder)." in project.cli(*UP).stderr
     assert list_running(project) == ["lab-a-1", "lab-b-1"]
+    write_override(project, {"a": {"pre_stop": [{"command": ["false"]}], "labels": {"edited": "1"}}})
+    assert "Continuing without it." in project.cli(*UP).stderr
+    (project.directory / "compose.override.yml").unlink()
     project.cli("down")
     assert sorted(path.name for path in project.output.parent.glob("hook-*")) == ["hook-0", "hook-1"]
 

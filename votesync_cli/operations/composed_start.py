@@ -95,13 +95,23 @@ class ComposedStart(Starter):
         for step in steps:
             self.report(step, "stopping", "busy", f"Stopping {step.service}")
         try:
-            if names := [step.service for step in steps if step.kind == "recreate"]:
-                self.compose.stop(names)
+            names = [step.service for step in steps if step.kind == "recreate"]
+            if names and not self._try_to_stop(names):
+                self._stop_directly(names)
         except KeyboardInterrupt:  # the engine goes on with a stop, and would end a node after the rollback has started it
             print_progress("Waiting for the services that are being stopped")
             self._stop_directly([step.service for step in steps])
             raise
         self._stop_directly([step.service for step in steps if step.kind == "remove"])  # Compose does not know them any more
+
+    def _try_to_stop(self, names: Sequence[str]) -> bool:
+        """Let Compose stop these services. Return False if that fails, as for a `pre_stop` hook or a file that it refuses."""
+        try:
+            self.compose.stop(names)
+        except VotesyncError as error:
+            print_progress(f"note: {error.message} Continuing without it.")
+            return False
+        return True
 
     def _stop_directly(self, names: Sequence[str]) -> None:
         grace = {service.name: service.stop_grace_period for service in self.project.services}
@@ -210,11 +220,7 @@ class ComposedStart(Starter):
         others = self.before
         if running:
             report_services(running, "stopping", "busy")
-            try:
-                self.compose.stop([service.service for service in running])
-            except VotesyncError as error:
-                print_progress(f"note: {error.message} Continuing without it.")
-            else:
+            if self._try_to_stop([service.service for service in running]):
                 report_services(running, "stopped", "busy")
                 others = [service for service in self.before if service not in running]
         stop_all(self.engine, self.project, others)
@@ -226,10 +232,7 @@ class ComposedStart(Starter):
         if not names:
             return
         print_progress(f"Stopping {', '.join(names)}, which the cluster depends on")
-        try:
-            self.compose.stop(names)
-        except VotesyncError as error:
-            print_progress(f"note: {error.message} Continuing without it.")
+        self._try_to_stop(names)
 
     def roll_back(self, *, is_new_project: bool) -> None:
         """Undo this run. Clients that it has stopped are only named, since they would send their messages again."""
