@@ -79,7 +79,10 @@ class PlannedStart(Starter, Rollout):
     def change_services(self, options: Mapping[str, Any], old_compose: str | None) -> Iterator[None]:
         heal_before_update(self.engine, self.previous, self.steps, self.before)
         recording = self._record_run(options, old_compose)
-        with _explain_failure(self.engine, self.project), recording, self.undo_on_failure():
+        # The rollback of a fresh start puts the old data back, which the nodes have never seen.
+        sees_same_data = not (options.get("fresh") and self.rollback)
+        explanation = _explain_failure(self.engine, self.project) if sees_same_data else contextlib.nullcontext()
+        with explanation, recording, self.undo_on_failure():
             yield
 
     def _record_run(self, options: Mapping[str, Any], old_compose: str | None) -> contextlib.AbstractContextManager[None]:

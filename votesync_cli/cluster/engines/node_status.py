@@ -6,7 +6,7 @@ import time
 from collections.abc import Sequence
 from dataclasses import replace
 
-from votesync_cli.advice import format_command
+from votesync_cli.advice import format_command, format_retry
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, NodeStatus, ServiceState, State
 from votesync_cli.cluster.engines.node_probe import StatusAnswer, probe_status
 from votesync_cli.cluster.engines.node_report import NodeReport, decode_report
@@ -164,7 +164,7 @@ def observe_nodes(engine: Engine, project: ComposeProject) -> list[ServiceState]
     nodes = {service.service: service for service in engine.observe(project) if service.role == "node"}
     if not nodes:
         raise CommandFailed(
-            f"Project {project.name} has no nodes on the {engine.name} engine.", f"Start them with {format_command('up')}."
+            f"Project {project.name} has no nodes on the {engine.name} engine.", f"Start them with {format_retry()}."
         )
     return [nodes.get(node.name) or ServiceState(node.name, "node", node.id, "absent") for node in project.nodes]
 

@@ -108,6 +108,16 @@ def test_a_failed_up_advises_the_options_that_have_had_no_lasting_effect(engine,
     assert f"run `votesync {repeated} --engine local` again" in done.stderr
 
 
+@pytest.mark.parametrize("is_composed", [False])
+def test_a_failed_fresh_start_is_not_blamed_on_the_data_that_its_rollback_puts_back(engine, tmp_path):
+    (tmp_path / "shared_data").mkdir()
+    (tmp_path / "shared_data/output.txt").write_text("Container 0 \nMensagem: client 0 time: 1 - message: 1\n", "utf-8")
+    engine.leader = None
+    with pytest.raises(TimedOut) as caught:
+        up(timeout=1.0, fresh=True)
+    assert "output.txt" not in caught.value.hint
+
+
 def test_advice_that_continues_the_data_does_not_get_the_options_of_a_failed_up():
     with advise_for(ProjectFlags(retry_after_start=("--nodes 3", "--fresh"))):
         assert format_retry("up --no-wait", has_started=True) == "`votesync up --no-wait --nodes 3 --fresh`"

@@ -87,3 +87,13 @@ def test_the_journals_of_the_built_in_node_go_and_the_files_of_another_service_s
     write_files(data, "state", "journal/1.log", "db/table")
     remove(read_project(GlobalOptions()))
     assert sorted(path.name for path in data.rglob("*")) == ["db", "table"]
+
+
+@pytest.mark.parametrize("switch", [{"scale": 0}, {"profiles": ["later"]}])
+def test_a_fresh_start_names_a_node_that_is_switched_off(tmp_path, capsys, switch):
+    write_files(tmp_path, "data0/term", "data2/term")
+    environment = {"ID": 2, "PEERS": "0=n0:6000", "DATA_DIR": "/data"}
+    other = {"environment": environment, "volumes": ["./shared_data:/shared", "./data2:/data"], **switch}
+    start_fresh(read_hand_written(tmp_path, "data{id}", other))
+    assert "switched off was left as it is: other." in capsys.readouterr().err
+    assert (tmp_path / "data2/term").exists()
