@@ -17,6 +17,8 @@ from votesync_cli.evidence.votelog.blocks import Block, parse_file_rounds
 from votesync_cli.evidence.votelog.recording import Recording, SentMessage, read_history
 from votesync_cli.sections.markers import parse_unix_time
 
+_COMPARED_BYTES = 512  # more than a separator, which ends every version of a file
+
 
 @dataclass(slots=True)
 class WrittenMessage:
@@ -30,17 +32,20 @@ class WrittenMessage:
 
 
 class FileFollower:
-    """Reads the rounds that are added to a file. If the file is deleted, the next round is round 1.
+    """Reads the rounds that are added to a file. If it is deleted or overwritten, the next round is round 1.
 
     `unreadable_line` has the number and the text of the first line that belongs to no block, and is no separator.
+    `was_overwritten` is True once the file has existed without the lines that were read last.
     """
 
     def __init__(self, path: Path) -> None:
         self._path = path
+        self.was_overwritten = False
         self._start_over()
 
     def _start_over(self) -> None:
         self._offset = 0
+        self._last_bytes = b""  # those before the offset
         self._count = 0  # of the rounds that were returned
         self._open_round: list[bytes] = []
         self._line_count = 0
@@ -53,11 +58,8 @@ class FileFollower:
 
         Raises: OSError.
         """
-        if file_size(self._path) < self._offset:
-            self._start_over()
         ended = []
-        for line in _read_lines_from(self._path, self._offset, is_complete=is_complete):
-            self._offset += len(line)
+        for line in self._read_new_lines(is_complete=is_complete):
             self._open_round.append(line)
             if self.unreadable_line is None and line.endswith(b"\n"):
                 self._check_form(line)
@@ -71,6 +73,24 @@ class FileFollower:
             self._histories.read_new_lines(is_complete=is_complete)
             self._histories.date_messages([message for messages in rounds for message in messages])
         return list(enumerate(rounds, first_number))
+
+    def _read_new_lines(self, *, is_complete: bool) -> list[bytes]:
+        """Return the lines that were added, or all lines of a file that has not only grown. Raises: OSError."""
+        try:
+            with self._path.open("rb") as file:
+                file.seek(self._offset - len(self._last_bytes))
+                if file.read(len(self._last_bytes)) != self._last_bytes:
+                    self.was_overwritten = True
+                    self._start_over()
+                    file.seek(0)
+                lines = _drop_open_line(file.readlines(), is_complete=is_complete)
+        except FileNotFoundError:
+            self._start_over()
+            return []
+        added = b"".join(lines)
+        self._offset += len(added)
+        self._last_bytes = (self._last_bytes + added)[-_COMPARED_BYTES:]
+        return lines
 
     @property
     def lacks_rounds(self) -> bool:
@@ -133,7 +153,10 @@ def _read_lines_from(path: Path, offset: int, *, is_complete: bool) -> list[byte
     try:
         with path.open("rb") as file:
             file.seek(offset)
-            lines = file.readlines()
+            return _drop_open_line(file.readlines(), is_complete=is_complete)
     except FileNotFoundError:
         return []
+
+
+def _drop_open_line(lines: list[bytes], *, is_complete: bool) -> list[bytes]:
     return lines if is_complete else list(takewhile(lambda line: line.endswith(b"\n"), lines))

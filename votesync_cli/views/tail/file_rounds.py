@@ -58,6 +58,7 @@ class RoundReader:
         self._has_failed = False
         self._name = file.name
         self._has_explained_form = False
+        self._has_explained_overwriting = False
         self._lacks_rounds_since = math.inf
         self._waiting = deque(deque(self._try_to_read(), keep))
 
@@ -88,6 +89,16 @@ class RoundReader:
             if any(each.section_us is None and max(each.latest / 1e6, first.ts) > read_until for each in first.messages):
                 return
             yield self._waiting.popleft()
+
+    def explain_overwriting(self) -> str:
+        """Return a note if the file has lost lines while it was followed; only once."""
+        if self._has_explained_overwriting or not self._file.was_overwritten:
+            return ""
+        self._has_explained_overwriting = True
+        return (
+            f"note: {self._name} was overwritten or cut, so the table begins again with round 1, and may miss rounds.\n"
+            'To keep earlier messages, a node has to open the file for appending: in Python with "a", not "w".'
+        )
 
     def explain_form(self, now: float, *, is_last: bool) -> str:
         """Return a note if the form of the file keeps messages out of the table; only once. `now` is in seconds."""

@@ -129,6 +129,7 @@ def print_output(
         rounds = RoundReader(file, selection, display.keep, follow=display.follow)
         items = _add_rounds(batches, nodes, rounds)
         sources.insert(0, lambda is_last: filter(None, [rounds.explain_form(time.monotonic(), is_last=is_last)]))
+        sources.insert(0, lambda _: filter(None, [rounds.explain_overwriting()]))
     last = None if hides_lines else display.last_lines
     shown = _skip_to_last((list(select(batch)) for batch in items), last, follow=display.follow)
     if is_on_terminal:

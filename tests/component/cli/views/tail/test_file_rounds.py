@@ -243,6 +243,7 @@ def test_a_followed_file_that_is_deleted_begins_with_round_1(two_rounds):
     two_rounds.end_round()
     two_rounds.print_section(1, 22, 9)
     assert two_rounds.take(reader, 23) == [(1, [9])]
+    assert reader.explain_overwriting() == ""
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="counts the bytes that this process reads")
@@ -296,3 +297,17 @@ def test_a_file_without_a_separator_is_explained_once_after_a_while(tmp_path):
     assert reader.explain_form(100, is_last=False) == "", "the round may still be going on"
     assert "no separator ends the round that begins at line 1" in reader.explain_form(120, is_last=False)
     assert reader.explain_form(140, is_last=True) == ""
+
+
+@pytest.mark.parametrize("text", ["a", "new", "much longer"])
+def test_an_overwritten_file_is_read_again_and_explained_once(run, text):
+    run.write(0, None, text="old")
+    run.end_round()
+    reader = RoundReader(run.file, Selection(), 0, follow=True)
+    assert reader.explain_overwriting() == ""
+    run.file.write_bytes(b"")
+    run.write(0, None, text=text)
+    run.end_round()
+    assert [(each.number, each.messages[0].block.text) for each in reader.take_rounds(math.inf)] == [(1, text)]
+    assert "output.txt was overwritten or cut" in reader.explain_overwriting()
+    assert reader.explain_overwriting() == ""
