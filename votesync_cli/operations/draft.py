@@ -121,7 +121,7 @@ def draft_compose_file(
     old_text, stored = _read_existing(sources.main, force=force, from_defaults=from_defaults)
     author = authorship(old_text) if old_text is not None else None
     if author == "foreign" and (force or from_defaults):
-        _keep_file_without_peers(global_options)
+        _keep_file_without_peers(global_options, force=force)
     is_protected = author in _NOT_OURS and not force
     if old_text is not None and is_protected and not from_defaults:
         project = _read_unchanged(global_options, old_text, stored, requested, fresh=fresh)
@@ -240,11 +240,11 @@ def _read_unchanged(
     return project
 
 
-def _keep_file_without_peers(global_options: GlobalOptions) -> None:
-    """Refuse to replace a file that declares no nodes, once votesync has run it. Until then, `--force` does as released."""
+def _keep_file_without_peers(global_options: GlobalOptions, *, force: bool) -> None:
+    """Refuse to replace a file whose nodes are assumed. Until votesync has run it, `--force` replaces it like any other."""
     path = compose_file_path(global_options)
     run = store.latest_run(path.parent / STATE_DIR_NAME / store.RUNS)
-    if run is None or run.node_kind != HAND_WRITTEN.name:
+    if force and (run is None or run.node_kind != HAND_WRITTEN.name):
         return
     try:
         project = read_project(global_options)

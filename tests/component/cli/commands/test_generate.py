@@ -284,3 +284,12 @@ def test_an_option_that_an_override_file_contradicts_gets_a_warning(tmp_path):
     (tmp_path / "compose.override.yml").write_text("services: {client_1: {environment: {MESSAGES: 1}}}", "utf-8")
     done = votesync(tmp_path, *DRY_RUN, "--nodes", "1", "--messages", "5")
     assert "follow --messages, because compose.override.yml" in done.stderr
+
+
+@pytest.mark.parametrize("words", [("generate",), ("generate", "--nodes", "3"), (*DRY_RUN, "--nodes", "3")], ids=" ".join)
+def test_force_is_not_advised_for_a_file_whose_nodes_are_assumed(tmp_path, words):
+    node = "{image: node, volumes: ['./shared_data:/shared']}"
+    (tmp_path / "compose.yml").write_text(f"services:\n  a: {node}\n  b: {node}\n", "utf-8")
+    refusal = votesync(tmp_path, *words, code=2).stderr
+    assert "runs nodes of your own" in refusal
+    assert "--force" not in refusal
