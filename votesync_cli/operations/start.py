@@ -17,6 +17,7 @@ from votesync_cli.cluster.engines.context import open_engine, read_project
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
+from votesync_cli.evidence.runs.extent import file_size
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.composed_start import ComposedStart
 from votesync_cli.operations.draft import (
@@ -37,6 +38,7 @@ class StartResult(NamedTuple):
     """The result of `start_cluster`: the changes made, and the status of the nodes if they were waited for.
 
     `is_new` is True if none of the services existed before. The `ended` clients had exited with 0, and were left alone.
+    `continues_file` is True if the file of hand-written nodes had content before, and is no shorter now.
     """
 
     project: ComposeProject
@@ -45,6 +47,7 @@ class StartResult(NamedTuple):
     nodes: Sequence[NodeStatus] | None
     is_new: bool
     ended: Sequence[str] = ()
+    continues_file: bool = False
 
 
 def start_cluster(
@@ -76,6 +79,7 @@ def start_cluster(
             start.check_update()
         moves = check_data(engine, start.project, start.before, intent)
         write_files(start, draft, intent, moves)
+        old_size = _measure_own_file(start.project)
         with start.undo_on_failure():
             start.prepare_images()
             start.plan_steps()
@@ -85,7 +89,16 @@ def start_cluster(
             start.start_clients()
         engine.remove_replaced_images(start.project)
         ended = [step.service for step in start.steps if step.state == "finished"]
-        return StartResult(start.project, engine.name, start.report_changes(), nodes, is_new=not start.before, ended=ended)
+        continues_file = 0 < old_size <= _measure_own_file(start.project)
+        return StartResult(start.project, engine.name, start.report_changes(), nodes, not start.before, ended, continues_file)
+
+
+def _measure_own_file(project: ComposeProject) -> int:
+    """Return the size of the file of hand-written nodes; 0 for other nodes, and if a container keeps its directory private."""
+    try:
+        return file_size(project.output) if project.node_kind.is_hand_written else 0
+    except PermissionError:
+        return 0
 
 
 def plan_start(engine: Engine, global_options: GlobalOptions, draft: ComposeDraft) -> Sequence[Operation]:

@@ -64,9 +64,17 @@ def summarize_start(started: StartResult) -> Said:
         if started.engine == "docker":  # containers could not reach the nodes of another engine
             names = " ".join(map(quote_word, project.other_services))
             lines.append(f"To start the other services too, run {format_compose_command(f'up --build -d --no-deps {names}')}.")
+    if started.is_new and started.continues_file:
+        commands = f"{format_command('down')} and {format_command(_choose_fresh_start(started.engine))}"
+        lines.append(f"{project.output.name} continues an earlier run; to begin with an empty file, run {commands}.")
     if started.is_new:
         lines += ["Next:", *_format_next_steps(project)]
     return Said("up", "\n".join(lines), facts)
+
+
+def _choose_fresh_start(engine: str) -> str:
+    """Return the command that starts over after `down`, which forgets the engine."""
+    return "up --fresh --engine local" if engine == "local" else "up --fresh"
 
 
 def _advise_on_ended_clients(started: StartResult) -> list[str]:
