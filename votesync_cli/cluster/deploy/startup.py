@@ -20,6 +20,7 @@ from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.engines.open_ports import describe_hidden, list_hidden_addresses, may_finish
 from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.engines.polling import poll_until
+from votesync_cli.cluster.project.compose.assumed_roles import WRITING_CLIENT_HINT
 from votesync_cli.cluster.project.node_kinds import names_runtime
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import parse_node_service_name
@@ -196,8 +197,8 @@ class Startup(ABC):
         if may_open_port and age < _EXPECTED_PORT_SECONDS and time.monotonic() + _LONGEST_PAUSE < self.deadline:
             return False
         if expected:
-            silent = ", ".join(expected)
-            print_progress(f"note: Nothing listens for clients in {silent}. If a node has a port for them, set its PORT.")
+            hint = WRITING_CLIENT_HINT if self.project.has_assumed_roles else "If a node has a port for them, set its PORT."
+            print_progress(f"note: Nothing listens for clients in {', '.join(expected)}. {hint}")
         self.deadline += waited
         return True
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import ipaddress
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Literal, NamedTuple
 
 from votesync_cli.cluster.project.services import ComposeProject, Service
@@ -79,6 +79,11 @@ def find_client_port(ports: OpenPorts) -> int | None:
     reachable = {each.port for each in ports.sockets if each.kind == "tcp" and not _is_hidden(ports, each)}
     others = reachable - ports.peer_ports
     return others.pop() if len(others) == 1 and ports.scope != "shared" else None
+
+
+def choose_port_to_show(node: Service, ports: OpenPorts) -> int | None:
+    """Return the port of a node's address. If its role is assumed, its PORT may be another service's and has to be in use."""
+    return find_client_port(replace(ports, is_declared=declares_port(node)))
 
 
 def choose_port_to_connect(project: ComposeProject, ports: OpenPorts) -> int | None:

@@ -19,7 +19,7 @@ from votesync_cli.cluster.engines.cluster_id import cluster_id_variables
 from votesync_cli.cluster.engines.docker import labels
 from votesync_cli.cluster.engines.docker.container_facts import is_mounted, read_container_ports
 from votesync_cli.cluster.engines.docker.security import has_security_option, security_config
-from votesync_cli.cluster.engines.open_ports import find_client_port
+from votesync_cli.cluster.engines.open_ports import choose_port_to_show, declares_port
 from votesync_cli.cluster.project.node_kinds import role_of_command
 from votesync_cli.cluster.project.path_text import decode_path, encode_path
 from votesync_cli.cluster.project.services import (
@@ -221,7 +221,7 @@ def parse_container_state(
         port = environment.get("PORT") or str(CLIENT_PORT + int(service_id))
         if service is not None and project.node_kind.is_hand_written and (ports := read_container_ports(inspected, service)):
             is_in_use = port in map(str, ports.select("tcp"))  # it may be the PORT of its image, or of an earlier file
-            port = port if is_in_use or ports.is_declared else str(find_client_port(ports) or "")
+            port = port if is_in_use or declares_port(service) else str(choose_port_to_show(service, ports) or "")
         client_address = _client_address(project, inspected, port, reachable) if port else None
     has_other_files = False
     is_misplaced = service is not None and _was_created_elsewhere(project, inspected)

@@ -18,7 +18,12 @@ from votesync_cli.errors import ComposeFileError
 
 NODE_RULE = (
     f"A node has ID and PEERS in its environment. Without those, two or more services that can write to ./{SHARED_DIR_NAME}"
-    " are the nodes."
+    " are the nodes. They have to mount that directory, not a file in it. A mount of the whole project counts only if"
+    f" ./{SHARED_DIR_NAME} exists, so create it if it is missing."
+)
+WRITING_CLIENT_HINT = (
+    f"A service that can write to ./{SHARED_DIR_NAME} counts as a node. If one of these is a client,"
+    " add `x-votesync: {role: client}` to it."
 )
 
 
@@ -74,7 +79,8 @@ def describe_assumed_roles(services: Sequence[Service]) -> str:
         return ""
     nodes = ", ".join(service.name for service in services if service.role == "node")
     clients = ", ".join(service.name for service in services if service.role == "client")
-    return f"Taken as the nodes: {nodes}." + (f" Taken as the clients: {clients}." if clients else "")
+    rest = f"Taken as the clients: {clients}." if clients else f"No client was found. {WRITING_CLIENT_HINT}"
+    return f"Taken as the nodes: {nodes}. {rest}"
 
 
 def _number(nodes: Sequence[Service]) -> Sequence[int]:

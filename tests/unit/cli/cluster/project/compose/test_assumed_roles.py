@@ -4,6 +4,7 @@ import pytest
 import yaml
 
 from votesync_cli.cluster.engines.local.services import require_declared_paths
+from votesync_cli.cluster.engines.open_ports import OpenPorts, OpenSocket, choose_port_to_show
 from votesync_cli.cluster.project import removal
 from votesync_cli.cluster.project.compose.file import load
 from votesync_cli.cluster.project.compose.sources import find_sources
@@ -48,6 +49,7 @@ def test_the_writers_are_the_nodes_and_the_other_built_services_the_clients(tmp_
     assert [client.name for client in project.clients] == list(clients)
     assert project.output == tmp_path / "shared_data" / "output.txt"
     assert project.notes[0].startswith(f"Taken as the nodes: {', '.join(nodes)}.")
+    assert ("`x-votesync: {role: client}`" in project.notes[0]) == (not clients)
 
 
 @pytest.mark.parametrize(("ids", "numbers"), [((7, 3), [7, 3]), ((1, 1), [0, 1]), (("x", 4), [0, 1]), ((None, 0), [0, 1])])
@@ -57,8 +59,9 @@ def test_the_number_of_a_node_is_its_id_if_each_has_its_own(tmp_path, ids, numbe
 
 
 def test_a_mount_of_the_whole_project_counts_once_the_shared_directory_exists(tmp_path):
-    with pytest.raises(ComposeFileError, match="no node service"):
+    with pytest.raises(ComposeFileError, match="no node service") as caught:
         read(tmp_path, {"a": SOURCE, "b": SOURCE})
+    assert "only if ./shared_data exists, so create it" in caught.value.hint
     (tmp_path / "shared_data").mkdir()
     assert [node.shared_path for node in read(tmp_path, {"a": SOURCE, "b": SOURCE}).nodes] == ["/app/shared_data"] * 2
 
@@ -100,3 +103,10 @@ def test_its_nodes_get_no_request_until_it_names_their_protocol_and_never_run_ou
     assert project.takes_requests
     with pytest.raises(UsageError, match="only on Docker"):
         require_declared_paths(project)
+
+
+@pytest.mark.parametrize(("listening", "shown"), [((), None), ((7000, 8000), 7000), ((8000,), 8000)])
+def test_its_port_is_shown_only_if_something_listens_there(tmp_path, listening, shown):
+    node = read(tmp_path, {name: {**WRITER, "environment": {"PORT": 7000}} for name in "ab"}).nodes[0]
+    sockets = frozenset(OpenSocket("tcp", "0.0.0.0", port) for port in listening)
+    assert choose_port_to_show(node, OpenPorts(sockets, 7000, True, "container")) == shown
