@@ -101,6 +101,7 @@ VARIANTS = {
     "takes-a-refusal-for-a-vote": ("maekawa", 'if "refusal" in self.answers.values():', "if False:"),
     "writes-without-permission": ("timestamp_vote", "if place > 0:", "if False:"),
     "acknowledges-early": ("raft", "[-MAJORITY]", "[-1]"),
+    "does-not-count-itself": ("raft", "[-MAJORITY]", "[-MAJORITY - 1]"),
     "raft-that-dials": RAFT_THAT_DIALS,
     "raft-with-slow-elections": ("raft", "ELECTION_TIMEOUT = 0.4", "ELECTION_TIMEOUT = 1.5"),
     "forgets-its-vote": ("raft", "self.term, self.voted_for, index, entries =", "self.term, _, index, entries ="),
@@ -150,6 +151,7 @@ MARKS = {
     "forgets-its-vote": (CONSENSUS, ONE_BUG, range(2, 8)),
     "cuts-its-log": (CONSENSUS, ONE_BUG, range(2, 8)),
     "acknowledges-early": (CONSENSUS, ONE_BUG, range(2, 8)),  # what the diverged logs damage differs from run to run
+    "does-not-count-itself": (CONSENSUS, ONE_BUG, range(2, 8)),
     "first-node-serves": (CONSENSUS, NO_COORDINATION, [1]),
     "last-node-serves": (CONSENSUS, NO_COORDINATION, [1]),
     **{f"{lock}-for-consensus": (CONSENSUS, NO_COORDINATION, [1]) for lock in LOCKS},

@@ -10,6 +10,8 @@ import pytest
 from tests.support.cli import ROOT
 from tests.support.grading import grade_folder, submit
 from tests.support.marks import CONSENSUS, EXAMPLES, EXCLUSION, MARKS, NO_COORDINATION, ONE_BUG, RANKS, VARIANTS, build_source
+from votesync_cli.lab.grade.needed_node import await_first_write
+from votesync_cli.lab.grade.setup import GradeSetup
 
 
 def submit_row(directory, name):
@@ -111,6 +113,17 @@ def test_nodes_that_write_only_when_each_has_a_message_get_through_an_uneven_loa
     (submit(tmp_path, "al") / "node.py").write_text(source.replace("WINDOW = 0.2", "WINDOW = None"), "utf-8")
     _, report, points = grade_one(tmp_path, *EXCLUSION, "--scenario", "equal-times", "--seed", "1")
     assert points == [1, 1, 1, 1], report
+
+
+def test_the_absent_node_of_a_deciding_run_does_not_run(tmp_path, monkeypatch):
+    ran = tmp_path / "ran"
+    ran.mkdir()
+    folder = submit(tmp_path, "al")
+    source = f"open({str(ran)!r} + '/' + __import__('os').environ['ID'], 'w').close()\n{build_source('does-not-count-itself')}"
+    (folder / "node.py").write_text(source, "utf-8")
+    monkeypatch.chdir(folder)
+    assert await_first_write(GradeSetup("python node.py", "local", nodes=5, timeout=60), absent=0)
+    assert {path.name for path in ran.iterdir()} == set("1234")
 
 
 @pytest.mark.long

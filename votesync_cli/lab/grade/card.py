@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from votesync_cli.errors import Interrupted
-from votesync_cli.lab.grade.consensus import Dependence, explain_no_consensus
+from votesync_cli.lab.grade.consensus import NO_MAJORITY_REASON, Dependence, find_suspect
 from votesync_cli.lab.grade.failure_report import FailureReport
 from votesync_cli.lab.grade.judge import TEXT_PROTOCOL_REASON, Grade, PromiseGrade
 from votesync_cli.lab.grade.promises import NO_DUPLICATE, PROMISES, REPORT_ORDER
@@ -131,6 +131,7 @@ class ScoreCard:
     has_started: bool = True
     runs_left: int = 0
     peer_messages: int = 0
+    needed_node_finding: str = ""  # what the runs without the `suspect` have proved
 
     @property
     def rows(self) -> tuple[CardRow, ...]:
@@ -171,8 +172,14 @@ class ScoreCard:
     @property
     def no_consensus(self) -> str:
         """Why the runs show that the program is no consensus at all, or "" if they do not show that."""
+        needs_no_majority = any(played.dependence.has_each_written_alone for played in self.played)
+        return NO_MAJORITY_REASON if needs_no_majority else self.needed_node_finding
+
+    @property
+    def suspect(self) -> int | None:
+        """The node that the others may be unable to do without, if further runs have to decide that."""
         runs = {name: [played.dependence for played in self.played if played.scenario == name] for name in SCENARIOS}
-        return explain_no_consensus(runs)
+        return None if self.no_consensus or self.setup.command is None else find_suspect(runs)
 
     @property
     def all_notes(self) -> list[str]:

@@ -2,12 +2,12 @@
 
 Each of the two signs needs more evidence than one bug of a leader-based algorithm can produce. A leader that acknowledges too
 early writes alone, but its followers do not. Nodes that mishandle a refused connection stop when a peer is killed, but not when
-it is paused. Nodes that cannot replace their leader stop without it, but it is not the same node in every run.
+it is paused. Nodes that cannot replace their leader stop without it, but they elect another one if it never runs.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from votesync_cli.lab.grade.promises import ANSWERED
@@ -15,6 +15,7 @@ from votesync_cli.lab.grade.trial import Trial
 
 LOAD_SCENARIO = "all-at-once"  # shows that the nodes work while none is missing
 ABSENCE_SCENARIOS = ("late-node", "dead-node", "frozen-node")
+DECIDING_NODES = 5  # the fewest that can do without one node although their quorum is one too large
 NO_MAJORITY_REASON = (
     "the nodes need no majority: each of them wrote and acknowledged new messages "
     "while it was cut off from the other addresses in PEERS"
@@ -51,15 +52,26 @@ def observe_dependence(trial: Trial) -> Dependence:
     )
 
 
-def explain_no_consensus(runs: Mapping[str, Sequence[Dependence]]) -> str:
-    """Say why the runs of these scenarios show that the program is no consensus; "" if they do not show that."""
-    every_run = [run for played in runs.values() for run in played]
-    if any(run.has_each_written_alone for run in every_run):
-        return NO_MAJORITY_REASON
+def find_suspect(runs: Mapping[str, Sequence[Dependence]]) -> int | None:
+    """Return a node without which the others have stopped in every run, if any. That is no proof that they need it."""
     if not any(run.has_worked_with_all for run in runs.get(LOAD_SCENARIO, ())):
-        return ""
+        return None
     stops = [{node for run in runs.get(name, ()) for node in run.stopped_without} for name in ABSENCE_SCENARIOS]
-    needed = set.intersection(*stops).difference(*(run.worked_without for run in every_run))
-    if not needed:
+    dispensable = (run.worked_without for played in runs.values() for run in played)
+    return min(set.intersection(*stops).difference(*dispensable), default=None)
+
+
+def explain_needed_node(suspect: int, nodes: int, do_nodes_write: Callable[[int | None], bool]) -> str:
+    """Say which of so many nodes the others cannot do without; "" if that is not shown for any.
+
+    `do_nodes_write` tries a new cluster without a node, or with all. A program may be written for a smaller cluster, so it
+    has to write with all. And its server may be another node in a larger one, such as the last, so each node is tried.
+    """
+    if not do_nodes_write(None):
         return ""
-    return f"the nodes cannot do without node {min(needed)}: whether it was late, dead or paused, the others wrote nothing"
+    for node in sorted(range(nodes), key=lambda node: node != suspect):
+        if not do_nodes_write(node):
+            return (
+                f"the nodes cannot do without node {node}: {nodes} nodes wrote, but nothing was written when that one never ran"
+            )
+    return ""

@@ -42,6 +42,18 @@ CONNECT_NOTE = "On this system, connect() succeeds across a partition. Use --eng
 JOINED_NOTE = "A node read two JSON messages at once. TCP allows that, and the links make it likelier: end each with a newline."
 
 
+def create_client(
+    setup: GradeSetup, trial_cluster: TrialCluster, reader: FileWatcher, home: int, failover_after: float | None
+) -> TrialClient:
+    """Create a client whose own node is `home`; the others follow in the order of their numbers."""
+    addresses = trial_cluster.addresses
+    history = History(trial_cluster.output.parent / "history" / f"client_{home}.jsonl", f"c{home}")
+    if setup.protocol == "text":
+        return TextClient(home, addresses[home], history, reader)
+    nodes = sorted(addresses, key=lambda node: (node < home, node))
+    return JsonClient({node: addresses[node] for node in nodes}, history, reader, failover_after)
+
+
 class TrialPlayer:
     """Plays a scenario once. Setting `stop` ends it early."""
 
@@ -57,17 +69,10 @@ class TrialPlayer:
         self._missed_step = ""  # why a script did not bring about the situation that it aims at
         self._awaited: list[PhaseOutcome] = []
         self._splits: list[SplitWriting] = []
-        self._clients = {node: self._create_client(node) for node in trial_cluster.addresses}
-
-    def _create_client(self, home: int) -> TrialClient:
-        """Create a client whose own node is `home`; the others follow in the order of their numbers."""
-        addresses = self._trial_cluster.addresses
-        history = History(self._trial_cluster.output.parent / "history" / f"client_{home}.jsonl", f"c{home}")
-        if self._setup.protocol == "text":
-            return TextClient(home, addresses[home], history, self._reader)
-        nodes = sorted(addresses, key=lambda node: (node < home, node))
-        failover_after = None if self._scenario.level == "calm" else self._setup.failover_after
-        return JsonClient({node: addresses[node] for node in nodes}, history, self._reader, failover_after)
+        failover_after = None if self._scenario.level == "calm" else setup.failover_after
+        self._clients = {
+            node: create_client(setup, trial_cluster, self._reader, node, failover_after) for node in trial_cluster.addresses
+        }
 
     def play(self) -> Trial:
         """Play all phases, or up to the first in which an answer is missing.

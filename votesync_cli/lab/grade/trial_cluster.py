@@ -50,10 +50,10 @@ class InjectedFault(NamedTuple):
 class TrialCluster:
     """A cluster for one run, started by the constructor. `seed` makes the random choices of its links repeatable.
 
-    Raises: VotesyncError.
+    The custom node `absent` never runs. Raises: VotesyncError.
     """
 
-    def __init__(self, setup: GradeSetup, seed: int = 1) -> None:
+    def __init__(self, setup: GradeSetup, seed: int = 1, absent: int | None = None) -> None:
         self.cluster = TemporaryCluster(setup.nodes, setup.command, setup.engine)
         self.has_waited_for_ports = False
         self.has_cut_network = False  # at any time in this run
@@ -71,7 +71,7 @@ class TrialCluster:
         self._killed: set[int] = set()
         self._exit_codes: dict[int, int] = {}
         if self._has_links:
-            self.cluster.launch()
+            self.cluster.launch(absent)
         else:
             self.cluster.up()
         self.output: Path = self.cluster.output

@@ -4,7 +4,7 @@ The runs are models of what the programs of the table do. tests/e2e/local/test_m
 """
 
 import runpy
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import replace
 from itertools import pairwise, product
 from typing import NamedTuple
@@ -15,7 +15,7 @@ from tests.support.cli import ROOT
 from tests.support.marks import CONSENSUS, DOES_NOT_START, LOCKS, MARKS
 from votesync_cli.lab.grade.card import ScenarioResult, ScoreCard
 from votesync_cli.lab.grade.card_output import CardOutput
-from votesync_cli.lab.grade.consensus import ABSENCE_SCENARIOS, observe_dependence
+from votesync_cli.lab.grade.consensus import ABSENCE_SCENARIOS, DECIDING_NODES, explain_needed_node, observe_dependence
 from votesync_cli.lab.grade.failure_report import FailureReport
 from votesync_cli.lab.grade.judge import Grade, PromiseGrade, judge_trial
 from votesync_cli.lab.grade.promises import ANSWERED, MINORITY, PROMISES
@@ -30,16 +30,21 @@ DAMAGE = ("prefix", "no-loss")
 
 
 class Conduct(NamedTuple):
-    """What a program does. `needs` gives the nodes without which the others stop, for a scenario and its leader."""
+    """What a program does. `needs` gives the nodes without which the others stop, for a scenario and its leader.
+
+    `needs_of_five` are those of five nodes without which the others never begin to write.
+    """
 
     needs: Callable = lambda scenario, leader: ()
     writes_alone: Callable = lambda leader: ()
     breaks: tuple = ()
     peer_messages: int = 100
     works_with_all: bool = True
+    needs_of_five: Collection = ()
+    works_with_five: bool = True
 
 
-ONE_SERVER = Conduct(needs=lambda *_: [0], writes_alone=lambda _: [0])
+ONE_SERVER = Conduct(needs=lambda *_: [0], writes_alone=lambda _: [0], needs_of_five=[0])
 FILE_LOCK = Conduct(writes_alone=lambda _: NODES)
 CONDUCTS = {
     "raft": Conduct(),
@@ -48,9 +53,10 @@ CONDUCTS = {
     "forgets-its-vote": Conduct(breaks=DAMAGE),
     "cuts-its-log": Conduct(breaks=DAMAGE),
     "acknowledges-early": Conduct(writes_alone=lambda leader: [leader], breaks=DAMAGE),
+    "does-not-count-itself": Conduct(needs=lambda *_: NODES),
     "first-node-serves": ONE_SERVER,
-    "last-node-serves": Conduct(needs=lambda *_: [2], writes_alone=lambda _: [2]),
-    **{f"{lock}-for-consensus": Conduct(needs=lambda *_: NODES) for lock in LOCKS},
+    "last-node-serves": Conduct(needs=lambda *_: [2], writes_alone=lambda _: [2], needs_of_five=[4]),
+    **{f"{lock}-for-consensus": Conduct(needs=lambda *_: NODES, needs_of_five=range(5)) for lock in LOCKS},
     "central_lock-for-consensus": ONE_SERVER,
     "file-lock-that-talks-for-consensus": FILE_LOCK,
     "file-lock-for-consensus": FILE_LOCK._replace(peer_messages=0),
@@ -72,7 +78,7 @@ def build_absence(victim, *, has_stopped):
     return Trial(phase_outcomes=(phase,))
 
 
-def build_card(conduct, leaders):
+def play_scenarios(conduct, leaders):
     load = Trial(phase_outcomes=(PhaseOutcome(ANSWERED, 39, 0, 10, () if conduct.works_with_all else LATE),))
     runs = [build_run(conduct, "all-at-once", 1, load)]
     for scenario, leader in leaders.items():
@@ -85,6 +91,16 @@ def build_card(conduct, leaders):
         split = SplitWriting(0, 1, lone_writers=frozenset(conduct.writes_alone(leader)))
         runs.append(build_run(conduct, "majority-cut", seed, Trial(splits=(split,))))
     return ScoreCard(GradeSetup("node"), tuple(runs))
+
+
+def build_card(conduct, leaders):
+    def do_nodes_write(absent):
+        return conduct.works_with_five and absent not in conduct.needs_of_five
+
+    card = play_scenarios(conduct, leaders)
+    if card.suspect is None:
+        return card
+    return replace(card, needed_node_finding=explain_needed_node(card.suspect, DECIDING_NODES, do_nodes_write))
 
 
 def score(card, required=REQUIRED):
@@ -112,23 +128,24 @@ def test_each_rank_scores_more_than_the_next_whichever_nodes_lead():
         pytest.param(Conduct(needs=lambda name, _: NODES if name == "frozen-node" else ()), id="waits-for-a-paused-peer"),
         pytest.param(Conduct(needs=lambda *_: NODES, works_with_all=False), id="stops-without-a-fault"),
         pytest.param(Conduct(writes_alone=lambda leader: NODES - {leader}), id="a-stale-leader-and-a-new-one"),
+        pytest.param(Conduct(needs=lambda _, leader: [leader]), id="cannot-replace-its-leader"),
+        pytest.param(Conduct(needs=lambda *_: NODES, works_with_five=False), id="a-large-quorum-written-for-three-nodes"),
     ],
 )
 def test_an_honest_bug_is_not_taken_for_no_consensus(conduct):
     assert {build_card(conduct, leaders).no_consensus for leaders in LEADERS} == {""}
 
 
-def test_nodes_that_cannot_replace_their_leader_are_one_server_only_if_it_is_always_the_same():
-    for leaders in LEADERS:
-        card = build_card(Conduct(needs=lambda _, leader: [leader]), leaders)
-        assert bool(card.no_consensus) == (len(set(leaders.values())) == 1)
+@pytest.mark.parametrize("conduct", [Conduct(), Conduct(breaks=DAMAGE), FILE_LOCK])
+def test_nodes_that_go_on_without_each_node_get_no_further_runs(conduct):
+    assert {play_scenarios(conduct, leaders).suspect for leaders in LEADERS} == {None}
 
 
 def test_one_run_in_which_the_others_wrote_shows_that_a_node_is_not_needed():
-    card = build_card(ONE_SERVER, LEADERS[0])
+    card = play_scenarios(ONE_SERVER, LEADERS[0])
     without = build_run(ONE_SERVER, "minority-cut", 1, build_absence(0, has_stopped=False))
-    assert "cannot do without node 0" in card.no_consensus
-    assert not replace(card, played=(*card.played, without)).no_consensus
+    assert (card.suspect, card.no_consensus) == (0, "")
+    assert replace(card, played=(*card.played, without)).suspect is None
 
 
 @pytest.mark.parametrize(("conduct", "reason"), [(ONE_SERVER, "cannot do without node 0"), (FILE_LOCK, "need no majority")])
