@@ -79,13 +79,25 @@ def test_nodes_that_ps_does_not_list_are_not_copied(lab, lock):
     assert back_up(lab, state="")[0] == 0
 
 
-@pytest.mark.parametrize("name", ["shared_data/output.txt", ".votesync/data/cluster_sync_1/journal/00000001.log"])
-def test_data_that_changes_during_the_copy_is_no_backup(lab, name):
+def back_up_while_writing(lab, name):
     (lab / name).parent.mkdir(parents=True)
     (lab / name).touch()
     (lab.parent / "tar").write_text(f'#!/bin/sh\necho written >>{name}\nexec {shutil.which("tar")} "$@"\n')
     (lab.parent / "tar").chmod(0o755)
-    assert back_up(lab) == (1, ["ps", "pause", "unpause"], [])
+    return back_up(lab)
+
+
+@pytest.mark.parametrize(
+    "name", ["shared_data/output.txt", ".votesync/data/cluster_sync_1/journal/00000001.log", "disk/journal/00000001.log"]
+)
+def test_data_that_changes_during_the_copy_is_no_backup(lab, name):
+    assert back_up_while_writing(lab, name) == (1, ["ps", "pause", "unpause"], [])
+
+
+@pytest.mark.parametrize("name", ["app/output.txt", "app/journal/today.log"])
+def test_the_files_of_other_programs_may_change_during_the_copy(lab, name):
+    code, _, backups = back_up_while_writing(lab, name)
+    assert (code, len(backups)) == (0, 1)
 
 
 @pytest.mark.parametrize("trouble", ["exit 1", "kill -TERM $PPID", "ln -s unmounted shared_data", "rmdir ../.partial-*/"])
