@@ -279,8 +279,12 @@ def test_an_image_that_exists_needs_neither_its_registry_nor_the_build_of_anothe
             "volumes": ["./shared_data:/shared"],
             "pre_stop": [{"command": ["touch", f"/shared/hook-{number}"]}],
         }
+    services["client"] = {"image": pulled, "command": "true", "x-votesync": {"role": "client"}}
     (project.directory / "compose.yml").write_text(json.dumps({"services": services}), "utf-8")
-    assert f"Continuing with the image that exists: {loaded} (from builder)." in project.cli(*UP).stderr
+    printed = project.cli(*UP).stderr
+    assert f"Continuing with the image that exists: {loaded} (from builder)." in printed
+    assert "could not pull the images" in printed
+    project.cli("wait")
     assert list_running(project) == ["lab-a-1", "lab-b-1"]
     write_override(project, {"a": {"pre_stop": [{"command": ["false"]}], "labels": {"edited": "1"}}})
     assert "Continuing without it." in project.cli(*UP).stderr

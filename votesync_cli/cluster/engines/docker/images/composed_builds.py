@@ -60,7 +60,9 @@ def ensure_composed_images(
     for title in dict.fromkeys(each.title for each in built):
         has_changed = any(images.has_changed(each.image) for each in built if each.title == title)
         report_step(Step("image", title, "built" if has_changed else "up to date", "done"))
-    others = {service.image: service.name for service in project.services if service.image not in images.current}
+    # Of the services with one image the last one pulls it, so those whose policy asks the registry come last.
+    by_policy = sorted(project.services, key=lambda service: compose.is_pulled_again(service.name))
+    others = {service.image: service.name for service in by_policy if service.image not in images.current}
     _pull(api, compose, others)
     found = {**images.current, **{name: find_image(api, name) for name in others}}
     return {name: identify_image(api, image) for name, image in found.items() if image}
