@@ -124,12 +124,13 @@ def read_project_or_empty(global_options: GlobalOptions) -> ComposeProject:
     try:
         return load_project(compose_sources(global_options), global_options.project)
     except UsageError as error:
-        file = compose_file_path(global_options)
+        project = make_empty_project(global_options)
         if isinstance(error, NoNodeService):
-            print_progress(f"note: No service of {file.name} has ID and PEERS, so all of them are left to Compose.")
-        elif file.exists():
+            print_progress(f"note: {error.message} {error.hint}")
+            return replace(project, other_services=error.other_services, inactive_services=error.inactive_services)
+        if project.file.exists():
             print_progress(f"{error.message} Continuing without the file.")
-        return make_empty_project(global_options)
+        return project
 
 
 @contextlib.contextmanager

@@ -11,6 +11,7 @@ from pathlib import Path
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.file import authorship, load, load_flattened, read_project_name, read_text
 from votesync_cli.cluster.project.compose.sources import ComposeSources
+from votesync_cli.cluster.project.compose.validation import NoNodeService
 from votesync_cli.cluster.project.node_source import PACKAGE
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import ComposeFileError, VotesyncError
@@ -47,7 +48,8 @@ def load_with_compose(sources: ComposeSources, name: str | None, text: str | Non
         project = load(sources, name, text)
     except ComposeFileError as error:
         whole = _ask_compose(sources, name, text, ()) if _has_key(_UNREAD_KEY, sources, text) else None
-        if whole is None:
+        # What Compose prints lacks the services of other profiles.
+        if whole is None or (whole.has_assumed_roles and isinstance(error, NoNodeService) and error.inactive_nodes):
             raise
         error.is_left_to_compose = True
         return replace(whole, start_obstacle=error)

@@ -105,18 +105,19 @@ def is_ours(project: ComposeProject, summary: Mapping[str, Any]) -> bool:
 def is_orphan(project: ComposeProject, summary: Mapping[str, Any]) -> bool:
     """Return whether Compose created a container from exactly the project's compose files, which no longer have its service.
 
-    A project without services has no usable file. Its containers are those of that file, or of one that no longer exists.
+    A project without services has no usable file, or no node. Its containers are those of that file, or of one that is gone.
     """
     labels = summary.get("Labels") or {}
     if other_directory(project, labels) is not None:
         return False
     names = {*project.other_services, *project.inactive_services, *(service.name for service in project.services)}
+    if labels.get(SERVICE) in names:
+        return False
     # docker-compose 1.29 records the paths as they were given.
     files = [project.directory / decode_path(path) for path in labels.get(CONFIG_FILES, "").split(",") if path]
     if not project.services:
         return bool(files) and (is_same_path(files[0], project.file) or not files[0].exists())
-    has_same_files = len(files) == len(project.files) and all(map(is_same_path, files, project.files))
-    return has_same_files and labels.get(SERVICE) not in names
+    return len(files) == len(project.files) and all(map(is_same_path, files, project.files))
 
 
 def is_listed_in_own_peers(details: Mapping[str, Any]) -> bool:

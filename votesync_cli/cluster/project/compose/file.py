@@ -22,12 +22,13 @@ from votesync_cli.cluster.project.compose.document import ComposeDocument, advis
 from votesync_cli.cluster.project.compose.hand_written import find_start_obstacle, mark_custom_nodes
 from votesync_cli.cluster.project.compose.ignored_keys import has_ignored_keys, notes_on_service
 from votesync_cli.cluster.project.compose.images import mark_images
-from votesync_cli.cluster.project.compose.parser import collect_error, count_containers, is_active, read_service
+from votesync_cli.cluster.project.compose.parser import collect_error, count_containers, is_active, is_node, read_service
 from votesync_cli.cluster.project.compose.regeneration import advise_on_invalid_line
 from votesync_cli.cluster.project.compose.sources import UTF16_BOMS, ComposeSources, normalize_newlines, read_bytes
 from votesync_cli.cluster.project.compose.validation import (
     check_nodes,
     check_services,
+    explain_missing_nodes,
     find_hand_written_problems,
     unknown_variables,
 )
@@ -276,15 +277,13 @@ def _build_project(
     author: Authorship,
     no_nodes: Collection[str] = (),
 ) -> ComposeProject:
-    obstacles: list[ComposeFileError] = []
-    with collect_error(obstacles):
-        if "include" in source.data:
-            source.fail(("include",), "votesync does not read `include`.", advise_to_flatten())
-    if not isinstance(source.data.get("services"), dict) or not source.data["services"]:
-        raise obstacles[0] if obstacles else ComposeFileError(*source.locate(("services",)), "the file has no services.", "")
+    obstacles = _check_top_level(source)
     names = source.list_service_names()
     active = [each for each in names if each in source.data["services"] and is_active(source, each, environment)]
-    by_name = _read_services(source, active, sources.directory, environment, obstacles, author)
+    inactive = tuple(each for each in names if each not in active)
+    inactive_nodes = [each for each in inactive if is_node(source, each, sources.directory, environment)]
+    may_assume_roles = author == "foreign" and "nodes" not in source.settings and not inactive_nodes
+    by_name = _read_services(source, active, sources.directory, environment, obstacles, may_assume_roles=may_assume_roles)
     services = [each for each in by_name.values() if each and not (each.role == "node" and each.name in no_nodes)]
     members = {service.name for service in services}
     others = tuple(each for each in active if each not in members)
@@ -292,6 +291,10 @@ def _build_project(
     users = [each.name for each in services if kind.is_hand_written or not each.runs_votesync]
     switched_off = tuple(each for each in users if count_containers(source, each) == 0)
     services = mark_custom_nodes([each for each in services if each.name not in switched_off], kind, sources.directory)
+    if obstacles and kind.has_admin_socket:
+        raise obstacles[0]
+    if not any(service.role == "node" for service in services):
+        raise explain_missing_nodes(source, others, inactive, inactive_nodes)
     start_obstacle, warnings = _check_project(source, name, kind, services, others, obstacles)
     services = [replace(each, has_ignored_keys=bool(obstacles) or has_ignored_keys(source, each)) for each in services]
     limit_notes = []
@@ -315,7 +318,7 @@ def _build_project(
         warnings=tuple(warnings),
         python_image=environment.get(BASE_IMAGE_VARIABLE) or DEFAULT_BASE_IMAGE,
         other_services=others,
-        inactive_services=tuple(each for each in names if each not in by_name),
+        inactive_services=inactive,
         switched_off=switched_off,
         overrides=sources.files[1:],
         is_found=sources.is_found,
@@ -325,13 +328,25 @@ def _build_project(
     )
 
 
+def _check_top_level(source: ComposeDocument) -> list[ComposeFileError]:
+    """Return the errors for the top-level keys that votesync cannot read. Raises: ComposeFileError without services."""
+    obstacles: list[ComposeFileError] = []
+    with collect_error(obstacles):
+        if "include" in source.data:
+            source.fail(("include",), "votesync does not read `include`.", advise_to_flatten())
+    if not isinstance(source.data.get("services"), dict) or not source.data["services"]:
+        raise obstacles[0] if obstacles else ComposeFileError(*source.locate(("services",)), "the file has no services.", "")
+    return obstacles
+
+
 def _read_services(
     source: ComposeDocument,
     names: Sequence[str],
     directory: Path,
     environment: Mapping[str, str],
     obstacles: list[ComposeFileError],
-    author: Authorship,
+    *,
+    may_assume_roles: bool,
 ) -> dict[str, Service | None]:
     """Return these services by name, with None for each that is neither a node nor a client."""
     by_name = {name: read_service(source, name, directory, environment, obstacles) for name in names}
@@ -340,7 +355,7 @@ def _read_services(
         return by_name | {
             name: read_service(source, name, directory, environment, obstacles, has_nodes=True) for name in others
         }
-    if author == "foreign" and "nodes" not in source.settings:
+    if may_assume_roles:
         by_name.update(assume_roles(source, others, directory, environment, obstacles))
     return by_name
 
@@ -354,8 +369,6 @@ def _check_project(
     unread: Sequence[ComposeFileError],
 ) -> tuple[ComposeFileError | None, Sequence[str]]:
     """Raise the first error of a project. For unlinked nodes of the user's, return its `start_obstacle` and its `warnings`."""
-    if unread and kind.has_admin_socket:
-        raise unread[0]
     check_nodes(source, services)
     if not kind.has_admin_socket:
         problems = find_hand_written_problems(source, name, services, others)

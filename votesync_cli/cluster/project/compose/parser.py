@@ -336,12 +336,30 @@ def _read_values(
 
 def is_active(source: ComposeDocument, name: str, environment: Mapping[str, str]) -> bool:
     """Return whether a service is part of the project: it has no profiles, or COMPOSE_PROFILES names one of them."""
+    profiles = read_profiles(source, name)
+    enabled = {profile.strip() for profile in environment.get("COMPOSE_PROFILES", "").split(",")}
+    return not profiles or not enabled.isdisjoint({*profiles, "*"})
+
+
+def read_profiles(source: ComposeDocument, name: str) -> tuple[str, ...]:
+    """Return the profiles of a service. Raises: ComposeFileError."""
     raw = source.merge_service(name, {"profiles": True})
     if not isinstance(raw, dict) or not raw.get("profiles"):
-        return True
-    enabled = {profile.strip() for profile in environment.get("COMPOSE_PROFILES", "").split(",")}
-    profiles = _Fields(source, name, ("services", name), raw).get("profiles", _parse_strings) or ()
-    return not enabled.isdisjoint({*profiles, "*"})
+        return ()
+    return _Fields(source, name, ("services", name), raw).get("profiles", _parse_strings) or ()
+
+
+def is_node(source: ComposeDocument, name: str, directory: Path, environment: Mapping[str, str]) -> bool:
+    """Return whether a service runs the built-in node, or has ID and PEERS. Nothing else of it has to be valid."""
+    if name not in source.data["services"]:
+        return False
+    with contextlib.suppress(ComposeFileError):  # reported if the service is part of the project
+        raw = source.merge_service(name, _ROLE_KEYS)
+        fields = _Fields(source, name, ("services", name), raw)
+        role = role_of_command(_read_command_words(fields))
+        declared = None if role else read_declared_role(source, name)
+        return (role or _find_users_role(fields, declared, directory, environment, has_nodes=False)) == "node"
+    return False
 
 
 def _read_aliases(fields: _Fields) -> tuple[str, ...]:

@@ -15,7 +15,7 @@ from node_runtime.protocol.config import TUNABLES, Address, LinksConfig, LoadCon
 from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli.cluster.project.compose.assumed_roles import NODE_RULE
 from votesync_cli.cluster.project.compose.document import ComposeDocument
-from votesync_cli.cluster.project.compose.parser import collect_error, count_containers
+from votesync_cli.cluster.project.compose.parser import collect_error, count_containers, read_profiles
 from votesync_cli.cluster.project.compose.peer_names import is_unknown_host
 from votesync_cli.cluster.project.services import Service
 from votesync_cli.cluster.project.spec import CLIENT_VARIABLES
@@ -42,18 +42,36 @@ T = TypeVar("T", NodeConfig, LoadConfig, LinksConfig)
 
 
 class NoNodeService(ComposeFileError):
-    """The compose file is valid, but none of its services is a node."""
+    """The compose file is valid, but none of its active services is a node.
+
+    `other_services` and `inactive_services` are those of `ComposeProject`. The `inactive_nodes` are among the latter.
+    """
+
+    other_services: tuple[str, ...] = ()
+    inactive_services: tuple[str, ...] = ()
+    inactive_nodes: tuple[str, ...] = ()
+
+
+def explain_missing_nodes(
+    source: ComposeDocument, others: Sequence[str], inactive: Sequence[str], inactive_nodes: Sequence[str]
+) -> NoNodeService:
+    """Return the error for a file without an active node."""
+    problem, hint = "the file has no node service.", f"{NODE_RULE} If the cluster is in another file, name that with --file."
+    if inactive_nodes:
+        profiles = dict.fromkeys(read_profiles(source, name)[0] for name in inactive_nodes)
+        problem = f"no profile of the nodes ({', '.join(inactive_nodes)}) is enabled."
+        hint = f"Set COMPOSE_PROFILES={','.join(profiles)} in the environment or in .env."
+    error = NoNodeService(*source.locate(("services",)), problem, hint)
+    error.other_services, error.inactive_services, error.inactive_nodes = tuple(others), tuple(inactive), tuple(inactive_nodes)
+    return error
 
 
 def check_nodes(source: ComposeDocument, services: Sequence[Service]) -> None:
-    """Check what every command needs: that there are nodes, each with an ID of its own and a valid PORT.
+    """Check what every command needs: that each node has an ID of its own and a valid PORT.
 
     Raises: ComposeFileError for the first problem.
     """
     nodes = [service for service in services if service.role == "node"]
-    if not nodes:
-        hint = f"{NODE_RULE} If the cluster is in another file, name that with --file."
-        raise NoNodeService(*source.locate(("services",)), "the file has no node service.", hint)
     _check_unique(source, nodes, "ID")
     for node in nodes:
         if not node.runs_votesync and not (node.client_port.isdecimal() and 0 < int(node.client_port) < 1 << 16):

@@ -3,6 +3,8 @@
 import pytest
 import yaml
 
+from votesync_cli.cluster.engines.context import read_project_or_empty
+from votesync_cli.cluster.engines.docker import labels
 from votesync_cli.cluster.engines.local.services import require_declared_paths
 from votesync_cli.cluster.engines.open_ports import OpenPorts, OpenSocket, choose_port_to_show
 from votesync_cli.cluster.project import removal
@@ -10,6 +12,7 @@ from votesync_cli.cluster.project.compose.file import load
 from votesync_cli.cluster.project.compose.sources import find_sources
 from votesync_cli.cluster.project.node_kinds import HAND_WRITTEN
 from votesync_cli.errors import ComposeFileError, UsageError
+from votesync_cli.global_options import GlobalOptions
 
 BUILT = {"build": "."}
 WRITER = {**BUILT, "volumes": ["./shared_data:/shared"]}
@@ -79,6 +82,24 @@ def test_the_rule_does_not_apply_beside_a_declared_node(tmp_path):
     project = read(tmp_path, {**NODES, "n": node, "m": added, "c": BUILT, "monitor": declare("other", node)})
     assert [service.name for service in project.services] == ["n", "m"]
     assert not project.has_assumed_roles
+
+
+def test_nor_does_it_apply_beside_a_node_of_another_profile(tmp_path):
+    node = {**WRITER, "environment": {"ID": 0, "PEERS": "n"}, "profiles": ["cluster"]}
+    with pytest.raises(ComposeFileError, match=r"no profile of the nodes \(n\) is enabled") as caught:
+        read(tmp_path, {**NODES, "n": node})
+    assert "COMPOSE_PROFILES=cluster " in caught.value.hint
+    assert read(tmp_path, {**NODES, "n": declare("other", node)}).has_assumed_roles
+
+
+@pytest.mark.parametrize("keys", [{"profiles": ["cluster"]}, declare("other", {})])
+def test_the_services_of_a_file_without_an_active_node_are_no_orphans(tmp_path, keys):
+    with pytest.raises(ComposeFileError):
+        read(tmp_path, {"n": {**WRITER, "environment": {"ID": 0, "PEERS": "n"}, **keys}})
+    project = read_project_or_empty(GlobalOptions(file=tmp_path / "compose.yml"))
+    for name in "n", "gone":
+        container = {"Labels": {labels.SERVICE: name, labels.CONFIG_FILES: "compose.yml", labels.WORKING_DIR: str(tmp_path)}}
+        assert labels.is_orphan(project, container) == (name == "gone")
 
 
 def test_its_variables_give_votesync_no_right_to_its_files(tmp_path):
