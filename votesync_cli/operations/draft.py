@@ -76,6 +76,10 @@ _CONFLICTS = {"tls": "insecure", "insecure": "tls", "node": "copies", "node_imag
 _NOT_OURS = {"edited": "was edited since votesync wrote it", "foreign": "was not written by votesync"}
 
 
+class _ReplacementRefused(UsageError):
+    """Options ask for another text than that of a file which the user wrote or edited."""
+
+
 @dataclass(frozen=True, slots=True)
 class ComposeDraft:
     """The text of a compose file, and the project it describes. `old_text` is in the file now, and `author` wrote that.
@@ -133,8 +137,8 @@ def draft_compose_file(
     is_fallback = is_pinned and _yields_to_default_file(global_options, sources)
     is_lost = not fresh and (lost_settings.has_run_from_other_file(empty) if is_fallback else not stored)
     lost = lost_settings.find_lost_file(empty, global_options.engine, requested) if is_lost and not from_defaults else None
-    if lost is not None and not force and (not lost.settings or lost.edited_text):
-        return _restore_edited_file(global_options, lost, requested, is_pinned=is_pinned)
+    if lost and not force and (draft := _restore_edited_file(global_options, lost, requested, is_pinned=is_pinned)):
+        return draft
     continued = lost.settings if lost is not None else {}
     settings = {} if from_defaults else continued or stored
     spec = _build_spec(global_options, settings, requested, _service_user(global_options, None if from_defaults else old_text))
@@ -153,8 +157,8 @@ def draft_compose_file(
     _comment_on_new_text(project, spec, requested, is_first=old_text is None, has_changed=text != old_text)
     reset = _find_reset_settings(stored, spec, requested) if from_defaults else {}
     notice = ""
-    if continued:
-        notice = lost_settings.describe_continued_settings(spec, requested)
+    if lost is not None and continued:
+        notice = lost_settings.describe_continued_settings(lost, spec, requested)
     elif is_lost:
         notice = lost_settings.describe_reset_settings(empty, spec, requested)
     return ComposeDraft(text, project, old_text, author if project.file.exists() else None, reset, notice)
@@ -162,16 +166,25 @@ def draft_compose_file(
 
 def _restore_edited_file(
     global_options: GlobalOptions, lost: lost_settings.LostFile, requested: Mapping[str, Any], *, is_pinned: bool
-) -> ComposeDraft:
+) -> ComposeDraft | None:
     """Return the copy of an edited file that is lost, if it describes the services that exist.
+
+    None if the file has to be generated: it had no edits, or the options need another one.
 
     Raises: UsageError if there is no such copy; ComposeFileError.
     """
     sources = compose_sources(global_options)
     text = lost.edited_text
+    if lost.settings and text is None:
+        return None
     if is_pinned or text is None or not lost.is_described_by(load_project(sources, global_options.project, text)):
         raise lost.refuse(sources.directory / DEFAULT_FILE if is_pinned else sources.main)
-    project = _read_unchanged(global_options, text, lost.settings, requested, fresh=False)
+    try:
+        project = _read_unchanged(global_options, text, lost.settings, requested, fresh=False)
+    except _ReplacementRefused:
+        if lost.settings:
+            return None
+        raise lost.refuse(sources.main) from None
     notice = "note: The compose file of the cluster was lost, so the copy in its run is used, which has your edits."
     return ComposeDraft(text, project, None, None, notice=notice)
 
@@ -275,7 +288,7 @@ def _refuse_to_replace(flags: str, path: Path, text: str) -> UsageError:
             "Edit it, or name another file with --file. "
             "--force replaces all of its services with generated ones (the old file is kept next to it)."
         )
-    return UsageError(f"{flags or 'This'} would replace {path}, which {_NOT_OURS[author]}.", hint)
+    return _ReplacementRefused(f"{flags or 'This'} would replace {path}, which {_NOT_OURS[author]}.", hint)
 
 
 def _format_flags(names: Iterable[str]) -> str:

@@ -15,6 +15,7 @@ from votesync_cli.cluster.engines.existing import ExistingServices, describe_oth
 from votesync_cli.cluster.project import journals
 from votesync_cli.cluster.project.compose.file import authorship, read_text
 from votesync_cli.cluster.project.node_kinds import names_custom_node, names_runtime
+from votesync_cli.cluster.project.node_source import PACKAGE
 from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import (
@@ -116,6 +117,9 @@ def _update_settings(recorded: Mapping[str, Any], existing: ExistingServices, pr
     try:
         if not names_custom_node(settings):
             settings |= _select_common([_read_node_settings(*each, settings) for each in creations["node"]])
+        is_standalone = any("VOTESYNC_STANDALONE" in creation.environment for _, creation in creations["node"])
+        if is_standalone and (project.directory / PACKAGE).is_dir():  # the variable is the image's, which may be another's
+            settings["standalone"] = True
         return settings | _select_common([_read_client_settings(creation) for _, creation in creations["client"]])
     except (ConfigError, ValueError):  # a variable of an edited file, with which its service could not run either
         return settings
@@ -155,11 +159,16 @@ def _read_client_settings(creation: Creation) -> dict[str, Any]:
     return settings
 
 
-def describe_continued_settings(spec: ClusterSpec, requested: Collection[str]) -> str:
+def describe_continued_settings(lost: LostFile, spec: ClusterSpec, requested: Collection[str]) -> str:
     """Return the note for a file that is written again for the services that exist."""
     names = [name for name in OPTIONS if name in ("nodes", "clients") or getattr(spec, name) != OPTIONS[name].default]
     flags = _format_settings({name: getattr(spec, name) for name in names if name not in requested})
-    return f"note: The compose file of the cluster was lost, so the settings of its services continue{flags and ': '}{flags}."
+    note = f"note: The compose file of the cluster was lost, so the settings of its services continue{flags and ': '}{flags}."
+    if spec.standalone:
+        note += " They still run the project's own source."
+    if lost.copy is not None and lost.edited_text:
+        note += f"\nwarning: The new file lacks your other edits of the lost one, which are in {relative_to_cwd(lost.copy)}."
+    return note
 
 
 def describe_reset_settings(project: ComposeProject, spec: ClusterSpec, requested: Collection[str]) -> str:

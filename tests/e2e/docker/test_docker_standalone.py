@@ -50,6 +50,7 @@ def test_up_runs_each_edit_whether_compose_or_votesync_started_the_nodes(make_cl
     cluster = make_cluster("edits")
     cluster.cli("generate", "--standalone", "--nodes", "1", "--clients", "0")
     cluster.compose("up", "--build", "-d")
+    (cluster.directory / "compose.yml").unlink()  # only the containers show that the project is standalone
     assert "Everything is up to date" in cluster.cli("up").stdout
     for text in ("first edit", "second edit"):
         print_at_start(cluster.directory, text)

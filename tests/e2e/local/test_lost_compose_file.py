@@ -48,6 +48,9 @@ def test_an_edited_file_comes_back_from_its_run(cluster):
     file.unlink()
     cluster.cli(*UP)
     assert file.read_text("utf-8") == text
+    file.unlink()
+    assert "lacks your other edits" in cluster.cli(*UP, "--clients", "1").stderr
+    assert sorted(row["role"] for row in cluster.rows("ps")) == ["client", "node"]
 
 
 def test_the_pinned_file_of_a_clone_does_not_take_over_a_cluster_with_other_settings(cluster):
