@@ -8,7 +8,7 @@ from dataclasses import replace
 from votesync_cli.advice import format_command, format_command_list, format_compose_command, get_project_flags, quote_word
 from votesync_cli.cluster.deploy.plan import Operation, effective_operations
 from votesync_cli.cluster.deploy.readiness import agreed_leader
-from votesync_cli.cluster.engines.base import NodeStatus
+from votesync_cli.cluster.engines.base import EXITED_STATES, NodeStatus
 from votesync_cli.cluster.project.services import DECLARE_CLIENT_HINT, OUTPUT_FILE, ComposeProject
 from votesync_cli.operations.start import StartResult
 from votesync_cli.result import CommandResult, Said, Table, plural
@@ -67,7 +67,7 @@ def summarize_start(started: StartResult) -> Said:
     if started.is_new and started.continues_file:
         commands = f"{format_command('down')} and {format_command(_choose_fresh_start(started.engine))}"
         lines.append(f"{project.output.name} continues an earlier run; to begin with an empty file, run {commands}.")
-    if started.is_new:
+    if started.is_new and not _have_all_ended(started.nodes):
         lines += ["Next:", *_format_next_steps(project)]
     return Said("up", "\n".join(lines), facts)
 
@@ -133,8 +133,14 @@ def _describe_duration(project: ComposeProject) -> str:
     return f", in about {seconds:,.0f} s" if seconds >= 1 else ""
 
 
+def _have_all_ended(nodes: Sequence[NodeStatus] | None) -> bool:
+    return all(node.state in EXITED_STATES for node in nodes) if nodes else False
+
+
 def _describe_readiness(nodes: Sequence[NodeStatus] | None) -> str:
     if not nodes:
         return "started without waiting."
+    if _have_all_ended(nodes):
+        return f"but all nodes have ended. {format_command('tail --no-follow')} shows what they printed."
     leader_id = agreed_leader(nodes)
     return "ready." if leader_id is None else f"led by node {leader_id}."

@@ -60,7 +60,10 @@ def test_nodes_without_a_port_may_finish_but_not_fail(tmp_path):
     try:
         assert "exited with exit code 3" in workspace.cli("up", "--engine", "local", code=1).stderr
         (workspace.directory / "node.py").write_text("", "utf-8")
-        assert "a, b finished with exit code 0" in workspace.cli("up", "--engine", "local").stderr
+        finished = workspace.cli("up", "--engine", "local")
+        assert "a, b finished with exit code 0" in finished.stderr
+        assert "engine, but all nodes have ended." in finished.stdout
+        assert "votesync kill" not in finished.stdout
     finally:
         workspace.cli("down")
 
