@@ -104,7 +104,8 @@ def find_missing_port(project: ComposeProject, node: Service, ports: OpenPorts) 
         return None
     if not ports.select("tcp", "udp"):
         return MissingPort(describe_ports(ports), "expected")
-    has_port_for_peers_only = "CLUSTER_PORT" in node.environment and ports.select("tcp", "udp") <= ports.peer_ports
+    # If the clients use the port of the peers, waiting costs only time. If they need another one, starting them may end them.
+    has_port_for_peers_only = ports.select("tcp", "udp") <= ports.peer_ports
     is_expected = bool(named) or (has_port_for_peers_only and bool(project.clients))
     return MissingPort(describe_ports(ports), "expected" if is_expected else "possible")
 

@@ -62,12 +62,11 @@ def test_no_port_is_invented_and_one_that_was_only_found_gets_requests_only_with
         ({}, None, [], "expected"),
         ({}, None, [tcp(8080)], None),
         ({}, None, [tcp(6000)], "possible"),
-        ({}, {}, [udp(6000)], "possible"),
-        ({"CLUSTER_PORT": "6000"}, None, [tcp(6000)], "possible"),
-        ({"CLUSTER_PORT": "6000"}, {}, [tcp(6000)], "expected"),
-        ({"CLUSTER_PORT": "6000"}, {"NODE": "a:6000"}, [tcp(6000)], None),
+        ({}, {}, [udp(7000)], "possible"),
+        ({}, {}, [tcp(6000)], "expected"),
+        ({}, {"NODE": "a:6000"}, [tcp(6000)], None),
         ({}, {"NODE": "a:5001"}, [tcp(6000)], "expected"),
-        ({}, {"DB": "data:5001"}, [tcp(6000)], "possible"),
+        ({}, {"DB": "data:5001"}, [udp(7000)], "possible"),
     ],
 )
 def test_up_waits_long_only_for_a_port_that_the_project_gives_reason_to_expect(variables, client, sockets, wait):
