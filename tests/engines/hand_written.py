@@ -315,6 +315,7 @@ def test_a_file_without_peers_starts_after_its_dependency_and_keeps_its_files(pr
     again = project.cli(*UP)
     assert "up -d --no-deps --force-recreate side" in again.stderr
     assert "client has ended with exit code 0" in again.stdout
+    assert "--force-recreate side" in project.cli("restart", "a").stderr
     for refused in "send hello", "up --nodes 3", "up --force", "generate --force":
         project.cli(*refused.split(), code=2)
     project.cli("down", "--volumes")

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from votesync_cli.advice import format_command, format_compose_command, quote_word
+from votesync_cli.advice import format_command
 from votesync_cli.cluster.deploy.composed_steps import expect_steps, list_changes
 from votesync_cli.cluster.deploy.exits import check_services, explain_timeout
 from votesync_cli.cluster.deploy.plan import Operation, effective_operations
@@ -24,6 +24,7 @@ from votesync_cli.cluster.project import journals
 from votesync_cli.errors import CommandFailed, TimedOut, VotesyncError
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.operations.draft import create_service_files
+from votesync_cli.operations.sidecars import warn_of_sidecars
 from votesync_cli.operations.starter import Starter
 from votesync_cli.progress import print_progress, report_activity
 
@@ -163,7 +164,8 @@ class ComposedStart(Starter):
         for step in steps:
             recorder.record_step(self.project, step)
             self.report_end(step)
-        self._warn_of_sidecars(steps)
+        renewed = {step.service for step in steps if step.kind in {"recreate", "start"}}
+        warn_of_sidecars(self.engine, self.project, [each for each in self.before if each.service in renewed])
 
     def _create_dependencies(self, names: Sequence[str]) -> list[str]:
         """Create the other services that these need and that do not run, and return them. Compose starts them in order.
@@ -171,7 +173,7 @@ class ComposedStart(Starter):
         A project that declares its nodes has agreed that its other services are left alone.
         """
         needed = self.compose.list_needed_services(names) if self.project.has_assumed_roles else []
-        running = self.compose.list_running_services() if needed else {}
+        running = self.compose.list_running_services() if needed else []
         missing = [name for name in needed if name not in running and name not in self._started_dependencies]
         if missing:
             print_progress(f"Starting {', '.join(missing)}, which the cluster depends on")
@@ -180,20 +182,10 @@ class ComposedStart(Starter):
                 self.compose.create(missing)
         return missing
 
-    def _warn_of_sidecars(self, steps: Sequence[Operation]) -> None:
-        """Name the other services that run in the network namespace which one of these had before its step."""
-        renewed = {step.service for step in steps if step.kind in {"recreate", "start"}}
-        others = {*self.project.other_services, *self.project.inactive_services}
-        if not renewed or not others:
-            return
-        modes = {name: mode for name, mode in self.compose.list_running_services().items() if name in others}
-        for old in (each for each in self.before if each.service in renewed):
-            if names := sorted(name for name, mode in modes.items() if mode.startswith(f"container:{old.container}")):
-                command = format_compose_command(f"up -d --no-deps --force-recreate {' '.join(map(quote_word, names))}")
-                print_progress(
-                    f"warning: {old.service} has a new network namespace, and the old one is still used by {', '.join(names)}."
-                    f" To join the new one, run {command}."
-                )
+    def list_dependencies(self) -> Sequence[str]:
+        if not (self.project.has_assumed_roles and self.project.other_services):
+            return ()
+        return self.compose.list_needed_services([service.name for service in self.project.services])
 
     def report_changes(self) -> Sequence[Operation]:
         return self._changes
@@ -224,8 +216,7 @@ class ComposedStart(Starter):
                 report_services(running, "stopped", "busy")
                 others = [service for service in self.before if service not in running]
         stop_all(self.engine, self.project, others)
-        if self.project.has_assumed_roles and self.project.other_services:
-            self._stop_dependencies(self.compose.list_needed_services(sorted(names)))
+        self._stop_dependencies(self.list_dependencies())
 
     def _stop_dependencies(self, names: Sequence[str]) -> None:
         """Stop the other services that `up` starts. Their containers stay, since they may hold data."""

@@ -19,6 +19,7 @@ from votesync_cli.errors import CommandFailed, UsageError, VotesyncError, neares
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.restart import prepare_start
+from votesync_cli.operations.sidecars import warn_of_sidecars
 from votesync_cli.progress import print_progress
 from votesync_cli.result import Said
 
@@ -85,6 +86,7 @@ def apply_action(global_options: GlobalOptions, command: str, nodes: Sequence[st
         named_directly = {services[0].name for services in selected if len(services) == 1}
 
         recreated = set[str]()
+        observed: Sequence[ServiceState] = ()
         if action.starts:
             observed = engine.observe_with_hashes(project)
             skipped = {service.service for service in observed if service.state in (*action.refused, *action.done)}
@@ -104,8 +106,9 @@ def apply_action(global_options: GlobalOptions, command: str, nodes: Sequence[st
             return _Outcome(observe_service(engine, project, name), has_changed=True)
 
         outcomes, errors = query_in_parallel(targets, apply)
+        started = [name for name, outcome in outcomes.items() if outcome is not None and outcome.has_changed]
+        warn_of_sidecars(engine, project, [each for each in observed if each.service in set(started) - recreated])
         if action.starts and check:
-            started = [name for name, outcome in outcomes.items() if outcome is not None and outcome.has_changed]
             for service in find_failed_starts(engine, project, started):
                 del outcomes[service.service]
                 errors[service.service] = explain_exit(engine, project, service, command)

@@ -38,7 +38,8 @@ class StartResult(NamedTuple):
     """The result of `start_cluster`: the changes made, and the status of the nodes if they were waited for.
 
     `is_new` is True if none of the services existed before. The `ended` clients had exited with 0, and were left alone.
-    `continues_file` is True if the file of hand-written nodes had content before, and is no shorter now.
+    `continues_file` is True if the file of hand-written nodes had content before, and is no shorter now. The
+    `dependencies` are the other services that run with the cluster.
     """
 
     project: ComposeProject
@@ -48,6 +49,7 @@ class StartResult(NamedTuple):
     is_new: bool
     ended: Sequence[str] = ()
     continues_file: bool = False
+    dependencies: Sequence[str] = ()
 
 
 def start_cluster(
@@ -90,7 +92,8 @@ def start_cluster(
         engine.remove_replaced_images(start.project)
         ended = [step.service for step in start.steps if step.state == "finished"]
         continues_file = 0 < old_size <= _measure_own_file(start.project)
-        return StartResult(start.project, engine.name, start.report_changes(), nodes, not start.before, ended, continues_file)
+        changes, dependencies = start.report_changes(), start.list_dependencies()
+        return StartResult(start.project, engine.name, changes, nodes, not start.before, ended, continues_file, dependencies)
 
 
 def _measure_own_file(project: ComposeProject) -> int:

@@ -94,6 +94,10 @@ class Starter(Startup):
     def recreate_services(self, steps: Sequence[Operation]) -> None:
         """Execute these steps for `start` and `restart`, without waiting and without a rollback."""
 
+    def list_dependencies(self) -> Sequence[str]:
+        """Return the other services that are started and stopped with the cluster."""
+        return ()
+
     def stop_services(self) -> None:
         """Stop all services for `down`."""
         stop_all(self.engine, self.project, self.before)

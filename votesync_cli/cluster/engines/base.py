@@ -229,6 +229,10 @@ class Engine(Protocol):
         """Return the containers that run for the project in its directory, but are not known to be the cluster's."""
         return ()
 
+    def list_sidecars(self, project: ComposeProject, service: ServiceState) -> Sequence[str]:
+        """Return the running services that have joined the network namespace of this one's container."""
+        return ()
+
     def read_creation(self, project: ComposeProject, name: str) -> Creation | None:
         """Return what an existing service was created with, or None if the engine cannot tell."""
         return None

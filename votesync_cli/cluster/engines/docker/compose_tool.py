@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from votesync_cli.advice import format_compose_command
 from votesync_cli.cluster.engines.docker.compose_refusal import describe_refusal
 from votesync_cli.cluster.engines.docker.containers import ContainerFinder, get_container_name
-from votesync_cli.cluster.engines.docker.labels import is_oneoff, labelled_service
+from votesync_cli.cluster.engines.docker.labels import labelled_service
 from votesync_cli.cluster.engines.docker.sdk_errors import known_error
 from votesync_cli.cluster.engines.docker.tool_output import ToolOutput, print_last_lines, run_docker_tool
 from votesync_cli.cluster.project.compose.assumed_roles import list_dependencies
@@ -23,7 +23,7 @@ from votesync_cli.cluster.project.compose_reading import (
     list_file_options,
 )
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut, UsageError
+from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut, UsageError, VotesyncError
 from votesync_cli.programs import find_compose
 from votesync_cli.progress import print_progress
 
@@ -210,17 +210,22 @@ class ComposeTool:
         )
 
     def create(self, names: Sequence[str]) -> None:
-        """Build or pull the images of services outside of the cluster, and create their containers."""
-        self._change(f"create {', '.join(names)}", "up", "--no-deps", "--build", "--no-start", *names)
+        """Create the containers of services outside of the cluster. If a build or a pull fails, an existing image has to do."""
+        words = "up", "--no-deps", "--no-start"
+        try:
+            self._change(f"create {', '.join(names)}", *words, "--build", *names)
+        except VotesyncError as error:
+            if len(names) > 1:  # one failure cancels the builds and pulls of the others
+                for name in names:
+                    self.create([name])
+            elif self._run(*words, "--no-build", "--pull", "never", *names, timeout=None).has_failed:
+                raise
+            else:
+                print_progress(f"warning: {error.message} Continuing with the image that exists.")
 
-    def list_running_services(self) -> dict[str, str]:
-        """Return the `NetworkMode` of each service that runs, also of those outside of the cluster."""
-        summaries = [each for each in self._containers.list_labelled(self._project) if each.get("State") == "running"]
-        return {
-            labelled_service(each): (each.get("HostConfig") or {}).get("NetworkMode", "")
-            for each in summaries
-            if not is_oneoff(each)
-        }
+    def list_running_services(self) -> list[str]:
+        """Return the services that run, also those outside of the cluster."""
+        return list(self._containers.list_running_services(self._project))
 
     def stop(self, names: Sequence[str]) -> None:
         """Stop these services, in the order and with the hooks that the file asks for."""

@@ -116,6 +116,15 @@ class ContainerFinder:
         here = [each for each in summaries if labels.other_directory(project, each["Labels"]) is None]
         return [each for each in here if not self._is_ours(project, each)]
 
+    def list_running_services(self, project: ComposeProject) -> dict[str, str]:
+        """Return the `NetworkMode` of each service that runs, also of those outside of the cluster."""
+        summaries = [each for each in self.list_labelled(project) if each.get("State") == "running"]
+        return {
+            labels.labelled_service(each): (each.get("HostConfig") or {}).get("NetworkMode", "")
+            for each in summaries
+            if not labels.is_oneoff(each)
+        }
+
     def list_on_network(self, network: str) -> list[Summary]:
         """Return the containers of any project that are connected to a network, whether they run or not."""
         with translate_sdk_errors("list the containers"):

@@ -339,6 +339,10 @@ class DockerEngine(Engine):
     def list_other_containers(self, project: ComposeProject) -> Sequence[str]:
         return sorted(map(get_container_name, self._containers.list_others_running(project)))
 
+    def list_sidecars(self, project: ComposeProject, service: ServiceState) -> Sequence[str]:
+        modes = self._containers.list_running_services(project)
+        return sorted(name for name, mode in modes.items() if mode.startswith(f"container:{service.container}"))
+
     def read_creation(self, project: ComposeProject, name: str) -> Creation:
         inspected = self._containers.inspect(self._containers.find(project, name))
         environment = container_environment(inspected)

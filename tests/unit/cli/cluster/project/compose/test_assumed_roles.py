@@ -102,6 +102,11 @@ def test_the_services_of_a_file_without_an_active_node_are_no_orphans(tmp_path, 
         assert labels.is_orphan(project, container) == (name == "gone")
 
 
+def test_the_container_of_a_client_without_replicas_is_the_clusters(tmp_path):
+    project = read(tmp_path, {**NODES, "c": {**BUILT, "scale": 0}})
+    assert labels.is_ours(project, {"Labels": {labels.SERVICE: "c"}})
+
+
 def test_its_variables_give_votesync_no_right_to_its_files(tmp_path):
     def make_node(name):
         variables = {"DATA_DIR": "/data", "SHARED_DIR": "/other", "FILE": "copies"}
