@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
@@ -14,6 +15,7 @@ SHOWN_TIMES = 3  # how often a line is printed before it is only counted
 LOOP_LINES = 32  # how many different lines a loop may have, such as a traceback
 MIN_WAIT_SECONDS = 2.0  # between two counts of a line; it doubles while the loop goes on
 MAX_WAIT_SECONDS = 15.0
+_TIME_OF_DAY = re.compile(r"(?<![\d:])\d\d:\d\d:\d\d(?:[.,]\d+)?(?![\d:]\d)")
 
 Item = LogLine | WrittenRound
 
@@ -47,7 +49,10 @@ class _Loop:
 
 
 class _RepeatCounter:
-    """A line is in a loop if its service prints it again and again, without a new line or the end of a round in between."""
+    """A line is in a loop if its service prints it again and again, without a new line or the end of a round in between.
+
+    Lines that differ only in a time of day, as loggers add it, count as the same.
+    """
 
     def __init__(self) -> None:
         self._recent = defaultdict[str, deque[str]](lambda: deque(maxlen=LOOP_LINES))  # by service
@@ -69,23 +74,24 @@ class _RepeatCounter:
                 self._shown.clear()
                 for loop in self._loops.values():
                     loop.rounds += 1
-            elif self._is_repeated(item):
-                loop = self._loops.setdefault((item.service, item.line), _Loop(item))
+            elif self._is_repeated(item.service, text := _TIME_OF_DAY.sub("00:00:00", item.line)):
+                loop = self._loops.setdefault((item.service, text), _Loop(item))
+                loop.line = item
                 loop.count += 1
                 loop.place = len(shown)
                 continue
             shown.append(item)
         return shown
 
-    def _is_repeated(self, line: LogLine) -> bool:
-        if (line.service, line.line) in self._loops:
+    def _is_repeated(self, service: str, text: str) -> bool:
+        if (service, text) in self._loops:
             return True
-        shown = self._shown[line.service]
-        if line.line not in self._recent[line.service]:
-            self._recent[line.service].append(line.line)
+        shown = self._shown[service]
+        if text not in self._recent[service]:
+            self._recent[service].append(text)
             shown.clear()
-        shown[line.line] += 1
-        return shown[line.line] > SHOWN_TIMES
+        shown[text] += 1
+        return shown[text] > SHOWN_TIMES
 
     def insert_counts(self, selected: list[Item]) -> list[Item]:
         """Return the last result of `select` with the counts. A line that came only once in each round is no loop any more."""

@@ -22,6 +22,13 @@ def test_a_loop_is_counted_where_it_ends():
     assert show("a1 a1 a1 b1 a1 b2 a1 b3 a2") == ["a1", "a1", "a1", "b1", "b2", "a1  (2 more times)", "b3", "a2"]
 
 
+def test_a_time_of_day_does_not_make_a_line_new_but_another_number_does():
+    timed = [f"a[12:00:0{second},{second}17]retry" for second in range(6)]
+    assert show(" ".join(timed)) == [*timed[:3], f"{timed[-1]}  (3 more times)"]
+    numbered = [f"a[12:00:00]message{number}" for number in range(6)]
+    assert show(" ".join(numbered)) == numbered
+
+
 def test_a_loop_may_have_several_lines():
     assert show("a1 a2 " * 50)[7:] == ["a2  (47 more times)", "a1  (46 more times)"]
 
