@@ -59,10 +59,11 @@ def summarize_start(started: StartResult) -> Said:
     lines = [headline, *edit_advice, *_advise_on_ended_clients(started)]
     if project.insecure_warning:
         lines.append(project.insecure_warning)
-    if started.changes and project.leaves_clients_to_compose:
+    unstarted = [name for name in project.other_services if name not in started.dependencies]
+    if started.changes and project.leaves_clients_to_compose and unstarted:
         lines.append(DECLARE_CLIENT_HINT)
         if started.engine == "docker":  # containers could not reach the nodes of another engine
-            names = " ".join(map(quote_word, project.other_services))
+            names = " ".join(map(quote_word, unstarted))
             lines.append(f"To start the other services too, run {format_compose_command(f'up --build -d --no-deps {names}')}.")
     if started.is_new and started.continues_file:
         commands = f"{format_command('down')} and {format_command(_choose_fresh_start(started.engine))}"

@@ -76,7 +76,7 @@ def list_steps(
     operations = []
     for orphan in orphans:
         reason = f"not in {project.file.name} any more"
-        if orphan.service in project.switched_off:
+        if any(service.name == orphan.service for service in project.switched_off):
             reason = "it has no replicas"
         if orphan.host:
             reason += f"; it is on {orphan.host}"

@@ -199,7 +199,7 @@ def _report_protected_paths(project: ComposeProject, paths: Sequence[Path]) -> N
             f"note: Left as it is, since another service mounts it: {', '.join(names)}."
             " If your nodes keep anything there, remove that yourself."
         )
-    unused = [*project.switched_off, *project.inactive_services]
+    unused = [*(service.name for service in project.switched_off), *project.inactive_services]
     if unused and project.node_kind.is_hand_written and _list_data_dirs(project):
         print_progress(
             f"note: The data of services that are switched off was left as it is: {', '.join(unused)}."

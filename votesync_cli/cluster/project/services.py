@@ -288,7 +288,7 @@ class ComposeProject:
     python_image: str = DEFAULT_BASE_IMAGE  # VOTESYNC_BASE_IMAGE, from the same places
     other_services: tuple[str, ...] = ()
     inactive_services: tuple[str, ...] = ()
-    switched_off: tuple[str, ...] = ()
+    switched_off: tuple[Service, ...] = ()
     with_own_image: frozenset[str] = frozenset()
     never_pulled: frozenset[str] = frozenset()
     overrides_images: bool = False

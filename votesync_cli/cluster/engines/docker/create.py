@@ -207,9 +207,11 @@ def parse_container_state(
     config = inspected["Config"]
     state = inspected["State"]
     container_labels = config.get("Labels") or {}
-    service = next((service for service in project.services if service.name == container_labels.get(labels.SERVICE)), None)
+    name = str(container_labels.get(labels.SERVICE, ""))
+    service = next((each for each in project.services if each.name == name), None)
+    switched_off = next((each for each in project.switched_off if each.name == name), None)
     environment = container_environment(inspected)
-    role, service_id = _identify_container(config, environment, service)
+    role, service_id = _identify_container(config, environment, service or switched_off)
     if not role or not service_id.isdigit():
         return None
     config_hash = container_labels.get(labels.HASH, "")
@@ -229,7 +231,7 @@ def parse_container_state(
         has_other_files = _is_replaced(environment.get("DATA_DIR", "/data"), facts) and os.path.isdir(service.data_dir or "")
         is_misplaced |= has_other_files or _is_replaced(service.shared_path, facts)
     return ServiceState(
-        service=str(container_labels.get(labels.SERVICE, "")),
+        service=name,
         role=cast(Role, role),
         id=int(service_id),
         state="dead" if status == "removing" else cast(State, status),

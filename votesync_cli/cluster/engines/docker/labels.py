@@ -98,7 +98,7 @@ def is_ours(project: ComposeProject, summary: Mapping[str, Any]) -> bool:
         return False
     if labels.get(SERVICE) in project.other_services:
         return ROLE in labels  # votesync started it while the service was still a node or a client
-    is_in_file = labels.get(SERVICE) in {*project.switched_off, *(service.name for service in project.services)}
+    is_in_file = labels.get(SERVICE) in {service.name for service in (*project.services, *project.switched_off)}
     return ROLE in labels or is_in_file or names_runtime([str(summary.get("Command", ""))])
 
 

@@ -288,9 +288,9 @@ def _build_project(
     members = {service.name for service in services}
     others = tuple(each for each in active if each not in members)
     kind = decide_node_kind(services, source.settings, sources.directory / STATE_DIR_NAME)
-    users = [each.name for each in services if kind.is_hand_written or not each.runs_votesync]
-    switched_off = tuple(each for each in users if count_containers(source, each) == 0)
-    services = mark_custom_nodes([each for each in services if each.name not in switched_off], kind, sources.directory)
+    users = [each for each in services if kind.is_hand_written or not each.runs_votesync]
+    switched_off = tuple(each for each in users if count_containers(source, each.name) == 0)
+    services = mark_custom_nodes([each for each in services if each not in switched_off], kind, sources.directory)
     if obstacles and kind.has_admin_socket:
         raise obstacles[0]
     if not any(service.role == "node" for service in services):

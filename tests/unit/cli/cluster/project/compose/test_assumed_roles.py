@@ -3,8 +3,10 @@
 import pytest
 import yaml
 
+from votesync_cli.cluster.engines.base import ContainerFacts
 from votesync_cli.cluster.engines.context import read_project_or_empty
 from votesync_cli.cluster.engines.docker import labels
+from votesync_cli.cluster.engines.docker.create import parse_container_state
 from votesync_cli.cluster.engines.local.services import require_declared_paths
 from votesync_cli.cluster.engines.open_ports import OpenPorts, OpenSocket, choose_port_to_show
 from votesync_cli.cluster.project import removal
@@ -105,6 +107,8 @@ def test_the_services_of_a_file_without_an_active_node_are_no_orphans(tmp_path, 
 def test_the_container_of_a_client_without_replicas_is_the_clusters(tmp_path):
     project = read(tmp_path, {**NODES, "c": {**BUILT, "scale": 0}})
     assert labels.is_ours(project, {"Labels": {labels.SERVICE: "c"}})
+    inspected = {"Id": "1", "Config": {"Labels": {labels.SERVICE: "c"}}, "State": {"Status": "running"}}
+    assert parse_container_state(project, inspected, ContainerFacts(), reachable=False, compose_hashes=()).role == "client"
 
 
 def test_its_variables_give_votesync_no_right_to_its_files(tmp_path):

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 import yaml
 
-from votesync_cli.cluster.deploy.plan import plan
+from votesync_cli.cluster.deploy.plan import Operation, plan
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.engines.local.services import require_declared_paths
 from votesync_cli.cluster.project import removal
@@ -264,6 +264,14 @@ def test_a_node_that_compose_would_not_start_is_not_missed(tmp_path, keys, steps
 def test_a_dockerfile_in_lower_case_is_found(tmp_path):
     (tmp_path / "dockerfile").write_text("FROM scratch\n", "utf-8")
     assert read(tmp_path).nodes[0].build.dockerfile_path.read_text("utf-8") == "FROM scratch\n"
+
+
+def test_up_does_not_advise_to_start_a_dependency_that_it_has_started(tmp_path):
+    project = replace(read(tmp_path), other_services=("db", "shell"))
+    project = replace(project, services=project.nodes)
+    started = StartResult(project, "docker", [Operation("create", "n0", "node")], None, False, dependencies=["db"])
+    assert "--no-deps shell`" in summarize_start(started).text
+    assert "other services" not in summarize_start(started._replace(dependencies=["db", "shell"])).text
 
 
 def test_up_says_how_to_run_a_client_that_has_ended(tmp_path):
