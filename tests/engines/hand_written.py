@@ -318,7 +318,7 @@ def test_a_file_without_peers_starts_after_its_dependency_and_keeps_its_files(pr
     assert "--force-recreate side" in project.cli("restart", "a").stderr
     for refused in "send hello", "up --nodes 3", "up --force", "generate --force":
         project.cli(*refused.split(), code=2)
-    project.cli("down", "--volumes")
+    assert "Taken as the nodes: a, b." in project.cli("down", "--volumes").stderr
     assert (containers("lab"), list_running(project)) == (["lab-side-1", "lab-store-1"], ["lab-side-1"])
     assert file.read_text("utf-8") == text
 

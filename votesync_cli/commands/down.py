@@ -11,6 +11,7 @@ from votesync_cli.advice import format_command, format_command_line
 from votesync_cli.cluster.engines.context import compose_sources, read_project_or_empty, warn_of_project_above
 from votesync_cli.cluster.engines.existing import describe_other_containers
 from votesync_cli.cluster.project import journals, removal
+from votesync_cli.cluster.project.compose.assumed_roles import describe_assumed_roles
 from votesync_cli.cluster.project.services import ComposeProject, describe_other_services
 from votesync_cli.errors import UsageError
 from votesync_cli.global_options import GlobalOptions
@@ -39,6 +40,8 @@ def down(
         )
     warn_of_project_above(global_options)
     project = read_project_or_empty(global_options)
+    if roles := describe_assumed_roles(project.services):
+        print_progress(f"note: {roles}")
     with show_steps(global_options):
         result = remove_project(global_options, project, record=keep, volumes=volumes)
     if project.other_services:
