@@ -199,6 +199,8 @@ def _report_protected_paths(project: ComposeProject, paths: Sequence[Path]) -> N
             f"note: Left as it is, since another service mounts it: {', '.join(names)}."
             " If your nodes keep anything there, remove that yourself."
         )
+        if any(is_same_path(path, directory) for path in paths for directory in _list_data_dirs(project).values()):
+            print_progress("note: If that service has no files of its own there, give it the same DATA_DIR as the node.")
     unused = [*(service.name for service in project.switched_off), *project.inactive_services]
     if unused and project.node_kind.is_hand_written and _list_data_dirs(project):
         print_progress(

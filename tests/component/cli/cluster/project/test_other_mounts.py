@@ -61,10 +61,11 @@ def test_a_fresh_start_moves_all_but_what_another_service_mounts(tmp_path, capsy
         ({"volumes": ["./data0:/data"], "environment": ["DATA_DIR=/data"], "profiles": ["shell"]}, True),
     ],
 )
-def test_a_whole_data_directory_stays_if_another_service_mounts_it_as_its_own(tmp_path, other, is_moved):
+def test_a_whole_data_directory_stays_if_another_service_mounts_it_as_its_own(tmp_path, capsys, other, is_moved):
     write_files(tmp_path, "data0/term")
     start_fresh(read_hand_written(tmp_path, "data{id}", other))
     assert (tmp_path / "data0/term").exists() != is_moved
+    assert ("give it the same DATA_DIR" in capsys.readouterr().err) != is_moved
 
 
 def test_a_link_that_another_service_mounts_stays(tmp_path):
