@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import math
 import tempfile
 import time
@@ -17,7 +18,6 @@ from votesync_cli.cluster.engines.context import open_engine, read_project
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
-from votesync_cli.evidence.runs.extent import file_size
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.composed_start import ComposedStart
 from votesync_cli.operations.draft import (
@@ -32,13 +32,14 @@ if TYPE_CHECKING:
     from votesync_cli.cluster.engines.docker.engine import DockerEngine
 
 PATIENCE_SECONDS = 60.0
+_COMPARED_BYTES = 4096
 
 
 class StartResult(NamedTuple):
     """The result of `start_cluster`: the changes made, and the status of the nodes if they were waited for.
 
     `is_new` is True if none of the services existed before. The `ended` clients had exited with 0, and were left alone.
-    `continues_file` is True if the file of hand-written nodes had content before, and is no shorter now. The
+    `continues_file` is True if the file of hand-written nodes had content before, and still begins with it. The
     `dependencies` are the other services that run with the cluster.
     """
 
@@ -81,7 +82,7 @@ def start_cluster(
             start.check_update()
         moves = check_data(engine, start.project, start.before, intent)
         write_files(start, draft, intent, moves)
-        old_size = _measure_own_file(start.project)
+        old_beginning = _read_beginning(start.project)
         with start.undo_on_failure():
             start.prepare_images()
             start.plan_steps()
@@ -91,17 +92,18 @@ def start_cluster(
             start.start_clients()
         engine.remove_replaced_images(start.project)
         ended = [step.service for step in start.steps if step.state == "finished"]
-        continues_file = 0 < old_size <= _measure_own_file(start.project)
+        continues_file = bool(old_beginning) and _read_beginning(start.project).startswith(old_beginning)
         changes, dependencies = start.report_changes(), start.list_dependencies()
         return StartResult(start.project, engine.name, changes, nodes, not start.before, ended, continues_file, dependencies)
 
 
-def _measure_own_file(project: ComposeProject) -> int:
-    """Return the size of the file of hand-written nodes; 0 for other nodes, and if a container keeps its directory private."""
-    try:
-        return file_size(project.output) if project.node_kind.is_hand_written else 0
-    except PermissionError:
-        return 0
+def _read_beginning(project: ComposeProject) -> bytes:
+    """Return the first bytes of the file of hand-written nodes. Empty for other nodes, and if a container keeps it private."""
+    with contextlib.suppress(PermissionError, FileNotFoundError):
+        if project.node_kind.is_hand_written and project.output.is_file():
+            with project.output.open("rb") as file:
+                return file.read(_COMPARED_BYTES)
+    return b""
 
 
 def plan_start(engine: Engine, global_options: GlobalOptions, draft: ComposeDraft) -> Sequence[Operation]:

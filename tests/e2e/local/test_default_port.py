@@ -114,13 +114,18 @@ def test_send_without_a_majority_advises_the_command_that_brings_it_back(tmp_pat
 
 def test_up_names_fresh_if_the_file_continues_an_earlier_run(tmp_path):
     workspace = make_workspace(tmp_path, "", "ab")
-    (workspace.directory / "shared_data").mkdir(exist_ok=True)
-    (workspace.directory / "shared_data/output.txt").write_text("earlier\n", "utf-8")
+    output = workspace.directory / "shared_data/output.txt"
+    output.parent.mkdir(exist_ok=True)
+    output.write_text("earlier\n", "utf-8")
     try:
         summary = workspace.cli("up", "--engine", "local").stdout
         assert "output.txt continues an earlier run" in summary
         assert "`votesync up --fresh --engine local`" in summary
         workspace.cli("down")
         assert "earlier run" not in workspace.cli("up", "--fresh", "--engine", "local").stdout
+        workspace.cli("down")
+        output.write_text("earlier\n", "utf-8")
+        (workspace.directory / "node.py").write_text(f"open({str(output)!r}, 'w').write('another, longer text')", "utf-8")
+        assert "earlier run" not in workspace.cli("up", "--engine", "local").stdout
     finally:
         workspace.cli("down")
