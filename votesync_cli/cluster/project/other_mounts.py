@@ -6,6 +6,7 @@ import os
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
+from node_runtime.file_system import is_same_path
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.file import read_text
 from votesync_cli.cluster.project.compose.merging import pairs_to_mapping
@@ -51,7 +52,10 @@ def _read_documents(project: ComposeProject, environment: Mapping[str, str]) -> 
 def _list_service_mounts(
     document: ComposeDocument, name: str, project: ComposeProject, environment: Mapping[str, str]
 ) -> Iterator[Path]:
-    """Yield what a service mounts, unless it is a node. A DATA_DIR that it declares just as a node does is the cluster's."""
+    """Yield what a service mounts, unless it is a node.
+
+    A node's whole DATA_DIR stays the cluster's if the service is a client, only reads it, or declares it just as the node does.
+    """
     if parse_node_service_name(name) is not None or any(node.name == name for node in (*project.nodes, project.links) if node):
         return
     raw = document.merge_service(name, {"volumes": True, "environment": True})
@@ -62,12 +66,15 @@ def _list_service_mounts(
     data_mounts = [
         node.find_mount(data_dir) for node in project.nodes if data_dir and node.environment.get("DATA_DIR") == data_dir
     ]
+    data_dirs = [node.mounted_data_dir for node in project.nodes if node.mounted_data_dir is not None]
+    is_client = any(client.name == name for client in project.clients)
     for item in raw["volumes"]:
         try:
             mount = parse_mount(item, project.directory, environment)
         except ValueError:  # a volume of the engine
             continue
-        if mount not in data_mounts:
+        is_data_dir = any(is_same_path(mount.source, directory) for directory in data_dirs)
+        if not (mount in data_mounts or (is_data_dir and (is_client or mount.read_only))):
             yield mount.source
 
 

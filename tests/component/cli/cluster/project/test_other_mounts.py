@@ -57,6 +57,8 @@ def test_a_fresh_start_moves_all_but_what_another_service_mounts(tmp_path, capsy
     ("other", "is_moved"),
     [
         ({"volumes": ["./data0:/data"]}, False),
+        ({"volumes": ["./data0:/data:ro"]}, True),
+        ({"volumes": ["./data0:/data"], "x-votesync": {"role": "client"}}, True),
         ({"volumes": [".:/app", "./shared_data:/shared", "cache:/cache"]}, True),
         ({"volumes": ["./data0:/data"], "environment": ["DATA_DIR=/data"], "profiles": ["shell"]}, True),
     ],
