@@ -36,7 +36,7 @@ _SETTINGS = "Env", "Cmd", "Entrypoint", "WorkingDir", "User", "Volumes", "Expose
 # Each builder writes these in its own way, and their results are compared as files and settings.
 _OTHER_INSTRUCTION = re.compile(r"(?!RUN |ARG |ENV )[A-Z]+ |\Z")
 _HOLDING_REPOSITORY = "votesync-previous"
-_PARALLEL_REQUESTS = 8  # each service may have an image of its own, and the containerd store answers slowly
+_PARALLEL_REQUESTS = 10  # each service may have an image of its own, and the containerd store answers slowly
 
 Image = Mapping[str, Any]  # as `docker image inspect` shows it
 ImageFiles = Mapping[PurePosixPath, object]  # for each path, what has to be equal: its type, mode, owner and content

@@ -8,8 +8,11 @@ from votesync_cli.cluster.engines.docker.images.build_context import find_shared
 from votesync_cli.cluster.engines.docker.images.identity import find_image
 from votesync_cli.cluster.engines.docker.images.record import read_image_record, write_image_record
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
+from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.project.compose.images import is_generated_name
 from votesync_cli.cluster.project.services import IMAGE_REPOSITORY, ComposeProject
+
+_PARALLEL_REMOVALS = 10  # the connections that the SDK keeps
 
 
 def remove_project_tags(api: APIClient, project: ComposeProject) -> None:
@@ -55,7 +58,15 @@ def remove_replaced_images(api: APIClient, project: ComposeProject) -> None:
     named = {image["Id"] for image in images if set(image.get("RepoTags") or ()) - {"<none>:<none>"}}
     if not has_classic_steps:
         named |= {tag.id for tag in record.tags.values()}.difference(parents)
-    removed = {image_id for image_id in unneeded if image_id not in named and _remove_unless_needed(api, image_id, parents)}
+    removed = set[str]()
+
+    def remove(image_id: str) -> None:
+        if _remove_unless_needed(api, image_id, parents):
+            removed.add(image_id)
+
+    # A step can go only after the next one. Other images go at once, so that the engine collects their garbage together.
+    limit = 1 if has_classic_steps else _PARALLEL_REMOVALS
+    change_in_parallel([image_id for image_id in unneeded if image_id not in named], remove, limit)
     if removed:
         record.created = [image_id for image_id in record.created if image_id not in removed]
         write_image_record(project.state_dir, record)
@@ -67,7 +78,7 @@ def _remove_unless_needed(api: APIClient, image_id: str, parents: dict[str, str 
     image = {"Id": image_id} if image_id in parents else find_image(api, image_id)
     if image is None:
         return True
-    if not image.get("RepoTags") and image["Id"] not in parents.values():
+    if not image.get("RepoTags") and image["Id"] not in list(parents.values()):
         with translate_sdk_errors("remove a replaced image", ignore=[404, 409]):
             api.remove_image(image["Id"], noprune=True)
             parents.pop(image["Id"], None)
