@@ -10,6 +10,7 @@ from node_runtime.protocol.messages import Ballot, Grant, NodeId, PeerMessage, P
 from node_runtime.protocol.round_codec import file_bytes_of
 from tests.scenarios.harness import MILLISECOND, Group, Peer, heartbeat, single_node, step
 from tests.scenarios.transcript import dedent_transcript, transcript, turn_transcript
+from tests.support.file_scenarios import three, truth
 from tests.support.node_builders import chain_rounds, make_log, make_message
 
 
@@ -20,17 +21,6 @@ def group_with_leader(nodes: int = 3, policy: Policy = Policy.TURNS, **options: 
     group.advance(50)
     group.sent.clear()
     return group
-
-
-def three(group: Group, base: int = 0) -> None:
-    """One message of each node, 2 before 1 before 0."""
-    for place, node in enumerate((2, 1, 0)):
-        group.submit(node, make_message(f"s{node}", base + 1, base * 10 + place, node))
-
-
-def truth(group: Group, node: int = 0) -> bytes:
-    log = group.peers[node].state.log
-    return b"".join(file_bytes_of(log.round(index)) for index in range(1, log.decided + 1))
 
 
 def grant(round_: Round, turn: int = 0, term: int = 1, attempt: int = 0, absent: frozenset[NodeId] = frozenset()) -> Grant:

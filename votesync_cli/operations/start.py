@@ -93,7 +93,8 @@ def start_cluster(
         engine.remove_replaced_images(start.project)
         ended = [step.service for step in start.steps if step.state == "finished"]
         continues_file = bool(old_beginning) and _read_beginning(start.project).startswith(old_beginning)
-        changes, dependencies = start.report_changes(), start.list_dependencies()
+        changes = start.report_changes()
+        dependencies = start.list_dependencies()
         return StartResult(start.project, engine.name, changes, nodes, not start.before, ended, continues_file, dependencies)
 
 

@@ -186,8 +186,7 @@ class ComposeTool:
         Of their dependencies, only those that are `planned` to be up to date may be named too. Raises: TimedOut.
         """
         action = f"start {', '.join(names)}"
-        depends_on = {name: self.services.get(name, {}).get("depends_on") or () for name in planned}
-        dependencies = list_hashed_dependencies(find_compose()[1], depends_on, names)
+        dependencies = list_hashed_dependencies(find_compose()[1], self._read_depends_on(planned), names)
         # The images were pulled before the forecast. If the registry did not answer then, the existing ones have to do.
         up = (*_UP, "--pull", "never") if any(map(self.is_pulled_again, (*names, *dependencies))) else _UP
         try:
@@ -204,10 +203,10 @@ class ComposeTool:
 
     def list_needed_services(self, names: Sequence[str]) -> list[str]:
         """Return the services outside of the cluster that these depend on, directly or through others."""
-        depends_on = {name: self.services.get(name, {}).get("depends_on") or () for name in self._project.other_services}
-        return list_dependencies(
-            names, depends_on | {name: self.services.get(name, {}).get("depends_on") or () for name in names}
-        )
+        return list_dependencies(names, self._read_depends_on([*self._project.other_services, *names]))
+
+    def _read_depends_on(self, names: Iterable[str]) -> dict[str, Iterable[str]]:
+        return {name: self.services.get(name, {}).get("depends_on") or () for name in names}
 
     def create(self, names: Sequence[str]) -> None:
         """Create the containers of services outside of the cluster. If a build or a pull fails, an existing image has to do."""

@@ -303,7 +303,7 @@ def _build_project(
     services.sort(key=lambda service: (_ROLES.index(service.role), service.id))
     role_note = describe_assumed_roles(services)
     dependency_notes = list(_notes_on_dependencies(services, others))
-    start_notes = [*(dependency_notes if role_note else ()), *limit_notes] if kind.is_hand_written else []
+    start_notes = [*dependency_notes, *limit_notes] if role_note else limit_notes
     needed = {each for service in services for each in service.depends_on} if role_note else set()  # Compose starts these
     others_note = describe_other_services([each for each in others if each not in needed])
     notes = sources.note, role_note, *dependency_notes, *limit_notes, others_note
@@ -314,7 +314,7 @@ def _build_project(
         services=tuple(services),
         settings=source.settings,
         notes=tuple(filter(None, notes)),
-        start_notes=tuple(start_notes),
+        start_notes=tuple(start_notes) if kind.is_hand_written else (),
         warnings=tuple(warnings),
         python_image=environment.get(BASE_IMAGE_VARIABLE) or DEFAULT_BASE_IMAGE,
         other_services=others,

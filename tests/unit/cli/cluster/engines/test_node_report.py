@@ -57,7 +57,9 @@ ANY_JSON = st.recursive(
 
 def list_paths(value, path=()):
     """The keys that lead to each part of a JSON value."""
-    keys = value if isinstance(value, dict) else range(len(value)) if isinstance(value, list) else ()
+    if not isinstance(value, dict | list):
+        return []
+    keys = value if isinstance(value, dict) else range(len(value))
     return [found for key in keys for found in [(*path, key), *list_paths(value[key], (*path, key))]]
 
 
