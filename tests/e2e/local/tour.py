@@ -39,7 +39,16 @@ TYPED = {
 # The page leaves out these commands and steps of the scenarios, which would repeat what it has shown.
 LEFT_OUT = ("votesync tail --no-follow -n 1 --event round", "And once more, to a third node.")
 # These commands only confirm what they did, so the page does not show their output.
-CONFIRMING = ("votesync kill", "votesync start", "votesync fault delay", "votesync fault heal")
+CONFIRMING = (
+    "votesync kill",
+    "votesync start",
+    "votesync fault delay",
+    "votesync fault heal",
+    'votesync send "Hello, class"',
+    'votesync send "Are you back?"',
+    "votesync send --node $third",
+    "votesync send --session send-zombie",
+)
 
 _PAIR = re.compile(r"```sh\n(?P<commands>.*?)```\n(?:\n```text\n(?P<shown>.*?)```)?", re.DOTALL)
 _FAILED = "this command has failed"
