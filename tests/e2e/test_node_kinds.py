@@ -13,7 +13,7 @@ import subprocess
 
 import pytest
 
-from tests.e2e.docker.docker_cluster import Cluster, containers, docker, find_installed_compose, wipe
+from tests.e2e.docker.docker_cluster import Cluster, containers, docker, find_installed_compose, list_tags, remove_tags, wipe
 from tests.support.cli import ROOT, votesync
 from tests.support.waiting import LIMIT, until
 
@@ -26,11 +26,13 @@ RULE_NAME = re.compile(r"^majority  |majority(?=, agreement)", re.MULTILINE)
 SUGGESTION = re.compile(r"`votesync ((?:up|generate)\b[^`]*)`|(?:^ +|: )votesync ((?:up|generate)\b.*?)(?:  |$)", re.MULTILINE)
 
 # The interpreter has another name, so that the image has no Python as far as votesync can tell.
+# The label gives each test an image of its own, which the end of another test cannot remove.
 DOCKERFILE = """\
 FROM {base}
 RUN cd "$(dirname "$(command -v python3)")" && cp python3 interpreter && rm python*
 COPY node.py /node.py
 CMD ["interpreter", "/node.py"]
+LABEL test={name}
 """
 HAND_WRITTEN_NODE = """\
   node{id}:
@@ -79,7 +81,7 @@ def tour(request, tmp_path):
     tour = Tour(kind, tmp_path / "tour", name, base)
     shutil.copy(PROGRAM, tour.directory / "node.py")
     if is_on_docker:
-        (tour.directory / "Dockerfile").write_text(DOCKERFILE.format(base=base), "utf-8")
+        (tour.directory / "Dockerfile").write_text(DOCKERFILE.format(base=base, name=name), "utf-8")
     try:
         start(tour)
         yield tour
@@ -87,8 +89,7 @@ def tour(request, tmp_path):
         tour.cli("down", "--no-keep", code=None)
         if is_on_docker:
             wipe(name)
-            for image in docker("images", "--format", "{{.Repository}}:{{.Tag}}", f"{name}*").split():
-                docker("rmi", "--force", "--no-prune", image)
+            remove_tags(*list_tags(f"{name}*"))
 
 
 def start(tour):

@@ -20,8 +20,31 @@ LABEL = "com.docker.compose.project"
 
 
 def docker(*words):
-    """Run the docker command and return its output."""
-    return subprocess.run(["docker", *words], capture_output=True, text=True, timeout=120, check=True).stdout
+    """Run the docker command and return its output. The error of a failure shows what it has printed."""
+    try:
+        return subprocess.run(["docker", *words], capture_output=True, text=True, timeout=120, check=True).stdout
+    except subprocess.CalledProcessError as error:
+        error.add_note(error.stderr)
+        raise
+
+
+def list_tags(pattern):
+    """Return the names of images that match a pattern."""
+    return docker("images", "--format", "{{.Repository}}:{{.Tag}}", pattern).split()
+
+
+def remove_tags(*tags):
+    """Remove those of these tags that exist. The parents of their images stay, since other tests may be using them.
+
+    Tests with the same Dockerfile get the same image. If two of them remove its last tags at once, the engine removes both,
+    and answers one with "unrecognized image ID" (`Delete` in moby's image/store.go).
+    """
+    try:
+        if tags:
+            docker("rmi", "--force", "--no-prune", *tags)
+    except subprocess.CalledProcessError:
+        if any(map(list_tags, tags)):
+            raise
 
 
 def find_image_id(name):
@@ -41,7 +64,7 @@ def networks(project):
 
 def project_tags(project):
     """The tags of the images of a project's services."""
-    tags = docker("images", "--format", "{{.Repository}}:{{.Tag}}", f"votesync-node:*-{project}*").split()
+    tags = list_tags(f"votesync-node:*-{project}*")
     return [tag for tag in tags if re.search(rf"-{re.escape(project)}(\.\w+)?$", tag)]
 
 
@@ -51,8 +74,7 @@ def wipe(project):
         docker("rm", "-f", "-v", name)
     for name in networks(project):
         docker("network", "rm", name)
-    for tag in project_tags(project):
-        docker("rmi", "--force", "--no-prune", tag)  # other tests may be using the same layers
+    remove_tags(*project_tags(project))
 
 
 def find_installed_compose():

@@ -12,7 +12,15 @@ from itertools import product
 import pytest
 
 from node_runtime import __version__
-from tests.e2e.docker.docker_cluster import containers, count_fewest_running, docker, find_image_id, format_compose_up, wipe
+from tests.e2e.docker.docker_cluster import (
+    containers,
+    count_fewest_running,
+    docker,
+    find_image_id,
+    format_compose_up,
+    remove_tags,
+    wipe,
+)
 from tests.e2e.docker.project_kinds import KINDS, UP, User
 from tests.released.user_projects import LAST_RELEASES, NODES
 from tests.released.versions import LAST_RELEASE, code_of, select_releases
@@ -93,9 +101,7 @@ def user(make_cluster, base_image, tmp_path, release, starter):
     if release == "0.6.0":
         user.tags += user.generated_tags
     wipe(cluster.name)
-    for tag in user.tags:
-        if docker("images", "-q", tag).strip():
-            docker("rmi", "--force", "--no-prune", tag)  # other tests may be using the same layers
+    remove_tags(*user.tags)
 
 
 @pytest.mark.parametrize(("kind", "release", "starter"), TABLE)

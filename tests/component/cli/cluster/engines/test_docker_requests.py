@@ -22,6 +22,7 @@ from votesync_cli.cluster.engines.docker.engine import DockerEngine
 from votesync_cli.cluster.engines.docker.images.build_context import image_name, write_context
 from votesync_cli.cluster.engines.docker.images.identity import find_images
 from votesync_cli.cluster.engines.docker.images.provision import ensure_images
+from votesync_cli.cluster.engines.docker.images.record import ImageRecord, read_image_record, write_image_record
 from votesync_cli.cluster.engines.docker.preflight import check_mounts
 from votesync_cli.cluster.engines.docker.sdk_errors import error_from_text, translate_sdk_errors
 from votesync_cli.cluster.engines.swarm.manager import SwarmManager
@@ -423,3 +424,19 @@ def test_the_check_of_the_mounts_sends_the_paths_that_the_containers_get(fake, t
 )
 def test_complaints_about_a_setup_are_translated(explanation, message):
     assert error_from_text(explanation, "create a").message == message
+
+
+def test_an_image_that_another_project_removes_at_the_same_moment_is_no_error(fake, tmp_path):
+    """The answer is that of `Delete` in moby's image/store.go."""
+    project = project_with(tmp_path)
+    write_image_record(project.state_dir, ImageRecord(created=["sha256:1"]))
+    fake.on("GET", "/images/json", [{"Id": "sha256:1"}])
+    fake.on("GET", "/images/sha256:1/json", {"Id": "sha256:1"})
+    fake.on("DELETE", "/images/sha256:1", lambda exchange: exchange.fail(500, "input/output error"))
+    with contextlib.closing(fake.engine()) as engine:
+        with pytest.raises(EnvironmentFault, match="input/output error"):
+            engine.remove_replaced_images(project)
+        fake.on("GET", "/images/sha256:1/json", lambda exchange: exchange.fail(404, "No such image: sha256:1"))
+        fake.on("DELETE", "/images/sha256:1", lambda exchange: exchange.fail(500, "unrecognized image ID sha256:1"))
+        engine.remove_replaced_images(project)
+    assert read_image_record(project.state_dir).created == []

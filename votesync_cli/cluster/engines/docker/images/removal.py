@@ -11,6 +11,7 @@ from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
 from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.project.compose.images import is_generated_name
 from votesync_cli.cluster.project.services import IMAGE_REPOSITORY, ComposeProject
+from votesync_cli.errors import VotesyncError
 
 _PARALLEL_REMOVALS = 10  # the connections that the SDK keeps
 
@@ -78,9 +79,20 @@ def _remove_unless_needed(api: APIClient, image_id: str, parents: dict[str, str 
     image = {"Id": image_id} if image_id in parents else find_image(api, image_id)
     if image is None:
         return True
-    if not image.get("RepoTags") and image["Id"] not in list(parents.values()):
+    if image.get("RepoTags") or image["Id"] in list(parents.values()) or not _remove_image(api, image["Id"]):
+        return False
+    parents.pop(image["Id"], None)
+    return True
+
+
+def _remove_image(api: APIClient, image_id: str) -> bool:
+    """Remove an image unless it is in use, and return whether it is gone."""
+    try:
         with translate_sdk_errors("remove a replaced image", ignore=[404, 409]):
-            api.remove_image(image["Id"], noprune=True)
-            parents.pop(image["Id"], None)
+            api.remove_image(image_id, noprune=True)
             return True
+    except VotesyncError:  # the engine answers with 500 if another project removes the same image at that moment
+        if find_image(api, image_id) is None:
+            return True
+        raise
     return False
