@@ -24,6 +24,13 @@ def test_each_typed_line_is_answered_immediately(make_cluster):
     assert "not acknowledged" not in refused.stdout
 
 
+def test_built_in_nodes_take_a_line_although_their_clients_speak_text(make_cluster):
+    cluster = make_cluster("text", 1)
+    cluster.up("--clients", "0", "--node-protocol", "text")
+    cluster.cli("send", "hello")
+    assert cluster.data().count(b" - message: hello\n") == 1
+
+
 def test_a_stream_has_one_connection_and_survives_its_node(make_cluster):
     cluster = make_cluster("stream", 3)
     cluster.up("--clients", "0")

@@ -23,7 +23,7 @@ _KEPT_BYTES = 4096
 
 def require_json_protocol(project: ComposeProject) -> None:
     """Refuse nodes that have another protocol, or follow no part of the node contract. Raises: CommandFailed."""
-    if project.node_protocol == "text":
+    if project.node_protocol == "text" and not project.node_kind.is_built_in:  # votesync's nodes speak both protocols
         raise CommandFailed(
             "The nodes speak the text protocol, so they would write the requests into the file.",
             "Let the clients send the messages.",
