@@ -106,7 +106,8 @@ def find_missing_port(project: ComposeProject, node: Service, ports: OpenPorts) 
         return MissingPort(describe_ports(ports), "expected")
     # If the clients use the port of the peers, waiting costs only time. If they need another one, starting them may end them.
     has_port_for_peers_only = ports.select("tcp", "udp") <= ports.peer_ports
-    is_expected = bool(named) or (has_port_for_peers_only and bool(project.clients))
+    is_published = any(port.target == ports.usual_port for port in node.ports)  # for clients outside of the project
+    is_expected = bool(named) or is_published or (has_port_for_peers_only and bool(project.clients))
     return MissingPort(describe_ports(ports), "expected" if is_expected else "possible")
 
 

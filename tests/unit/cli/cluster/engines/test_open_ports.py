@@ -16,7 +16,7 @@ from votesync_cli.cluster.engines.open_ports import (
     list_hidden_addresses,
 )
 from votesync_cli.cluster.project.node_kinds import HAND_WRITTEN
-from votesync_cli.cluster.project.services import ComposeProject, Service
+from votesync_cli.cluster.project.services import ComposeProject, Port, Service
 
 NODE = Service("a", "node", 1, "image", (), {"PEERS": "1=a:6000"}, runs_votesync=False)
 PROJECT = ComposeProject("lab", Path("/lab"), Path("/lab/compose.yml"), (NODE,), HAND_WRITTEN)
@@ -74,6 +74,12 @@ def test_up_waits_long_only_for_a_port_that_the_project_gives_reason_to_expect(v
     clients = () if client is None else (replace(NODE, name="c", role="client", environment=client),)
     missing = find_missing_port(replace(PROJECT, services=(node, *clients)), node, ports(*sockets))
     assert (missing and missing.wait) == wait
+
+
+@pytest.mark.parametrize(("published", "wait"), [(5001, "expected"), (6000, "possible"), (5678, "possible")])
+def test_up_waits_for_the_usual_port_if_the_file_publishes_it(published, wait):
+    node = replace(NODE, ports=(Port(published, 9000),))
+    assert find_missing_port(PROJECT, node, ports(tcp(6000))).wait == wait
 
 
 @pytest.mark.parametrize(
