@@ -64,7 +64,7 @@ def find_evidence_source(
         if needs_votes or not usual_file.is_file() or not _is_unrelated_to_votesync(sources.main):
             raise
         note = f"No node's output was read. {error.message}"
-        if isinstance(error, NoNodeService):
+        if isinstance(error, NoNodeService) and not error.inactive_nodes:
             note = f"No service of {sources.main.name} has ID and PEERS, so none is a node, and no node's output was read."
         return StandaloneFile(read_project_name(sources, global_options.project), usual_file, (note,))
     if problem := _find_missing_shared_dir(project):

@@ -18,3 +18,11 @@ def test_the_usual_file_is_checked_and_a_note_says_what_is_left_out(tmp_path):
     assert "No service of docker-compose.yml has ID and PEERS" in printed
     output.write_bytes((BLOCK.format(0, 2) + BLOCK.format(1, 1) + SEPARATOR).encode())
     assert "FAIL" in votesync(tmp_path, "verify", code=1).stdout
+
+
+def test_the_note_names_nodes_that_are_behind_a_profile(tmp_path):
+    compose = COMPOSE.replace("PORT=5000]", "PEERS=0=cluster_sync_1:6000], profiles: [cluster]")
+    (tmp_path / "docker-compose.yml").write_text(compose, "utf-8")
+    (tmp_path / "shared_data").mkdir()
+    (tmp_path / "shared_data" / "output.txt").write_bytes((BLOCK.format(0, 1) + SEPARATOR).encode())
+    assert "no profile of the nodes (cluster_sync_1) is enabled" in " ".join(votesync(tmp_path, "verify").stdout.split())
