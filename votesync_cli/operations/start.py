@@ -74,9 +74,7 @@ def start_cluster(
         engine.check_start(draft.project)
         if not fresh and engine.restore_records(draft.project):
             draft = draft_compose_file(global_options, options, force=force)
-        start = _begin_start(engine, global_options, draft, timeout)
-        start.wait = wait
-        start.rollback = rollback
+        start = _begin_start(engine, global_options, draft, timeout=timeout, wait=wait, rollback=rollback)
         intent = choose_intent(engine, fresh=fresh, wait=wait)
         if not fresh:
             start.check_update()
@@ -91,11 +89,21 @@ def start_cluster(
             nodes = start.wait_for_nodes()
             start.start_clients()
         engine.remove_replaced_images(start.project)
-        ended = [step.service for step in start.steps if step.state == "finished"]
-        continues_file = bool(old_beginning) and _read_beginning(start.project).startswith(old_beginning)
-        changes = start.report_changes()
-        dependencies = start.list_dependencies()
-        return StartResult(start.project, engine.name, changes, nodes, not start.before, ended, continues_file, dependencies)
+        return _report_result(start, nodes, old_beginning)
+
+
+def _report_result(start: Starter, nodes: Sequence[NodeStatus] | None, old_beginning: bytes) -> StartResult:
+    """Print the warnings of a start that has succeeded, and return its result. `old_beginning` is that of the file before."""
+    return StartResult(
+        project=start.project,
+        engine=start.engine.name,
+        changes=start.report_changes(),
+        nodes=nodes,
+        is_new=not start.before,
+        ended=[step.service for step in start.steps if step.state == "finished"],
+        continues_file=bool(old_beginning) and _read_beginning(start.project).startswith(old_beginning),
+        dependencies=start.list_dependencies(),
+    )
 
 
 def _read_beginning(project: ComposeProject) -> bytes:
@@ -112,7 +120,7 @@ def plan_start(engine: Engine, global_options: GlobalOptions, draft: ComposeDraf
 
     Raises: VotesyncError.
     """
-    return _begin_start(engine, global_options, draft, None).predict_steps()
+    return _begin_start(engine, global_options, draft).predict_steps()
 
 
 def choose_starter(engine: Engine, project: ComposeProject, before: Sequence[ServiceState]) -> Starter:
@@ -126,16 +134,22 @@ def choose_starter(engine: Engine, project: ComposeProject, before: Sequence[Ser
     return ComposedStart(engine, project, math.inf, before=before, previous=project, compose=compose)
 
 
-def _begin_start(engine: Engine, global_options: GlobalOptions, draft: ComposeDraft, timeout: float | None) -> Starter:
+def _begin_start(
+    engine: Engine,
+    global_options: GlobalOptions,
+    draft: ComposeDraft,
+    *,
+    timeout: float | None = None,
+    wait: bool = True,
+    rollback: bool = True,
+) -> Starter:
     """Observe the services of a draft, and return what starts them. The `timeout` begins now."""
     project = draft.project
     deadline = time.monotonic() + (PATIENCE_SECONDS if timeout is None else timeout)
     previous = project if project.node_kind.is_hand_written else previous_project(global_options, project)
     start = choose_starter(engine, project, observe_draft(engine, draft, previous))
-    start.previous = previous
-    start.deadline = deadline
-    start.patience = PATIENCE_SECONDS if timeout is None else None
-    return start
+    patience = PATIENCE_SECONDS if timeout is None else None
+    return replace(start, previous=previous, deadline=deadline, patience=patience, wait=wait, rollback=rollback)
 
 
 def previous_project(global_options: GlobalOptions, project: ComposeProject) -> ComposeProject:
