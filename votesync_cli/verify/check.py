@@ -87,6 +87,7 @@ class _Checker:
         self._votes = VotesChecker(evidence.votes) if evidence.votes else None
         self._notes = list(evidence.notes)
         self._repeated_notes = [NO_VOTE_EVENTS]
+        self._may_lack_messages = False
 
     def run(
         self, size: int | None, progress: Callable[[int], None] | None, observers: Sequence[Callable[[BlockBatch], None]]
@@ -113,6 +114,7 @@ class _Checker:
             verdicts=verdicts,
             notes=tuple(self._notes),
             repeated_notes=tuple(self._repeated_notes),
+            problems=("messages may be missing",) if self._may_lack_messages else (),
             unchecked_bytes=unchecked_bytes,
             last_round=self._votes.last_round if self._votes else 0,
             repairs=self._evidence.votes.list_file_repairs() if self._evidence.votes else (),
@@ -165,7 +167,7 @@ class _Checker:
         results += self._finish_rules_of_nodes()
         is_none_lost = any(each.rule == "no-loss" and each.coverage.is_complete and not each.findings.count for each in results)
         if evidence.sections is not None and not is_none_lost and not is_growing:  # the logs were read after `end.size`
-            self._notes += filter(None, [describe_extra_sections(evidence.sections, self._framing)])
+            self._note_possible_loss(describe_extra_sections(evidence.sections, self._framing))
         synced_sizes = {}
         if evidence.journals:
             journals = self._read_journals(end.size)
@@ -188,8 +190,14 @@ class _Checker:
         gap = self._sessions.describe_gap(recorded, self._framing.blocks)
         if not gap or self._evidence.node_kind.is_built_in:
             return result
-        self._notes.append(gap)
+        self._note_possible_loss(gap)
         return result._replace(remark="")
+
+    def _note_possible_loss(self, note: str) -> None:
+        """Add a note on messages that may be missing, unless it is empty."""
+        if note:
+            self._notes.append(note)
+            self._may_lack_messages = True
 
     def _finish_rules_of_nodes(self) -> list[RuleResult]:
         """Return the results of `majority` and `one-writer`, as far as the nodes have logged votes or printed sections."""

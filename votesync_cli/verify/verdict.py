@@ -219,7 +219,8 @@ class Report:
         failed_clients: How many clients have exited with an error. That breaks no rule either.
         details: Those sentences of `notes` and `stall` that `verify` prints on stderr in a pipe and with `--json`.
         repeated_notes: The sentences that say only what the table of a pass says too, if they are among the `notes`.
-        is_brief: Whether the text of a pass says nothing twice, as on a terminal.
+        problems: A clause for each problem in `notes` and `stall`. They break no rule.
+        is_brief: Whether the text of a pass is for a terminal: it says nothing twice, and ends with the `problems`.
     """
 
     file: str
@@ -242,6 +243,7 @@ class Report:
     failed_clients: int = 0
     details: tuple[str, ...] = ()
     repeated_notes: tuple[str, ...] = ()
+    problems: tuple[str, ...] = ()
     is_brief: bool = False
 
     @property
@@ -305,6 +307,8 @@ class Report:
         if self.exit_code == 3:
             parts.append(STRICT_HINT)
         parts.append(self.sentence)
+        if is_brief and self.problems:
+            parts.append(f"But {', and '.join(dict.fromkeys(self.problems))} (see above).")
         return tuple(parts)
 
     @property

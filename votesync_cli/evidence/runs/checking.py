@@ -78,6 +78,7 @@ def check_with_own_votes(
         unanswered=len(unanswered),
         stall=tuple(statement.sentence for statement in statements),
         details=tuple(statement.sentence for statement in statements if statement.is_detail),
+        problems=(*(statement.problem for statement in statements if statement.problem), *report.problems),
         last_lines=tuple(line for statement in statements for line in statement.quote),
         failed_clients=sum(each.role == "client" and has_crashed(each) for each in run_evidence.services),
     )

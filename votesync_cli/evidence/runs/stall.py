@@ -74,11 +74,13 @@ class Statement(NamedTuple):
     """A sentence about a run, and the printed lines that show it, each with its service.
 
     Programs that read the output of `verify` know the sentences on messages and on failed nodes. Any other one `is_detail`.
+    `problem` is a clause for the last line of `verify`, if the sentence is a sign of a mistake in a program.
     """
 
     sentence: str
     quote: Sequence[tuple[str, str]] = ()
     is_detail: bool = True
+    problem: str = ""
 
     def __str__(self) -> str:
         return self.sentence + format_quote(self.quote)
@@ -191,9 +193,21 @@ def describe_failures(failures: Sequence[Failure], *, is_news: bool = False) -> 
             statements.append(Statement(f"No error was recognized in the output of {name_services(group)}."))
         quote = quote_group(group, is_first=index == 0) if error or has_crashed(service) else []
         yield from statements[:-1]
-        yield statements[-1]._replace(quote=[(name, escape_for_terminal(line)) for name, line in quote])
+        escaped_quote = [(name, escape_for_terminal(line)) for name, line in quote]
+        yield statements[-1]._replace(quote=escaped_quote, problem=_name_problem(group[0]))
     if doubt := describe_doubt(failures):
         yield Statement(doubt)
+
+
+def _name_problem(failure: Failure) -> str:
+    """Return a clause on a service that has failed by itself. It is empty for one that was only stopped or killed."""
+    service = failure.service
+    subject = "the service links" if service.role == "links" else f"a {service.role}"
+    if has_crashed(service):
+        return f"{subject} has crashed"
+    if failure.error is not None and failure.error.is_uncaught:
+        return f"{subject} has had an uncaught error"
+    return ""
 
 
 def _describe_end(group: Sequence[Failure], others: Sequence[Failure]) -> Iterator[Statement]:
@@ -236,7 +250,7 @@ def describe_pause(
     if pause.is_past:
         sentence = f"When the run was recorded, {pause.file.name} had not grown for {duration}, although clients ran."
     last_lines = _find_last_lines(running, read_output)
-    yield Statement(sentence, list(last_lines.items()))
+    yield Statement(sentence, list(last_lines.items()), problem="the file stopped growing while clients were running")
     if not pause.is_past:
         yield from map(Statement, filter(None, map(not_working_reason, running)))
     if silent := [each for each in running if each.service not in last_lines]:

@@ -12,6 +12,8 @@ from tests.support.printing_nodes import NODE, ROUNDS, TRACEBACK, open_nodes
 from tests.support.verify_builders import file_of
 from votesync_cli.cluster.engines.idle_clients import idle_clients_hint, idle_clients_line
 from votesync_cli.evidence.runs import recorder
+from votesync_cli.evidence.runs.checking import check_file, read_for_checker
+from votesync_cli.evidence.runs.evidence import RunEvidence
 
 COMPOSE = "services:\n" + NODE.format(0) + NODE.format(1) + "  client0: {image: a, x-votesync: {role: client}}\n"
 DEAD_THREAD = ["Exception in thread Thread-1 (serve):", *TRACEBACK]
@@ -125,6 +127,29 @@ def test_a_gap_in_the_numbers_is_named_and_fails_no_rule(lab, numbers, note):
     write(lab, *numbers)
     gaps = [each[: len(note)] for each in list_notes(lab) if "If its client counts" in each]
     assert gaps == ([note] if note else [])
+
+
+@pytest.mark.parametrize(
+    ("numbers", "age", "printed", "exit_code", "problems"),
+    [
+        ((1, 2), 0, [], None, ""),
+        ((1, 2), 0, [], 137, ""),
+        ((1, 2), 0, TRACEBACK, 1, "a node has crashed"),
+        ((1, 2), 0, DEAD_THREAD, None, "a node has had an uncaught error"),
+        ((1, 2), 500, [], None, "the file stopped growing while clients were running"),
+        ((5,), 0, [], None, "messages may be missing"),
+        ((1, 3), 0, TRACEBACK, 1, "a node has crashed, and messages may be missing"),
+    ],
+)
+def test_on_a_terminal_a_pass_ends_with_the_problems_of_the_run(lab, numbers, age, printed, exit_code, problems):
+    write(lab, *numbers, age=age)
+    lab.printed["node1"] = printed
+    if exit_code is not None:
+        lab.services["node1"] = replace(lab.services["node1"], state="exited", exit_code=exit_code)
+    evidence = RunEvidence.from_project(lab.project, lab)
+    report = check_file(evidence, read_for_checker(evidence))
+    assert (report.exit_code, report.page[-1]) == (0, report.sentence)
+    assert replace(report, is_brief=True).page[-1] == (f"But {problems} (see above)." if problems else report.sentence)
 
 
 def test_a_failure_of_another_rule_does_not_hide_a_gap(lab):
