@@ -13,11 +13,9 @@ from benchmarks.store import say
 
 HEADLINE_PARTS = ("jetstream", "compare", "writers")
 PAGES: Mapping[Path, Sequence[str]] = {
-    ROOT / "docs/reference/performance.md": ["machine", *HEADLINE_PARTS],
-    ROOT / "benchmarks/README.md": ["machine", *(name for name in tables.RENDERERS if name not in HEADLINE_PARTS)],
+    ROOT / "docs/reference/performance.md": HEADLINE_PARTS,
+    ROOT / "benchmarks/README.md": ["machines", *(name for name in tables.RENDERERS if name not in HEADLINE_PARTS)],
 }
-_MACHINE_KEYS = ("processor", "cores", "memory_gib", "kernel", "file_system", "python", "uvloop")
-_RESULT_OF_PART = {"machine": "compare", **tables.FURTHER_PARTS}  # all other parts are named after their benchmark
 
 
 def report() -> None:
@@ -63,18 +61,20 @@ def placed(page: str, name: str, text: str) -> str:
 
 
 def part(name: str) -> str:
-    """Return one part of a page. One that was measured on another machine or commit than the comparison says so."""
-    benchmark = _RESULT_OF_PART.get(name, name)
+    """Return one part of a page: the list of the machines, or a result below its commit and its machine's number."""
+    machines = _list_machines()
+    if name == "machines":
+        return "\n".join(f"{number}. {machine}" for number, machine in enumerate(machines, 1))
+    benchmark = tables.FURTHER_PARTS.get(name, name)
     result = store.load(benchmark)
     if result is None:
         return f"_Not measured yet: `python -m benchmarks {benchmark}`._"
-    if name == "machine":
-        return tables.machine_line(result)
-    text = tables.RENDERERS[name](result)
-    comparison = store.load("compare")
     about = result["machine"]
-    if comparison is None or any(comparison["machine"].get(key) != about.get(key) for key in _MACHINE_KEYS):
-        return f"{tables.machine_line(result)}\n\n{text}"
-    if comparison["machine"]["commit"] != about["commit"]:
-        return f"_{about['when'][:10]}, commit {about['commit']}._\n\n{text}"
-    return text
+    number = machines.index(tables.describe_machine(result)) + 1
+    return f"_Commit {about['commit']}, machine {number}, {about['file_system']}._\n\n{tables.RENDERERS[name](result)}"
+
+
+def _list_machines() -> list[str]:
+    """Return the machines of all stored results, each once."""
+    results = filter(None, map(store.load, tables.RENDERERS))
+    return list(dict.fromkeys(map(tables.describe_machine, results)))

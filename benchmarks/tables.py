@@ -13,13 +13,19 @@ from benchmarks.store import Result
 MODES = {"closed": "5 × 1", "alone": "1 × 1", "pipelined": "5 × 256"}
 
 
+def describe_machine(result: Result) -> str:
+    """Return the hardware and the software on which a result was measured."""
+    about = result["machine"]
+    loop = f"uvloop {about['uvloop']}" if about.get("uvloop") else "asyncio"
+    hardware = f"{about['processor']}, {about['cores']} cores, {about['memory_gib']} GiB"
+    return f"{hardware}, {about['kernel']}, Python {about['python']}, {loop}"
+
+
 def machine_line(result: Result) -> str:
     """The machine and the settings of a run, as one paragraph."""
     about = result["machine"]
-    loop = f", uvloop {about['uvloop']}" if about.get("uvloop") else ", asyncio"
     return (
-        f"_{about['when'][:10]}, commit {about['commit']}: {about['processor']}, {about['cores']} cores,"
-        f" {about['memory_gib']} GiB, {about['kernel']}, {about['file_system']}, Python {about['python']}{loop};"
+        f"_{about['when'][:10]}, commit {about['commit']}: {describe_machine(result)}, {about['file_system']};"
         f" load before: {about['load_before']}._"
     )
 

@@ -135,7 +135,7 @@ def test_the_pages_show_the_stored_results():
         page = path.read_text("utf-8")
         assert re.findall(r"<!-- begin ([a-z-]+) -->", page) == list(names)
         assert [name for name in names if report.part(name) not in page] == [], "python -m benchmarks report"
-    assert {name for names in report.PAGES.values() for name in names} == {"machine", *tables.RENDERERS}
+    assert {name for names in report.PAGES.values() for name in names} == {"machines", *tables.RENDERERS}
 
 
 def test_a_part_replaces_what_is_between_its_markers():
