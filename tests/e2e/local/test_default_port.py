@@ -30,12 +30,12 @@ while True:
 """
 
 
-def make_workspace(tmp_path, program, names="a"):
+def make_workspace(tmp_path, program, names="a", **sections):
     workspace = Workspace(tmp_path / "lab")
     keys = {"build": ".", "command": "python3 node.py", "volumes": ["./shared_data:/shared"]}
     peers = ",".join(f"{number}={name}:{6000 + number}" for number, name in enumerate(names))
     services = {name: {**keys, "environment": {"ID": str(number), "PEERS": peers}} for number, name in enumerate(names)}
-    (workspace.directory / "compose.yml").write_text(json.dumps({"services": services}), "utf-8")
+    (workspace.directory / "compose.yml").write_text(json.dumps({"services": services, **sections}), "utf-8")
     (workspace.directory / "node.py").write_text(program, "utf-8")
     return workspace
 
@@ -92,6 +92,19 @@ def test_send_stops_when_the_nodes_turn_out_to_have_a_protocol_of_their_own(tmp_
     try:
         workspace.cli("up", "--engine", "local")
         assert proof in workspace.cli("send", "hello", code=1).stderr
+    finally:
+        workspace.cli("down")
+
+
+def test_send_stops_at_the_first_answer_of_a_node_that_is_declared_to_speak_text(tmp_path):
+    answer = 'if os.environ["ID"] == "0": connection.sendall(b"committed")'
+    program = SERVER.format(answer=answer, port='int(os.environ["PORT"])')
+    workspace = make_workspace(tmp_path, program, "ab", **{"x-votesync": {"node_protocol": "text"}})
+    try:
+        workspace.cli("up", "--engine", "local")
+        said = workspace.cli("send", "hello", code=1).stderr
+        assert "answered 'committed'" in said
+        assert "may have written the request" in said
     finally:
         workspace.cli("down")
 

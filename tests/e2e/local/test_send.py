@@ -1,9 +1,13 @@
 """`send` on a real cluster: a conversation, not a batch."""
 
 import json
+import shlex
 import subprocess
 
 import psutil
+import pytest
+
+from tests.support.cli import ROOT
 
 
 def test_each_typed_line_is_answered_immediately(make_cluster):
@@ -24,9 +28,10 @@ def test_each_typed_line_is_answered_immediately(make_cluster):
     assert "not acknowledged" not in refused.stdout
 
 
-def test_built_in_nodes_take_a_line_although_their_clients_speak_text(make_cluster):
+@pytest.mark.parametrize("node", [(), ("--node", shlex.join(["python", str(ROOT / "examples/nodes/ricart_agrawala.py")]))])
+def test_nodes_that_understand_json_take_a_line_although_their_clients_speak_text(make_cluster, node):
     cluster = make_cluster("text", 1)
-    cluster.up("--clients", "0", "--node-protocol", "text")
+    cluster.up("--clients", "0", "--node-protocol", "text", *node)
     cluster.cli("send", "hello")
     assert cluster.data().count(b" - message: hello\n") == 1
 

@@ -13,6 +13,7 @@ from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import CommandFailed
 from votesync_cli.printed_errors import TRACEBACK, find_error
 
+_TEXT_HINT = "Let the project's clients send the messages."
 _HINT = (
     "Let your own clients send the messages. If the nodes do speak it (docs/reference/node-contract.md), add"
     " `x-votesync: {node_protocol: json}` at the top of the compose file."
@@ -22,12 +23,12 @@ _KEPT_BYTES = 4096
 
 
 def require_json_protocol(project: ComposeProject) -> None:
-    """Refuse nodes that have another protocol, or follow no part of the node contract. Raises: CommandFailed."""
-    if project.node_protocol == "text" and not project.node_kind.is_built_in:  # votesync's nodes speak both protocols
-        raise CommandFailed(
-            "The nodes speak the text protocol, so they would write the requests into the file.",
-            "Let the clients send the messages.",
-        )
+    """Refuse nodes that have neither ID and PEERS nor a declaration of JSON. Raises: CommandFailed, UsageError.
+
+    Other nodes are tried even if they are declared to speak text, because they may speak both protocols.
+    """
+    if project.node_protocol == "text" and project.has_assumed_roles:
+        raise CommandFailed("The nodes speak the text protocol, so they would write the requests into the file.", _TEXT_HINT)
     project.require_protocol()
 
 
@@ -48,13 +49,15 @@ class _WatchedSocket(socket.socket):
 class ProtocolWatch:
     """Looks for proof of another protocol, until a node has answered in ours.
 
-    The proof is another answer from every node, or a new error in the logs of two. A single node may just be broken.
+    The proof is another answer from every node, or a new error in the logs of two. A single node may just be broken,
+    unless the project says that it `speaks_text`.
     """
 
-    def __init__(self, read_last_lines: Callable[[Service], Sequence[str]], node_count: int) -> None:
+    def __init__(self, read_last_lines: Callable[[Service], Sequence[str]], node_count: int, *, speaks_text: bool) -> None:
         self.has_answer = False
         self._read_last_lines = read_last_lines
-        self._node_count = node_count
+        self._needed_nodes = 1 if speaks_text else node_count
+        self._hint = f"The node may have written the request into the file. {_TEXT_HINT}" if speaks_text else _HINT
         self._asked: dict[str, tuple[Service, Sequence[str]]] = {}  # with the end of its log before the first request
         self._other_answers: dict[str, bytes] = {}
 
@@ -81,9 +84,9 @@ class ProtocolWatch:
             error = find_error(list_new_lines(before, self._read_last_lines(node)), has_exited=True)
             if error is not None and not error.is_harmless and (error.is_uncaught or TRACEBACK in error.lines):
                 errors[node.name] = error.message
-        if len(errors) >= min(2, self._node_count):
+        if len(errors) >= min(2, self._needed_nodes):
             problem = "The nodes do not seem to speak votesync's protocol. They printed an error instead of an answer:"
-            raise CommandFailed(problem + "".join(f"\n  {name} | {message}" for name, message in errors.items()), _HINT)
+            raise CommandFailed(problem + "".join(f"\n  {name} | {message}" for name, message in errors.items()), self._hint)
         return errors
 
     def _check_answer(self, node: Service, received: bytes) -> None:
@@ -92,9 +95,9 @@ class ProtocolWatch:
         if self.has_answer or may_continue:
             return
         self._other_answers[node.name] = received
-        if len(self._other_answers) >= self._node_count:
+        if len(self._other_answers) >= self._needed_nodes:
             answer = received[:_QUOTED_BYTES].decode(errors="replace").strip()
-            raise CommandFailed(f"The nodes do not speak votesync's protocol: {node.name} answered {answer!r}.", _HINT)
+            raise CommandFailed(f"The nodes do not speak votesync's protocol: {node.name} answered {answer!r}.", self._hint)
 
 
 def list_new_lines(before: Sequence[str], after: Sequence[str]) -> Sequence[str]:

@@ -180,8 +180,8 @@ class ProjectRoute:
         if self._engine.capabilities.has_remote_files and not self._has_tunnels(nodes):
             return CommandRoute(self._engine, self._project, self._choose_nodes, self._job)
         job = replace(self._job, timeout_hint=f"is a majority of the nodes running? See {format_command('status')}")
-        if not self._project.node_protocol:
-            self._watch = ProtocolWatch(self._read_last_lines, len(nodes))
+        if self._project.node_protocol != "json" and not self._project.node_kind.is_built_in:
+            self._watch = ProtocolWatch(self._read_last_lines, len(nodes), speaks_text=self._project.node_protocol == "text")
             doubt = "your nodes may speak a protocol of their own, or be waiting for one that has ended"
             job = replace(job, timeout_hint=f"{doubt}; see {format_command('ps')}")
         elif not self._project.node_kind.is_built_in:
