@@ -96,6 +96,21 @@ def test_send_stops_when_the_nodes_turn_out_to_have_a_protocol_of_their_own(tmp_
         workspace.cli("down")
 
 
+def test_send_goes_on_after_errors_that_the_nodes_have_handled(tmp_path):
+    answer = 'try: 1 / 0\n        except ArithmeticError: __import__("traceback").print_exc()'
+    workspace = make_workspace(tmp_path, SERVER.format(answer=answer, port='int(os.environ["PORT"])'), "ab")
+    requests = workspace.directory / "requests"
+    requests.touch()
+    try:
+        workspace.cli("up", "--engine", "local")
+        with workspace.begin("send", "--timeout", str(LIMIT), "hello") as process:
+            until(lambda: len(requests.read_bytes().splitlines()) > 2, "a node gets a second request")
+            assert process.poll() is None
+            process.kill()
+    finally:
+        workspace.cli("down")
+
+
 def test_send_stops_at_the_first_answer_of_a_node_that_is_declared_to_speak_text(tmp_path):
     answer = 'if os.environ["ID"] == "0": connection.sendall(b"committed")'
     program = SERVER.format(answer=answer, port='int(os.environ["PORT"])')

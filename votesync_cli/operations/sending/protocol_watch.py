@@ -11,7 +11,7 @@ from functools import partial
 
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import CommandFailed
-from votesync_cli.printed_errors import TRACEBACK, find_error
+from votesync_cli.printed_errors import find_error
 
 _TEXT_HINT = "Let the project's clients send the messages."
 _HINT = (
@@ -49,13 +49,21 @@ class _WatchedSocket(socket.socket):
 class ProtocolWatch:
     """Looks for proof of another protocol, until a node has answered in ours.
 
-    The proof is another answer from every node, or a new error in the logs of two. A single node may just be broken,
-    unless the project says that it `speaks_text`.
+    The proof is another answer from every node, or a new error that has ended a thread or the process of two. A single node
+    may just be broken, unless the project says that it `speaks_text`.
     """
 
-    def __init__(self, read_last_lines: Callable[[Service], Sequence[str]], node_count: int, *, speaks_text: bool) -> None:
+    def __init__(
+        self,
+        read_last_lines: Callable[[Service], Sequence[str]],
+        has_exited: Callable[[Service], bool],
+        node_count: int,
+        *,
+        speaks_text: bool,
+    ) -> None:
         self.has_answer = False
         self._read_last_lines = read_last_lines
+        self._has_exited = has_exited
         self._needed_nodes = 1 if speaks_text else node_count
         self._hint = f"The node may have written the request into the file. {_TEXT_HINT}" if speaks_text else _HINT
         self._asked: dict[str, tuple[Service, Sequence[str]]] = {}  # with the end of its log before the first request
@@ -82,7 +90,7 @@ class ProtocolWatch:
         errors = {}
         for node, before in () if self.has_answer else list(self._asked.values()):
             error = find_error(list_new_lines(before, self._read_last_lines(node)), has_exited=True)
-            if error is not None and not error.is_harmless and (error.is_uncaught or TRACEBACK in error.lines):
+            if error is not None and not error.is_harmless and (error.is_uncaught or self._has_exited(node)):
                 errors[node.name] = error.message
         if len(errors) >= min(2, self._needed_nodes):
             problem = "The nodes do not seem to speak votesync's protocol. They printed an error instead of an answer:"
