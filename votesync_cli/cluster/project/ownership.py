@@ -93,6 +93,9 @@ def record_owner(project: ComposeProject) -> None:
     text = json.dumps({"format": _FORMAT, "directory": encode_path(directory), "files": list(map(encode_path, files))}) + "\n"
     for path in _list_recorded_paths(project):
         record = _record_of(path)
+        # Docker creates a missing directory as root. Then no copy of the project can move or delete anything in it either.
+        if project.has_assumed_roles and not os.access(record.parent, os.W_OK):
+            continue
         with contextlib.suppress(OSError, ValueError):
             if record.read_text(encoding="ascii") == text:
                 continue

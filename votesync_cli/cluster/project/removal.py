@@ -16,6 +16,7 @@ from pathlib import Path
 from node_runtime.file_system import find_relative_path, ignore_refusal, is_inside, is_same_path, remove_tree
 from node_runtime.protocol.layout import ARRIVALS_FILE
 from votesync_cli import system
+from votesync_cli.advice import quote_word
 from votesync_cli.cluster.project import journals
 from votesync_cli.cluster.project.compose.hand_written import list_common_data_dirs
 from votesync_cli.cluster.project.moves import can_move, is_kept_name, is_on_same_mount, list_entries, move_path
@@ -24,7 +25,9 @@ from votesync_cli.cluster.project.project_files import (
     HISTORY_DIR,
     MEMBERS_FILE,
     file_size,
+    invoking_user,
     make_directory,
+    relative_to_cwd,
     translate_os_errors,
     write_file,
 )
@@ -58,10 +61,19 @@ def choose_target(project: ComposeProject, source: Path, usual: Path, folder: st
         for target in targets:
             if can_move(source, target):
                 return target
-    raise EnvironmentFault(
-        f"Cannot move {_display_path(source, project)} aside on its disk.",
-        "Make it writable (it may belong to root) and keep other data and mounts out of it, or move its content yourself.",
-    )
+        hint = _advise_on_move(project, source)
+    raise EnvironmentFault(f"Cannot move {_display_path(source, project)} aside on its disk.", hint)
+
+
+def _advise_on_move(project: ComposeProject, source: Path) -> str:
+    """Return how to make a path movable. If a mounted directory is missing, Docker creates it as root."""
+    uid, gid = invoking_user()
+    directory = source.parent
+    belongs_to_root = uid != 0 and directory.stat().st_uid == 0
+    if belongs_to_root and is_inside(directory, project.directory) and not os.access(directory, os.W_OK):
+        command = f"sudo chown {uid}:{gid} {quote_word(str(relative_to_cwd(directory)))}"
+        return f"Its directory belongs to root. Run `{command}`, and try again."
+    return "Make it writable (it may belong to root) and keep other data and mounts out of it, or move its content yourself."
 
 
 def list_folders(project: ComposeProject, folder: str) -> list[Path]:

@@ -6,6 +6,7 @@ import os
 import re
 import shutil
 import subprocess
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -20,6 +21,7 @@ from votesync_cli.cluster.engines.context import read_project
 from votesync_cli.cluster.project import removal
 from votesync_cli.cluster.project.ownership import find_foreign_data, record_owner
 from votesync_cli.cluster.project.state import ProjectState
+from votesync_cli.errors import EnvironmentFault
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.hard_links import separate_hard_links
 from votesync_cli.operations.survey import diagnose_project
@@ -341,3 +343,27 @@ def test_a_fresh_start_is_undone_if_only_the_links_have_written(tmp_path):
     (project.service("links").data_dir / "host").write_text("new")
     assert removal.undo_fresh_start(project, moves)
     assert project.output.read_text() == "old"
+
+
+@pytest.mark.skipif(not hasattr(os, "geteuid") or os.geteuid() != 0, reason="only root can create a directory of root's")
+def test_a_shared_directory_that_docker_has_created_gets_no_warning_and_a_fresh_start_names_chown(monkeypatch, progress):
+    node = "{build: ., volumes: [./shared_data:/shared]}"
+    with tempfile.TemporaryDirectory() as name:  # another user cannot enter the parents of tmp_path
+        directory = Path(name)
+        os.chown(directory, 1234, 0)
+        monkeypatch.chdir(directory)
+        (directory / "compose.yml").write_text(f"services: {{a: {node}, b: {node}}}", "utf-8")
+        (directory / "shared_data").mkdir(0o755)
+        (directory / "shared_data/output.txt").write_bytes(OUTPUT)
+        project = read(directory)
+        assert removal.plan_fresh_start(project)
+        os.setresuid(1234, 1234, 0)
+        try:
+            (directory / ".votesync").mkdir(exist_ok=True)
+            record_owner(project)
+            with pytest.raises(EnvironmentFault) as caught:
+                removal.plan_fresh_start(project)
+        finally:
+            os.setresuid(0, 0, 0)
+    assert progress == []
+    assert f"`sudo chown 1234:{os.getgid()} shared_data`" in caught.value.hint
