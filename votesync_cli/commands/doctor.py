@@ -184,5 +184,5 @@ def _check_compose_file(global_options: GlobalOptions) -> Check:
         clients = plural(len(project.other_services), "other service")
     detail = f"{path.name}: {plural(len(project.nodes), 'node')}, {clients}"
     if obstacle is not None:
-        detail += f"; only Compose can start them ({obstacle.message.rstrip('.')})"
+        detail += f"; only Compose can start them, so {format_command('up')} needs Docker with Compose 2 or newer"
     return Check("compose file", True, detail)
