@@ -202,7 +202,8 @@ class SessionOrderChecker:
         self._next_number: dict[bytes, int] = {}  # of each session whose texts have been consecutive integers so far
         self._unnumbered: set[bytes] = set()  # all other sessions
         self._jumps: dict[bytes, str] = {}  # by session: where its numbers stopped being consecutive
-        self._skipping: set[bytes] = set()  # those whose next number was too high there
+        self._first_number: dict[bytes, int] = {}
+        self._skipping: set[bytes] = set()  # those that had begun to count, and whose next number was too high there
 
     @property
     def session_count(self) -> int:
@@ -221,7 +222,8 @@ class SessionOrderChecker:
         counters = {session: count(expected[session]) for session in present if session in expected}
         try:
             for session in present - counters.keys():
-                counters[session] = count(int(batch.texts[batch.sessions.index(session)]))
+                self._first_number[session] = int(batch.texts[batch.sessions.index(session)])
+                counters[session] = count(self._first_number[session])
             # For speed, builtins compare each text with the next value of its session's counter.
             is_consecutive = all(map(eq, map(int, batch.texts), map(next, map(counters.__getitem__, batch.sessions))))
         except ValueError:  # an empty text, or one of more digits than `int` accepts
@@ -239,6 +241,7 @@ class SessionOrderChecker:
             number = parse_number(text) if session else None
             expected = self._next_number.pop(session, number)
             if number is not None and number == expected:
+                self._first_number.setdefault(session, number)
                 self._next_number[session] = number + 1
                 continue
             self._unnumbered.add(session)
@@ -246,7 +249,9 @@ class SessionOrderChecker:
                 self._jumps[session] = (
                     f"session {printable_text(session)} goes from {expected - 1} to {number} at line {batch.line_of(index)}"
                 )
-                if number > expected:
+                first = self._first_number[session]
+                has_counted = first <= 1 or expected - 1 > first  # a single high number may be a random one, or a time
+                if has_counted and number > expected:
                     self._skipping.add(session)
 
     def describe_gap(self, recorded: Collection[bytes], block_count: int) -> str:

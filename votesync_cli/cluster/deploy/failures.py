@@ -167,5 +167,5 @@ def format_quote(quoted: Iterable[tuple[str, str]]) -> str:
 
 def name_services(group: Sequence[Failure]) -> str:
     """Return the names of a group's services, for a sentence."""
-    *others, last = (failure.service.service for failure in sorted(group, key=lambda failure: failure.service.id))
+    *others, last = (name for _, name in sorted((failure.service.id, failure.service.service) for failure in group))
     return f"{', '.join(others)} and {last}" if others else last

@@ -22,7 +22,7 @@ from votesync_cli.evidence.runs.evidence import ROUND_END_WAIT_SECONDS, RunEvide
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.runs.logs import ClusterLogs
 from votesync_cli.evidence.runs.sections import read_printed_sections
-from votesync_cli.evidence.runs.stall import describe_run
+from votesync_cli.evidence.runs.stall import Statement, describe_run
 from votesync_cli.evidence.runs.verdicts import Row, RunVerdict
 from votesync_cli.result import plural
 from votesync_cli.verify.check import Evidence, check, check_missing
@@ -79,10 +79,18 @@ def check_with_own_votes(
         stall=tuple(statement.sentence for statement in statements),
         details=tuple(statement.sentence for statement in statements if statement.is_detail),
         problems=(*(statement.problem for statement in statements if statement.problem), *report.problems),
-        last_lines=tuple(line for statement in statements for line in statement.quote),
+        last_lines=_join_quotes(statements),
         failed_clients=sum(each.role == "client" and has_crashed(each) for each in run_evidence.services),
     )
     return report, evidence
+
+
+def _join_quotes(statements: Iterable[Statement]) -> tuple[tuple[str, str], ...]:
+    """Return the quoted lines without repeats, since the last line of a service may be an error that is quoted already."""
+    lines: list[tuple[str, str]] = []
+    for statement in statements:
+        lines += [line for line in statement.quote if line not in lines]
+    return tuple(lines)
 
 
 def _check_once(

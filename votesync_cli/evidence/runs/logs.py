@@ -82,6 +82,7 @@ class ClusterLogs:
     def __init__(self, engine: Engine, project: ComposeProject) -> None:
         self._engine = engine
         self._project = project
+        self.engine_name = engine.name
         self.services = engine.observe(project)
         self.nodes = [service for service in self.services if service.role == "node"]
         self.is_growing = any(node.state == "running" for node in self.nodes)

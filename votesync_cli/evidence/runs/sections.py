@@ -30,14 +30,21 @@ def read_printed_sections(run_evidence: RunEvidence) -> PrintedSections:
     by_entry = {(section.node, section.start): section for reading in readings for section in reading.sections}
     sections = sorted(by_entry.values())
     if not sections and isinstance(run_evidence.logs, ClusterLogs) and not (run_evidence.logs.nodes or earlier_logs):
-        remedy = f"Check before they are removed, or remove them with {format_command('down')}, which records what they printed"
-        return PrintedSections(obstacle=f"the nodes are gone, and no recorded run has this file. {remedy}")
+        return PrintedSections(obstacle=_explain_missing_nodes(run_evidence.logs.engine_name))
     lines = (line for by_node in outputs for line in chain.from_iterable(by_node.values()))
     ambiguity = next((reading.obstacle for reading in readings if reading.obstacle), "")
     obstacle = ambiguity or explain_unusable_sections(sections, any(map(is_marker_without_time, lines)))
     markers = sorted(marker for reading in readings for marker in reading.markers)
     ignored = sorted(marker for reading in readings for marker in reading.ignored)
     return PrintedSections(sections, markers, ignored, obstacle)
+
+
+def _explain_missing_nodes(engine: str) -> str:
+    """Return why there is no output to read. The local engine is also chosen if Docker, which may have the nodes, is denied."""
+    if engine == "local":
+        return "the local engine has no nodes, and no recorded run has this file. If they are on Docker, add --engine docker"
+    remedy = f"Check before they are removed, or remove them with {format_command('down')}, which records what they printed"
+    return f"the nodes are gone, and no recorded run has this file. {remedy}"
 
 
 def _has_one_clock(run_evidence: RunEvidence) -> bool:

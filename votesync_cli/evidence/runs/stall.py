@@ -250,7 +250,8 @@ def describe_pause(
     if pause.is_past:
         sentence = f"When the run was recorded, {pause.file.name} had not grown for {duration}, although clients ran."
     last_lines = _find_last_lines(running, read_output)
-    yield Statement(sentence, list(last_lines.items()), problem="the file stopped growing while clients were running")
+    problem = "the file stopped growing while clients ran, so they are either done or stuck"
+    yield Statement(sentence, list(last_lines.items()), problem=problem)
     if not pause.is_past:
         yield from map(Statement, filter(None, map(not_working_reason, running)))
     if silent := [each for each in running if each.service not in last_lines]:

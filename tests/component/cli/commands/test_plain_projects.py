@@ -56,6 +56,12 @@ def test_a_dead_thread_is_named_at_once_and_the_verdict_stays(lab):
     assert "node1 | Traceback" in said
 
 
+def test_an_error_that_is_also_the_last_line_is_quoted_once(lab):
+    write(lab, 1, 2, age=500)
+    lab.printed["node1"] = DEAD_THREAD
+    assert lab.run("verify").count("node1 | NameError") == 1
+
+
 def test_it_is_not_named_if_histories_show_that_all_was_answered(lab):
     lab.write(ROUNDS)
     lab.printed["node1"] = DEAD_THREAD
@@ -120,6 +126,8 @@ def test_sections_that_are_printed_during_the_check_are_no_surplus(lab):
         ((5,), "The only message of session 0 has the number 5."),
         ((1,), ""),
         ((100, 101), ""),
+        ((100, 101, 103), "Session 0 goes from 101 to 103"),
+        ((31, 39, 7), ""),  # random numbers
         ((0, 1, 0, 1), ""),  # a second start
     ],
 )
@@ -136,7 +144,7 @@ def test_a_gap_in_the_numbers_is_named_and_fails_no_rule(lab, numbers, note):
         ((1, 2), 0, [], 137, ""),
         ((1, 2), 0, TRACEBACK, 1, "a node has crashed"),
         ((1, 2), 0, DEAD_THREAD, None, "a node has had an uncaught error"),
-        ((1, 2), 500, [], None, "the file stopped growing while clients were running"),
+        ((1, 2), 500, [], None, "the file stopped growing while clients ran, so they are either done or stuck"),
         ((5,), 0, [], None, "messages may be missing"),
         ((1, 3), 0, TRACEBACK, 1, "a node has crashed, and messages may be missing"),
     ],

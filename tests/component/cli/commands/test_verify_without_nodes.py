@@ -26,3 +26,11 @@ def test_the_note_names_nodes_that_are_behind_a_profile(tmp_path):
     (tmp_path / "shared_data").mkdir()
     (tmp_path / "shared_data" / "output.txt").write_bytes((BLOCK.format(0, 1) + SEPARATOR).encode())
     assert "no profile of the nodes (cluster_sync_1) is enabled" in " ".join(votesync(tmp_path, "verify").stdout.split())
+
+
+def test_nodes_that_may_run_on_docker_are_not_called_gone(tmp_path):
+    (tmp_path / "docker-compose.yml").write_text(COMPOSE.replace("PORT=5000", "PEERS=0=cluster_sync_1:6000"), "utf-8")
+    (tmp_path / "shared_data").mkdir()
+    (tmp_path / "shared_data" / "output.txt").write_bytes((BLOCK.format(0, 1) + SEPARATOR).encode())
+    printed = votesync(tmp_path, "verify", DOCKER_HOST=f"unix://{tmp_path}/none").stdout
+    assert "the local engine has no nodes" in " ".join(printed.split())
