@@ -169,24 +169,21 @@ def _restore_edited_file(
 ) -> ComposeDraft | None:
     """Return the copy of an edited file that is lost, if it describes the services that exist.
 
-    None if the file has to be generated: it had no edits, or the options need another one.
+    None if the file has to be generated: there is no such copy, or the options need another file.
 
-    Raises: UsageError if there is no such copy; ComposeFileError.
+    Raises: UsageError if no generated file describes the services either.
     """
     sources = compose_sources(global_options)
     text = lost.edited_text
-    if lost.settings and text is None:
-        return None
-    if is_pinned or text is None or not lost.is_described_by(load_project(sources, global_options.project, text)):
+    if text is not None and not is_pinned:
+        with contextlib.suppress(_ReplacementRefused, ComposeFileError):  # the copy may need a file that is gone too
+            if lost.is_described_by(load_project(sources, global_options.project, text)):
+                project = _read_unchanged(global_options, text, lost.settings, requested, fresh=False)
+                notice = "note: The compose file of the cluster was lost, so the copy in its run is used, which has your edits."
+                return ComposeDraft(text, project, None, None, notice=notice)
+    if not lost.settings:
         raise lost.refuse(sources.directory / DEFAULT_FILE if is_pinned else sources.main)
-    try:
-        project = _read_unchanged(global_options, text, lost.settings, requested, fresh=False)
-    except _ReplacementRefused:
-        if lost.settings:
-            return None
-        raise lost.refuse(sources.main) from None
-    notice = "note: The compose file of the cluster was lost, so the copy in its run is used, which has your edits."
-    return ComposeDraft(text, project, None, None, notice=notice)
+    return None
 
 
 def _fit_to_data(

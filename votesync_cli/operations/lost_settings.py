@@ -115,8 +115,9 @@ def _update_settings(recorded: Mapping[str, Any], existing: ExistingServices, pr
         for role, services in by_role.items()
     }
     try:
+        built_in = [(node, creation) for node, creation in creations["node"] if names_runtime(creation.command)]
         if not names_custom_node(settings):
-            settings |= _select_common([_read_node_settings(*each, settings) for each in creations["node"]])
+            settings |= _select_common([_read_node_settings(*each, settings) for each in built_in])
         is_standalone = any("VOTESYNC_STANDALONE" in creation.environment for _, creation in creations["node"])
         if is_standalone and (project.directory / PACKAGE).is_dir():  # the variable is the image's, which may be another's
             settings["standalone"] = True

@@ -51,6 +51,17 @@ def test_an_edited_file_comes_back_from_its_run(cluster):
     file.unlink()
     assert "lacks your other edits" in cluster.cli(*UP, "--clients", "1").stderr
     assert sorted(row["role"] for row in cluster.rows("ps")) == ["client", "node"]
+    file.unlink()  # the copy in the run has no client
+    assert "Everything is up to date" in cluster.cli(*UP).stdout
+
+
+def test_nodes_of_the_user_say_nothing_about_the_settings_of_built_in_ones(cluster):
+    shutil.copy(ROOT / "examples/nodes/ricart_agrawala.py", cluster.directory / "node.py")
+    options = "--nodes", "2", "--clients", "0", "--node", "python node.py"
+    cluster.cli(*UP, *options)
+    (cluster.directory / "compose.yml").unlink()
+    shutil.rmtree(cluster.directory / ".votesync/runs")  # as after a start by Compose
+    assert "Nothing was restarted" in cluster.cli(*UP, *options).stdout
 
 
 def test_the_pinned_file_of_a_clone_does_not_take_over_a_cluster_with_other_settings(cluster):
