@@ -42,7 +42,7 @@ JOBS ?= 2
 BENCH ?= all
 MARKS ?= not long
 
-.PHONY: help venv demo check $(CHECKS) scripts test smoke test-rest $(SUITES) tours long long-tests docker-suite crashes sim sim-long verdicts mutants fuzz soak python-api pictures bench clean
+.PHONY: help venv demo check $(CHECKS) types-linux types-darwin scripts test smoke test-rest $(SUITES) tours long long-tests docker-suite crashes sim sim-long verdicts mutants fuzz soak python-api pictures bench clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^##@/ { printf "\n%s\n", substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  make %-14s%s\n", $$1, $$2 }' \
@@ -89,8 +89,12 @@ lint: $(TESTS)
 	@$(BIN)/python -m ruff check .
 	@$(BIN)/python -m ruff format --check .
 
-types: $(TESTS)
+types: types-linux types-darwin
+
+types-linux: $(TESTS)
 	@$(BIN)/python -m mypy --platform linux
+
+types-darwin: $(TESTS)
 	@$(BIN)/python -m mypy --platform darwin --cache-dir .mypy_cache/darwin
 
 imports: $(TESTS)
