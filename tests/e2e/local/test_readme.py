@@ -50,6 +50,7 @@ def test_the_commands_of_the_readme_work_on_a_clean_clone(tmp_path, request, eng
     shell = Shell(tmp_path)
     try:
         shell.run(f"cd {shlex.quote(str(tmp_path / 'clone'))}; export COMPOSE_PROJECT_NAME={project} {variable}")
+        shell.run("export PIP_COMPILE=no")  # Python compiles what it imports, which is a small part of the packages
         printed = {}
         for command in commands():
             if command.startswith("votesync up"):
