@@ -34,8 +34,18 @@ def change_in_parallel(
             before(item)
             change(item)
             after(item)
-        return
+    else:
+        _change_in_threads(items, change, limit, before, after)
 
+
+def complete_change(change: Callable[[], object]) -> None:
+    """Make one change. If Ctrl-C arrives meanwhile, it is raised only after the change is complete."""
+    _change_in_threads([change], lambda function: function(), 1, before=lambda _: None, after=lambda _: None)
+
+
+def _change_in_threads(
+    items: Iterable[T], change: Callable[[T], object], limit: int, before: Callable[[T], object], after: Callable[[T], object]
+) -> None:
     changes = _RunningChanges()
     pool = ThreadPoolExecutor(limit)
     pending: dict[Future[None], T] = {}

@@ -43,6 +43,7 @@ from votesync_cli.cluster.engines.local.processes import (
 )
 from votesync_cli.cluster.engines.local.state import LocalState, ServiceRecord, save_state
 from votesync_cli.cluster.engines.local.strays import list_session
+from votesync_cli.cluster.engines.parallel import complete_change
 from votesync_cli.cluster.engines.polling import poll_for, wait_until
 from votesync_cli.cluster.project.node_kinds import is_runtime_command, names_runtime
 from votesync_cli.cluster.project.project_files import write_file
@@ -166,6 +167,10 @@ class Lifecycle:
 
         Raises: EnvironmentFault if it cannot be started. Its record is then removed.
         """
+        # After Ctrl-C, the rollback needs the pids: a search for the marker can miss a shell that is just starting or forking.
+        complete_change(lambda: self._spawn_and_record(record, pass_fds))
+
+    def _spawn_and_record(self, record: ServiceRecord, pass_fds: Sequence[int]) -> None:
         self._save_record(record)
         try:
             supervisor, main_pid = self._spawn(record, pass_fds)

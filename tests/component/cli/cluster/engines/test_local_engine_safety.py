@@ -33,6 +33,7 @@ from votesync_cli.cluster.deploy.plan import plan
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.local import state
 from votesync_cli.cluster.engines.local.engine import LocalEngine
+from votesync_cli.cluster.engines.local.lifecycle import Lifecycle
 from votesync_cli.cluster.engines.local.ports import PortReservations
 from votesync_cli.cluster.engines.local.processes import (
     MarkedProcess,
@@ -43,7 +44,7 @@ from votesync_cli.cluster.engines.local.processes import (
     service_of,
 )
 from votesync_cli.cluster.engines.local.state import DamagedStateFile
-from votesync_cli.errors import CommandFailed
+from votesync_cli.errors import CommandFailed, Interrupted
 
 # Starts one service and dies by SIGKILL at a chosen step of it.
 CRASHER = """
@@ -341,3 +342,24 @@ def test_of_two_projects_that_want_a_port_at_once_only_one_gets_it():
             for reservations in both:
                 reservations.release()
             assert taken == [False, True]
+
+
+def test_ctrl_c_while_a_process_is_started_is_raised_after_its_pid_is_recorded(tmp_path, monkeypatch):
+    true_spawn = Lifecycle._spawn
+    lifecycles = []
+
+    def spawn_and_interrupt(lifecycle, *arguments):
+        lifecycles.append(lifecycle)
+        pids = true_spawn(lifecycle, *arguments)
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+        return pids
+
+    monkeypatch.setattr(Lifecycle, "_spawn", spawn_and_interrupt)
+    engine = LocalEngine()
+    lab = project(tmp_path, node(tmp_path, 0))
+    try:
+        with pytest.raises((KeyboardInterrupt, Interrupted)):
+            start_all(engine, lab)
+        assert lifecycles[0].get_record(lab.nodes[0].name).own is not None
+    finally:
+        engine.teardown(lab)
