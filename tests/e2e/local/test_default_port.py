@@ -29,6 +29,15 @@ while True:
     threading.Thread(target=handle, args=server.accept()[:1]).start()
 """
 
+SERVE = """\
+import itertools, json
+def serve(connection, request):
+    for line in itertools.chain(request.splitlines(), connection.makefile("rb")):
+        asked = json.loads(line)
+        reply = {"ok": True, "session": asked.get("session"), "seq": asked.get("seq"), "last_seq": 0, "role": "leader"}
+        connection.sendall(json.dumps(reply).encode() + b"\\n")
+"""
+
 
 def make_workspace(tmp_path, program, names="a", **sections):
     workspace = Workspace(tmp_path / "lab")
@@ -85,28 +94,18 @@ def test_a_port_that_was_only_found_is_shown_and_gets_no_request(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("answer", "proof"), [('connection.sendall(b"OK")', "answered 'OK'"), ('json.loads(request)["ts"]', "b | KeyError: 'ts'")]
+    ("answer", "sign"),
+    [('connection.sendall(b"WAIT")', "answered 'WAIT'"), ('json.loads(request)["ts"]', "b | KeyError: 'ts'")],
 )
-def test_send_stops_when_the_nodes_turn_out_to_have_a_protocol_of_their_own(tmp_path, answer, proof):
-    workspace = make_workspace(tmp_path, SERVER.format(answer=answer, port='int(os.environ["PORT"])'), "ab")
-    try:
-        workspace.cli("up", "--engine", "local")
-        assert proof in workspace.cli("send", "hello", code=1).stderr
-    finally:
-        workspace.cli("down")
-
-
-def test_send_goes_on_after_errors_that_the_nodes_have_handled(tmp_path):
-    answer = 'try: 1 / 0\n        except ArithmeticError: __import__("traceback").print_exc()'
-    workspace = make_workspace(tmp_path, SERVER.format(answer=answer, port='int(os.environ["PORT"])'), "ab")
-    requests = workspace.directory / "requests"
-    requests.touch()
+def test_send_warns_of_another_protocol_and_succeeds_once_the_nodes_speak_ours(tmp_path, answer, sign):
+    answer = f'serve(connection, request) if os.path.exists("elected") else {answer}'
+    workspace = make_workspace(tmp_path, SERVE + SERVER.format(answer=answer, port='int(os.environ["PORT"])'), "ab")
     try:
         workspace.cli("up", "--engine", "local")
         with workspace.begin("send", "--timeout", str(LIMIT), "hello") as process:
-            until(lambda: len(requests.read_bytes().splitlines()) > 2, "a node gets a second request")
-            assert process.poll() is None
-            process.kill()
+            assert any(sign in line for line in process.stderr)
+            (workspace.directory / "elected").touch()
+            assert process.wait(LIMIT) == 0
     finally:
         workspace.cli("down")
 

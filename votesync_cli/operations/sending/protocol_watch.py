@@ -1,4 +1,4 @@
-"""Ends a `send` to nodes that turn out to speak a protocol of their own, before its retries do more harm.
+"""Tells the user of `send` if the nodes seem to speak a protocol of their own.
 
 It sends nothing itself, so a node that speaks votesync's protocol gets no further request.
 """
@@ -11,12 +11,14 @@ from functools import partial
 
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import CommandFailed
+from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.printed_errors import find_error
+from votesync_cli.progress import print_progress
 
 _TEXT_HINT = "Let the project's clients send the messages."
-_HINT = (
-    "Let your own clients send the messages. If the nodes do speak it (docs/reference/node-contract.md), add"
-    " `x-votesync: {node_protocol: json}` at the top of the compose file."
+_RETRY_NOTE = (
+    "Still trying. If they do not speak votesync's protocol (docs/reference/node-contract.md), let your own clients send the"
+    " messages."
 )
 _QUOTED_BYTES = 60
 _KEPT_BYTES = 4096
@@ -47,65 +49,66 @@ class _WatchedSocket(socket.socket):
 
 
 class ProtocolWatch:
-    """Looks for proof of another protocol, until a node has answered in ours.
+    """Warns once if there are signs of another protocol, until a node has answered in ours.
 
-    The proof is another answer from every node, or a new error that has ended a thread or the process of two. A single node
-    may just be broken, unless the project says that it `speaks_text`.
+    The signs are another answer from every node, or a new error in the logs of two. They prove nothing: nodes that speak our
+    protocol may do the same until they have a leader, and then accept the retry. So only the first answer of a node that is
+    declared to speak text ends the `send`, because each retry would be written into the file.
     """
 
-    def __init__(
-        self,
-        read_last_lines: Callable[[Service], Sequence[str]],
-        has_exited: Callable[[Service], bool],
-        node_count: int,
-        *,
-        speaks_text: bool,
-    ) -> None:
+    def __init__(self, read_last_lines: Callable[[Service], Sequence[str]], node_count: int, *, speaks_text: bool) -> None:
         self.has_answer = False
         self._read_last_lines = read_last_lines
-        self._has_exited = has_exited
-        self._needed_nodes = 1 if speaks_text else node_count
-        self._hint = f"The node may have written the request into the file. {_TEXT_HINT}" if speaks_text else _HINT
+        self._node_count = node_count
+        self._speaks_text = speaks_text
+        self._has_warned = False
         self._asked: dict[str, tuple[Service, Sequence[str]]] = {}  # with the end of its log before the first request
-        self._other_answers: dict[str, bytes] = {}
+        self._other_answers: set[str] = set()  # the names of the nodes that gave one
 
     def connect(self, node: Service, open_socket: Callable[[], socket.socket]) -> socket.socket:
-        """Return a connection to a node, unless it has already failed on a request.
+        """Return a connection to a node.
 
-        Raises: CommandFailed with the proof, also from the socket's `recv`; OSError.
+        Raises: OSError; CommandFailed from the socket's `recv`.
         """
         if self.has_answer:
             return open_socket()
-        if node.name in self.check_logs() or node.name in self._other_answers:
-            raise ConnectionRefusedError(f"{node.name} has not understood the first request")
-        before = self._read_last_lines(node)
+        self.check_logs()
+        if node.name not in self._asked:
+            self._asked[node.name] = (node, self._read_last_lines(node))
         plain = open_socket()
-        self._asked.setdefault(node.name, (node, before))
         watched = _WatchedSocket(plain.family, plain.type, plain.proto, plain.detach())
         watched.on_answer = partial(self._check_answer, node)
         return watched
 
-    def check_logs(self) -> dict[str, str]:
-        """Return the errors that nodes have printed since their first request. Raises: CommandFailed if they are proof."""
-        errors = {}
-        for node, before in () if self.has_answer else list(self._asked.values()):
+    def check_logs(self) -> None:
+        """Warn of the errors that nodes have printed since their first request."""
+        if self.has_answer or self._has_warned:
+            return
+        quotes = []
+        for node, before in list(self._asked.values()):
             error = find_error(list_new_lines(before, self._read_last_lines(node)), has_exited=True)
-            if error is not None and not error.is_harmless and (error.is_uncaught or self._has_exited(node)):
-                errors[node.name] = error.message
-        if len(errors) >= min(2, self._needed_nodes):
-            problem = "The nodes do not seem to speak votesync's protocol. They printed an error instead of an answer:"
-            raise CommandFailed(problem + "".join(f"\n  {name} | {message}" for name, message in errors.items()), self._hint)
-        return errors
+            if error is not None and not error.is_harmless:
+                quotes.append(f"\n  {node.name} | {escape_for_terminal(error.message)}")
+        if len(quotes) >= min(2, self._node_count):
+            self._warn(f"They printed an error instead of an answer:{''.join(quotes)}")
 
     def _check_answer(self, node: Service, received: bytes) -> None:
         self.has_answer |= b'"ok"' in received
         may_continue = received.lstrip()[:1] in (b"", b"{") and not received.rstrip().endswith(b"}")
         if self.has_answer or may_continue:
             return
-        self._other_answers[node.name] = received
-        if len(self._other_answers) >= self._needed_nodes:
-            answer = received[:_QUOTED_BYTES].decode(errors="replace").strip()
-            raise CommandFailed(f"The nodes do not speak votesync's protocol: {node.name} answered {answer!r}.", self._hint)
+        answer = f"{node.name} answered {received[:_QUOTED_BYTES].decode(errors='replace').strip()!r}."
+        if self._speaks_text:
+            hint = f"The node may have written the request into the file. {_TEXT_HINT}"
+            raise CommandFailed(f"The nodes do not speak votesync's protocol: {answer}", hint)
+        self._other_answers.add(node.name)
+        if len(self._other_answers) >= self._node_count:
+            self._warn(answer)
+
+    def _warn(self, sign: str) -> None:
+        if not self._has_warned:
+            self._has_warned = True
+            print_progress(f"warning: The nodes may speak a protocol of their own. {sign}\n{_RETRY_NOTE}")
 
 
 def list_new_lines(before: Sequence[str], after: Sequence[str]) -> Sequence[str]:

@@ -26,9 +26,9 @@ from node_runtime.tls import TlsError, client_context
 from votesync_cli.advice import format_command
 from votesync_cli.chaos.fault_parser import ROLES
 from votesync_cli.chaos.inject import resolve_role
-from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, ServiceState
+from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.engines.cluster_id import do_nodes_tell_id, read_cluster_id
-from votesync_cli.cluster.engines.context import observe_service, running_nodes
+from votesync_cli.cluster.engines.context import running_nodes
 from votesync_cli.cluster.engines.node_status import advise_on_idle_nodes, observe_nodes
 from votesync_cli.cluster.engines.tunnels import NoTunnel
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, make_directory
@@ -154,12 +154,6 @@ class ProjectRoute:
         except VotesyncError:  # a log that cannot be read proves nothing
             return ()
 
-    def _has_exited(self, node: Service) -> bool:
-        try:
-            return observe_service(self._engine, self._project, node.name).state in EXITED_STATES
-        except VotesyncError:  # an engine that cannot tell proves nothing
-            return False
-
     def send(self, data: bytes, first_time: int) -> Replies:
         """Deliver whole lines, and return their replies."""
         batch = LineBatch(data, first_time)
@@ -188,7 +182,7 @@ class ProjectRoute:
         job = replace(self._job, timeout_hint=f"is a majority of the nodes running? See {format_command('status')}")
         if self._project.node_protocol != "json" and not self._project.node_kind.is_built_in:
             speaks_text = self._project.node_protocol == "text"
-            self._watch = ProtocolWatch(self._read_last_lines, self._has_exited, len(nodes), speaks_text=speaks_text)
+            self._watch = ProtocolWatch(self._read_last_lines, len(nodes), speaks_text=speaks_text)
             doubt = "your nodes may speak a protocol of their own, or be waiting for one that has ended"
             job = replace(job, timeout_hint=f"{doubt}; see {format_command('ps')}")
         elif not self._project.node_kind.is_built_in:
