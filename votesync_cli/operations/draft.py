@@ -35,7 +35,7 @@ from votesync_cli.cluster.project.compose.file import Authorship, authorship, re
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, FILE_NAMES, ComposeSources
 from votesync_cli.cluster.project.first_members import load_project
 from votesync_cli.cluster.project.journals import find_marked_cluster, initial_member_count, is_compacted
-from votesync_cli.cluster.project.node_kinds import HAND_WRITTEN
+from votesync_cli.cluster.project.node_kinds import HAND_WRITTEN, WITHOUT_PEERS
 from votesync_cli.cluster.project.old_images import describe_different_images
 from votesync_cli.cluster.project.ownership import record_owner, require_own_data
 from votesync_cli.cluster.project.project_files import (
@@ -254,7 +254,7 @@ def _keep_file_without_peers(global_options: GlobalOptions, *, force: bool) -> N
     """Refuse to replace a file whose nodes are assumed. Until votesync has run it, `--force` replaces it like any other."""
     path = compose_file_path(global_options)
     run = store.latest_run(path.parent / STATE_DIR_NAME / store.RUNS)
-    if force and (run is None or run.node_kind != HAND_WRITTEN.name):
+    if force and (run is None or run.node_kind not in {HAND_WRITTEN.name, WITHOUT_PEERS.name}):
         return
     try:
         project = read_project(global_options)

@@ -22,7 +22,7 @@ from votesync_cli.verify.rules_copies import check_copies
 from votesync_cli.verify.rules_file import RESTART_HINT, STOP_HINT, FramingChecker, RoundOrderChecker, SessionOrderChecker
 from votesync_cli.verify.rules_history import HistoryChecker
 from votesync_cli.verify.rules_journal import FileFacts, JournalChecker
-from votesync_cli.verify.rules_sections import check_sections, choose_result, describe_extra_sections
+from votesync_cli.verify.rules_sections import check_sections, choose_result, describe_extra_sections, withdraw_overlaps
 from votesync_cli.verify.rules_votes import VotesChecker
 from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, Verdict
 from votesync_cli.verify.vote_evidence import VoteIndex
@@ -87,7 +87,7 @@ class _Checker:
         self._votes = VotesChecker(evidence.votes) if evidence.votes else None
         self._notes = list(evidence.notes)
         self._repeated_notes = [NO_VOTE_EVENTS]
-        self._may_lack_messages = False
+        self._problems: list[str] = []
 
     def run(
         self, size: int | None, progress: Callable[[int], None] | None, observers: Sequence[Callable[[BlockBatch], None]]
@@ -114,7 +114,7 @@ class _Checker:
             verdicts=verdicts,
             notes=tuple(self._notes),
             repeated_notes=tuple(self._repeated_notes),
-            problems=("messages may be missing",) if self._may_lack_messages else (),
+            problems=tuple(dict.fromkeys(self._problems)),
             unchecked_bytes=unchecked_bytes,
             last_round=self._votes.last_round if self._votes else 0,
             repairs=self._evidence.votes.list_file_repairs() if self._evidence.votes else (),
@@ -197,13 +197,16 @@ class _Checker:
         """Add a note on messages that may be missing, unless it is empty."""
         if note:
             self._notes.append(note)
-            self._may_lack_messages = True
+            self._problems.append("messages may be missing")
 
     def _finish_rules_of_nodes(self) -> list[RuleResult]:
         """Return the results of `majority` and `one-writer`, as far as the nodes have logged votes or printed sections."""
         results = {result.rule: result for result in self._votes.finish()} if self._votes else {}
         if (printed := self._evidence.sections) is not None:
             by_sections, note = check_sections(printed, self._framing, self._evidence.histories)
+            if by_sections.findings.count and not self._evidence.node_kind.has_peers:
+                by_sections, note = withdraw_overlaps(by_sections)
+                self._problems.append("two nodes may have had the permission at once")
             if note and (printed.sections or self._votes is None):  # nodes that log their votes need not print any
                 self._notes.insert(0, note)
             if by_sections.coverage.is_complete:

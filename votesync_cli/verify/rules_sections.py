@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from datetime import datetime
 from math import inf
 
@@ -46,6 +47,19 @@ def check_sections(printed: PrintedSections, file: FramingChecker, histories: Hi
     if obstacle:
         return result, f"Mutual exclusion was not checked: {obstacle}."
     return result, f"No two nodes were in the critical section at once ({plural(total, 'section')})."
+
+
+def withdraw_overlaps(result: RuleResult) -> tuple[RuleResult, str]:
+    """Return a failed result as one that is not checked, and a note on its overlaps, for nodes without ID and PEERS.
+
+    Nothing says that such nodes print LEAVE before they pass the permission on, so an overlap of their lines proves nothing.
+    """
+    note = (
+        f"By the ENTER and LEAVE lines, {result.findings.description}. Either both had the permission, or a node prints LEAVE"
+        " only after it has passed the permission on. An overlap fails `one-writer` only if the nodes have ID and PEERS."
+    )
+    coverage = replace(result.coverage, checked=0)
+    return result._replace(findings=Violations(), coverage=coverage, needs="ENTER and LEAVE lines without an overlap"), note
 
 
 def describe_extra_sections(printed: PrintedSections, file: FramingChecker) -> str:

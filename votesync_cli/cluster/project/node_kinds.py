@@ -19,7 +19,8 @@ from votesync_cli.cluster.project.spec import LINKS_SERVICE
 LINKED = NodeKind("linked", has_links=True)
 EDITED = NodeKind("edited")
 HAND_WRITTEN = NodeKind("hand-written", is_hand_written=True)
-_BY_NAME = {kind.name: kind for kind in (BUILT_IN, LINKED, EDITED, HAND_WRITTEN)}
+WITHOUT_PEERS = NodeKind("without-peers", is_hand_written=True, has_peers=False)
+_BY_NAME = {kind.name: kind for kind in (BUILT_IN, LINKED, EDITED, HAND_WRITTEN, WITHOUT_PEERS)}
 
 # Files of a recorded run that only nodes of the user's have.
 LINKS_LOG = f"{LINKS_SERVICE}.log"
@@ -36,7 +37,9 @@ def decide_node_kind(services: Sequence[Service], settings: Mapping[str, Any], s
     nodes = [service for service in services if service.role == "node"]
     if not nodes or any(_is_built_in(node, state_dir) for node in nodes if not node.has_assumed_role):
         return BUILT_IN
-    return EDITED if is_generated else HAND_WRITTEN
+    if is_generated:
+        return EDITED
+    return WITHOUT_PEERS if any(node.has_assumed_role for node in nodes) else HAND_WRITTEN
 
 
 def _is_built_in(node: Service, state_dir: Path) -> bool:

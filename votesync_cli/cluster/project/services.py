@@ -57,6 +57,7 @@ class NodeKind:
     is_built_in: bool = False
     has_links: bool = False  # the service `links` carries their messages, and answers for them
     is_hand_written: bool = False  # the user has written both the nodes and their compose file
+    has_peers: bool = True  # without ID and PEERS, nothing says that the nodes follow the node contract
 
     @property
     def has_admin_socket(self) -> bool:

@@ -205,7 +205,7 @@ def _name_problem(failure: Failure) -> str:
     subject = "the service links" if service.role == "links" else f"a {service.role}"
     if has_crashed(service):
         return f"{subject} has crashed"
-    if failure.error is not None and failure.error.is_uncaught:
+    if failure.error is not None and failure.error.is_unusual:
         return f"{subject} has had an uncaught error"
     return ""
 

@@ -16,7 +16,9 @@ from votesync_cli.evidence.runs.checking import check_file, read_for_checker
 from votesync_cli.evidence.runs.evidence import RunEvidence
 
 COMPOSE = "services:\n" + NODE.format(0) + NODE.format(1) + "  client0: {image: a, x-votesync: {role: client}}\n"
+WITHOUT_PEERS = COMPOSE.replace(", PEERS: 'a,b'", "")
 DEAD_THREAD = ["Exception in thread Thread-1 (serve):", *TRACEBACK]
+LOST_CONNECTION = [*DEAD_THREAD[:-1], "ConnectionResetError: [Errno 104]"]
 
 
 @pytest.fixture
@@ -70,7 +72,7 @@ def test_it_is_not_named_if_histories_show_that_all_was_answered(lab):
 
 def test_a_thread_that_has_only_lost_its_connection_is_not_named(lab):
     write(lab, 1, 2)
-    lab.printed["node1"] = [*DEAD_THREAD[:-1], "ConnectionResetError: [Errno 104]"]
+    lab.printed["node1"] = LOST_CONNECTION
     assert "node1" not in lab.run("verify")
 
 
@@ -102,6 +104,25 @@ def test_more_sections_than_messages_are_named(lab, sections, is_named):
     write(lab, 1, 2)
     print_sections(lab, sections)
     assert any("critical sections, but the file has only 2 messages" in note for note in list_notes(lab)) == is_named
+
+
+@pytest.mark.parametrize(("compose", "code", "status"), [(COMPOSE, 1, "FAIL"), (WITHOUT_PEERS, 0, "NOT CHECKED")])
+def test_an_overlap_fails_only_nodes_with_peers_also_after_down(tmp_path, monkeypatch, compose, code, status):
+    (tmp_path / "compose.yml").write_text(compose, "utf-8")
+    (tmp_path / "shared_data").mkdir()
+    lab = open_nodes(tmp_path, monkeypatch)
+    write(lab, 1, 2)
+    start = time.time() - 100
+    lab.printed = {f"node{n}": [f"ENTER {start + n:.6f}", f"LEAVE {start + n + 1.5:.6f}"] for n in range(2)}
+    evidence = RunEvidence.from_project(lab.project, lab)
+    evidence.is_original = True
+    problems = check_file(evidence, read_for_checker(evidence)).problems
+    assert problems == (() if code else ("two nodes may have had the permission at once",))
+    running = lab.run("verify", code=code)
+    lab.remove_all()
+    for said in running, lab.run("verify", code=code), lab.run("verify", "--run", "latest", code=code):
+        assert f"one-writer {status}" in said
+        assert "node 1 entered the critical section while node 0 was in it" in said
 
 
 def test_sections_that_are_printed_during_the_check_are_no_surplus(lab):
@@ -145,6 +166,7 @@ def test_a_gap_in_the_numbers_is_named_and_fails_no_rule(lab, numbers, note):
         ((1, 2), 0, TRACEBACK, 1, "a node has crashed"),
         ((1, 2), 0, DEAD_THREAD, None, "a node has had an uncaught error"),
         ((1, 2), 500, [], None, "the file stopped growing while clients ran, so they are either done or stuck"),
+        ((1, 2), 500, LOST_CONNECTION, None, "the file stopped growing while clients ran, so they are either done or stuck"),
         ((5,), 0, [], None, "messages may be missing"),
         ((1, 3), 0, TRACEBACK, 1, "a node has crashed, and messages may be missing"),
     ],

@@ -12,7 +12,7 @@ from votesync_cli.cluster.engines.open_ports import OpenPorts, OpenSocket, choos
 from votesync_cli.cluster.project import removal
 from votesync_cli.cluster.project.compose.file import load
 from votesync_cli.cluster.project.compose.sources import find_sources
-from votesync_cli.cluster.project.node_kinds import HAND_WRITTEN
+from votesync_cli.cluster.project.node_kinds import WITHOUT_PEERS
 from votesync_cli.errors import ComposeFileError, UsageError
 from votesync_cli.global_options import GlobalOptions
 
@@ -49,7 +49,7 @@ def declare(role, service):
 def test_the_writers_are_the_nodes_and_the_other_built_services_the_clients(tmp_path, more, nodes, clients):
     (tmp_path / "shared_data").mkdir()
     project = read(tmp_path, NODES | more)
-    assert project.node_kind is HAND_WRITTEN
+    assert project.node_kind is WITHOUT_PEERS
     assert [(node.name, node.id) for node in project.nodes] == [(name, number) for number, name in enumerate(nodes)]
     assert [client.name for client in project.clients] == list(clients)
     assert project.output == tmp_path / "shared_data" / "output.txt"
@@ -121,7 +121,7 @@ def test_its_variables_give_votesync_no_right_to_its_files(tmp_path):
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).write_text("mine", "utf-8")
     project = read(tmp_path, {name: make_node(name) for name in "ab"})
-    assert project.node_kind is HAND_WRITTEN
+    assert project.node_kind is WITHOUT_PEERS
     assert [source for source, _ in removal.plan_fresh_start(project)] == [tmp_path / "shared_data" / "output.txt"]
     assert removal.remove_journals(project) == []
 
