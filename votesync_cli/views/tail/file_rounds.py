@@ -62,6 +62,11 @@ class RoundReader:
         self._lacks_rounds_since = math.inf
         self._waiting = deque(deque(self._try_to_read(), keep))
 
+    @property
+    def has_waiting_rounds(self) -> bool:
+        """Whether rounds have been read that `take_rounds` has not yielded yet."""
+        return bool(self._waiting)
+
     def add_lines(self, lines: Sequence[LogLine], nodes: Mapping[str, int]) -> list[LogLine]:
         """Collect the sections of the nodes, whose ids `nodes` has by service, and return the lines in the order of time."""
         markers = [list(find_markers(nodes[line.service], line.line)) if line.service in nodes else [] for line in lines]

@@ -42,6 +42,7 @@ MERGE_SECONDS = 0.3  # for which a new line waits for earlier ones from logs tha
 
 Batches = Iterable[list[LogLine]]
 NewsSource = Callable[[bool], Iterable[str]]  # gives texts about the run, and is told whether the view ends after them
+TakeRunNews = Callable[[bool, bool], Iterable[str]]  # is also told whether rounds are waiting to be shown
 
 
 def read_cluster_lines(global_options: GlobalOptions, engine: Engine, project: ComposeProject, *, follow: bool) -> Batches:
@@ -101,7 +102,7 @@ def read_recorded_lines(evidence: RunEvidence, services: Mapping[str, str]) -> B
 
 
 def print_output(
-    batches: Batches, nodes: Mapping[str, int], file: Path, display: DisplayOptions, take_news: NewsSource
+    batches: Batches, nodes: Mapping[str, int], file: Path, display: DisplayOptions, take_news: TakeRunNews
 ) -> None:
     """Print the selected lines of the nodes, whose ids `nodes` has by service, the rounds of their file, and the news."""
     selection = display.selection
@@ -123,13 +124,16 @@ def print_output(
                     yield replace(item, line=event.fill(event.sentence)) if isinstance(event, ClusterEvent) else item
 
     items: Iterable[Iterable[Item]] = batches
-    sources = [take_news]
+    sources: list[NewsSource] = [lambda is_last: take_news(is_last, False)]
     is_on_terminal = sys.stdout.isatty() and not as_json
     if hides_lines or is_on_terminal:
         rounds = RoundReader(file, selection, display.keep, follow=display.follow)
         items = _add_rounds(batches, nodes, rounds)
-        sources.insert(0, lambda is_last: filter(None, [rounds.explain_form(time.monotonic(), is_last=is_last)]))
-        sources.insert(0, lambda _: filter(None, [rounds.explain_overwriting()]))
+        sources = [
+            lambda _: filter(None, [rounds.explain_overwriting()]),
+            lambda is_last: filter(None, [rounds.explain_form(time.monotonic(), is_last=is_last)]),
+            lambda is_last: take_news(is_last, rounds.has_waiting_rounds),
+        ]
     last = None if hides_lines else display.last_lines
     shown = _skip_to_last((list(select(batch)) for batch in items), last, follow=display.follow)
     if is_on_terminal:

@@ -32,16 +32,19 @@ class RunNews:
         self._may_be_blank = shows_lines  # until a node has printed a line, or their silence was explained
         self._has_grown = False
 
-    def take_texts(self, is_last: bool) -> list[str]:
-        """Return the texts that are due. With `is_last`, the view ends, so all are."""
+    def take_texts(self, is_last: bool, has_waiting_rounds: bool) -> list[str]:
+        """Return the texts that are due. With `is_last`, the view ends, so all are.
+
+        The end of the run is not announced while the view `has_waiting_rounds`, which it has read but not yet shown.
+        """
         if not is_last and time.monotonic() < self._next_look:
             return []
         due = self._held
-        self._held = self._look(is_last=is_last)
+        self._held = self._look(is_last=is_last, has_waiting_rounds=has_waiting_rounds)
         self._next_look = time.monotonic() + LOOK_SECONDS * max(1, len(self._project.services) / 10)
         return due + self._held if is_last else due
 
-    def _look(self, *, is_last: bool) -> list[str]:
+    def _look(self, *, is_last: bool, has_waiting_rounds: bool) -> list[str]:
         texts = []
         state = ""
         try:
@@ -50,7 +53,9 @@ class RunNews:
             if self._may_be_blank:
                 texts[:0] = self._explain_silence([each for each in observed if each.role == "node"], is_last=is_last)
             clients = [each for each in observed if each.role == "client"]
-            if 0 < sum(map(has_ended, clients)) == len(self._project.clients) and not self._watch.is_awaiting_cause:
+            if has_waiting_rounds:
+                state = self._state
+            elif 0 < sum(map(has_ended, clients)) == len(self._project.clients) and not self._watch.is_awaiting_cause:
                 state = f"{describe_ended_clients(clients)} To check the file: {format_command_line('verify')}"
         except VotesyncError as error:  # the lines of the nodes may still be readable
             state = f"note: It is not known which services run. {error.message}"

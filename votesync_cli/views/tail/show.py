@@ -222,7 +222,7 @@ def show_recorded_lines(run_evidence: RunEvidence, nodes: Mapping[str, int], dis
             {names[log]: node for log, node in nodes.items()},
             run_evidence.file,
             display,
-            lambda _: [*notes, *map(str, describe_run(run_evidence, ()))],
+            lambda *_: [*notes, *map(str, describe_run(run_evidence, ()))],
         )
     return 0
 

@@ -14,6 +14,7 @@ from votesync_cli.cluster.engines.idle_clients import idle_clients_hint, idle_cl
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.evidence.runs.checking import check_file, read_for_checker
 from votesync_cli.evidence.runs.evidence import RunEvidence
+from votesync_cli.views.tail import run_news
 
 COMPOSE = "services:\n" + NODE.format(0) + NODE.format(1) + "  client0: {image: a, x-votesync: {role: client}}\n"
 WITHOUT_PEERS = COMPOSE.replace(", PEERS: 'a,b'", "")
@@ -222,6 +223,19 @@ def test_tail_says_why_it_is_blank(lab, container):
     assert "nothing" not in lab.run("tail", "--no-follow", "--event", "round")
     lab.printed["node1"] = ["ready"]
     assert "nothing" not in lab.run("tail", "--no-follow")
+
+
+def test_tail_announces_the_end_of_the_run_once_and_after_its_last_round(lab, monkeypatch):
+    monkeypatch.setattr(run_news, "LOOK_SECONDS", 0)
+    lab.services["client0"] = replace(lab.services["client0"], state="exited", exit_code=0)
+    news = run_news.RunNews(lab, lab.project, shows_lines=False)
+
+    def take_texts(has_waiting_rounds):
+        return [text for _ in range(3) for text in news.take_texts(False, has_waiting_rounds)]
+
+    assert take_texts(True) == []
+    assert take_texts(False) == ["The client has finished. To check the file: votesync verify"]
+    assert take_texts(True) + take_texts(False) == []
 
 
 @pytest.mark.parametrize(
