@@ -12,9 +12,11 @@ from benchmarks.procs import ROOT, BenchmarkError
 from benchmarks.store import say
 
 HEADLINE_PARTS = ("jetstream", "compare", "writers")
+LINKED_RESULTS = ("start", "send", "top", "live")  # the page gives their conclusion and a link, but no table
+SHOWN_PARTS = tuple(name for name in tables.RENDERERS if name not in LINKED_RESULTS)
 PAGES: Mapping[Path, Sequence[str]] = {
     ROOT / "docs/reference/performance.md": HEADLINE_PARTS,
-    ROOT / "benchmarks/README.md": ["machines", *(name for name in tables.RENDERERS if name not in HEADLINE_PARTS)],
+    ROOT / "benchmarks/README.md": ["machines", *(name for name in SHOWN_PARTS if name not in HEADLINE_PARTS)],
 }
 
 
@@ -75,6 +77,6 @@ def part(name: str) -> str:
 
 
 def _list_machines() -> list[str]:
-    """Return the machines of all stored results, each once."""
-    results = filter(None, map(store.load, tables.RENDERERS))
+    """Return the machines of the results that the pages show, each once."""
+    results = filter(None, map(store.load, SHOWN_PARTS))
     return list(dict.fromkeys(map(tables.describe_machine, results)))

@@ -8,7 +8,7 @@ import pytest
 
 from benchmarks import grpc_wire, report, tables
 from benchmarks.__main__ import Run, measure, parser
-from benchmarks.procs import BenchmarkError
+from benchmarks.procs import ROOT, BenchmarkError
 from benchmarks.ratios import COMPARISONS, Medians
 from benchmarks.stats import Spread, short, spread, spread_text, table
 from node_runtime.load.bench_clients import BenchProtocolError
@@ -135,7 +135,12 @@ def test_the_pages_show_the_stored_results():
         page = path.read_text("utf-8")
         assert re.findall(r"<!-- begin ([a-z-]+) -->", page) == list(names)
         assert [name for name in names if report.part(name) not in page] == [], "python -m benchmarks report"
-    assert {name for names in report.PAGES.values() for name in names} == {"machines", *tables.RENDERERS}
+    assert {name for names in report.PAGES.values() for name in names} == {"machines", *report.SHOWN_PARTS}
+
+
+def test_a_result_without_a_table_has_a_link():
+    page = (ROOT / "benchmarks/README.md").read_text("utf-8")
+    assert [name for name in report.LINKED_RESULTS if f"](results/{name}.json)" not in page] == []
 
 
 def test_a_part_replaces_what_is_between_its_markers():
