@@ -12,7 +12,7 @@ from pathlib import Path
 from node_runtime import platform
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli import system
-from votesync_cli.advice import format_command
+from votesync_cli.advice import format_command, quote_word
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.context import compose_file_path, find_base_image, read_project
 from votesync_cli.cluster.engines.local.ports import has_wildcard_server, is_port_free
@@ -124,7 +124,8 @@ def _check_compose() -> Check:
 def _check_directory(directory: Path) -> Check:
     uid, gid = project_files.invoking_user()
     for path in (directory, directory / SHARED_DIR_NAME, directory / STATE_DIR_NAME):
-        fix = f"sudo chown -R {uid}:{gid} '{path}'" if platform.IS_POSIX else "Use a directory in your home folder."
+        chown = f"sudo chown -R {uid}:{gid} {quote_word(str(path))}"
+        fix = chown if platform.IS_POSIX else "Use a directory in your home folder."
         if path.exists() and not os.access(path, os.W_OK | os.X_OK):
             return Check("directory", False, f"{path} is not writable", fix)
         if path.exists() and path.stat().st_uid != uid and not system.is_root():
