@@ -111,7 +111,7 @@ def _peer_fields(core: CoreState, peer: NodeId, connected: bool) -> dict[str, An
 
 
 def describe_members(core: CoreState) -> dict[str, Any]:
-    """Return the response to `{"op":"members"}` (docs/reference/protocols.md)."""
+    """Return the response to `{"op":"members"}` (docs/internals/node-protocols.md)."""
     role = core.role
     joining = None
     silent = []

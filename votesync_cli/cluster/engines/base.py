@@ -360,7 +360,7 @@ class Engine(Protocol):
     def admin_request(
         self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0
     ) -> dict[str, object]:
-        """Send a request to a node's admin socket (docs/reference/protocols.md), and return its answer."""
+        """Send a request to a node's admin socket (docs/internals/node-protocols.md), and return its answer."""
 
 
 def no_such_service_error(project: ComposeProject, name: str) -> CommandFailed:
