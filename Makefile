@@ -187,5 +187,5 @@ bench: $(BENCHES) ## Compare with etcd, PySyncObj, Redis and NATS, and update th
 	PATH="$(CURDIR)/.servers/usr/bin:$(CURDIR)/.servers/usr/sbin:$$PATH" $(BIN)/python -m benchmarks $(BENCH)
 
 clean: ## Remove what the other targets created
-	rm -rf $(VENV) .windows .compose .engines .servers .soak .fuzz build dist .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache
+	rm -rf $(VENV) .python .windows .compose .engines .servers .soak .fuzz build dist .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache
 	find . -name __pycache__ -type d -prune -exec rm -rf {} +
