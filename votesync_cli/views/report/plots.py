@@ -116,7 +116,7 @@ def _describe_run(model: RunReport) -> str:
 
 def _describe_rate(model: RunReport) -> str:
     if not model.curves.rate:
-        return "No message was written."
+        return "No vote log or history shows when a message was written."
     peak = max(model.curves.rate)
     when = format_time(model.curves.grid.start_of(model.curves.rate.index(peak)))
     mean = f"{model.rate:,.0f} per second on average, " if model.rate else ""

@@ -90,3 +90,10 @@ def test_leaders_and_faults_before_and_after_the_plotted_time_are_left_out(tmp_p
     for plot in draw_report_plots(model).values():
         drawn = plot.wide.partition("</desc>")[2]
         assert not re.search("cut 0|term", drawn)
+
+
+def test_a_plot_without_times_of_messages_does_not_deny_the_messages(tmp_path):
+    model = sample_run().report(tmp_path)
+    model.fault_spans = [FaultSpan(0, 1, "cut", (0,), (), "cut 0 -> 1", "healed")]
+    model.curves.rate = []
+    assert draw_report_plots(model)["rate"].alt.startswith("No vote log or history shows when a message was written.")
