@@ -135,14 +135,15 @@ class _Histories:
 
     def date_messages(self, messages: Sequence[WrittenMessage]) -> None:
         """Set when messages were written. Without a history, that was between a Unix timestamp and its client's next one."""
-        next_sent_at = defaultdict[str, int](lambda: time.time_ns() // 1000)
+        now = time.time_ns() // 1000
+        next_sent_at = defaultdict[str, int](lambda: now)
         for message in reversed(messages):
             block = message.block
             if sent := self._by_content.get((block.session, block.time, block.text)):
                 message.sent_at = sent.first_sent_at
                 message.answered_at = sent.answered_at or 0
             elif unix_time := parse_unix_time(block.time):
-                message.sent_at = unix_time[0]
+                message.sent_at = min(unix_time[0], now)  # a timestamp may be random, or from a clock that is ahead
             if message.sent_at:
                 message.latest = message.answered_at or next_sent_at[block.session]
                 next_sent_at[block.session] = message.sent_at

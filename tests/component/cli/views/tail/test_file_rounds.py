@@ -4,6 +4,7 @@ import json
 import math
 import re
 import sys
+import time
 
 import psutil
 import pytest
@@ -232,6 +233,15 @@ def test_a_followed_round_waits_for_its_end_and_for_its_sections_but_not_for_eve
     run.end_round()
     assert run.take(reader, 11) == []
     assert run.take(reader, 20) == [(2, [None])]
+
+
+def test_a_round_does_not_wait_for_a_timestamp_in_the_future(run):
+    for ahead in 600, 1200:
+        run.write(0, None, time=int(time.time() + ahead) * 10**6)
+        run.end_round()
+    reader = RoundReader(run.file, Selection(), 20, follow=True)
+    assert run.take(reader, time.time() + 1 - START) == [(1, [None]), (2, [None])]
+    assert not reader.has_waiting_rounds
 
 
 def test_a_followed_file_that_is_deleted_begins_with_round_1(two_rounds):
