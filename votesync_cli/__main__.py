@@ -50,10 +50,15 @@ def _repeat_ignored_interrupt(ignored: sys.UnraisableHookArgs) -> None:
 
     if ignored.exc_type is not KeyboardInterrupt:
         sys.__unraisablehook__(ignored)
-    elif sys.platform == "win32":
-        threading.Timer(0.01, signal.raise_signal, [signal.SIGINT]).start()
+        return
+    if sys.platform == "win32":
+        timer = threading.Timer(0.01, signal.raise_signal, [signal.SIGINT])
     else:  # `raise_signal` would signal the timer's thread, which does not end a system call that the main thread waits in
-        threading.Timer(0.01, signal.pthread_kill, [threading.main_thread().ident, signal.SIGINT]).start()
+        timer = threading.Timer(0.01, signal.pthread_kill, [threading.main_thread().ident, signal.SIGINT])
+    try:
+        timer.start()
+    except KeyboardInterrupt:  # on a busy machine, the timer fires before this hook has returned, where Python ignores it too
+        _repeat_ignored_interrupt(ignored)
 
 
 if __name__ == "__main__":

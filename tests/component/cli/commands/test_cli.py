@@ -51,6 +51,15 @@ def test_a_mistyped_role_gets_a_suggestion(tmp_path):
 
 
 CTRL_C = "import signal; signal.raise_signal(signal.SIGINT)"
+CTRL_C_IN_FINALIZER = f"class A:\n def __del__(_): {CTRL_C}\nA()\nimport os; os.read(os.pipe()[0], 1)"
+SLOW_START_OF_TIMER = """\
+import threading
+def start_and_join_once(timer):
+    del threading.Timer.start
+    timer.start()
+    timer.join()
+threading.Timer.start = start_and_join_once
+"""
 
 
 @pytest.mark.parametrize(
@@ -58,9 +67,10 @@ CTRL_C = "import signal; signal.raise_signal(signal.SIGINT)"
     [
         ("typer", CTRL_C),
         ("typer", f"class A:\n def __set_name__(*_): {CTRL_C}\nclass B: a = A()"),
-        ("yaml", f"class A:\n def __del__(_): {CTRL_C}\nA()\nimport os; os.read(os.pipe()[0], 1)"),
+        ("yaml", CTRL_C_IN_FINALIZER),
+        ("yaml", SLOW_START_OF_TIMER + CTRL_C_IN_FINALIZER),
     ],
-    ids=["in an import", "turned into another error", "in a finalizer"],
+    ids=["in an import", "turned into another error", "in a finalizer", "in a finalizer on a busy machine"],
 )
 def test_ctrl_c_during_startup_is_quiet(tmp_path, module, program):
     (tmp_path / f"{module}.py").write_text(program)
