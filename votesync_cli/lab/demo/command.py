@@ -70,6 +70,12 @@ def demo(
     return CommandResult(_describe_kept_directory(directory.resolve(), next_command), rows_played)
 
 
+def _interrupt_unless_ending(*_: object) -> None:
+    """Raise KeyboardInterrupt, unless the demo is already ending. A second one would keep it from removing its cluster."""
+    if not isinstance(sys.exception(), (KeyboardInterrupt, Interrupted)):
+        raise KeyboardInterrupt
+
+
 def _play(global_options: GlobalOptions, names: Sequence[str], *, auto: bool, kept: Path | None) -> list[dict[str, object]]:
     """Play scenarios in the directory `kept`, or in a temporary one. Return a row for each step.
 
@@ -81,7 +87,7 @@ def _play(global_options: GlobalOptions, names: Sequence[str], *, auto: bool, ke
     # Closing the terminal ends the demo like Ctrl-C. SIGINT is set too, since a shell ignores it for background
     # jobs.
     for number in platform.STOP_SIGNALS:
-        signal.signal(number, signal.default_int_handler)
+        signal.signal(number, _interrupt_unless_ending)
     engine = _choose_engine(global_options)
     with contextlib.ExitStack() as stack:
         path = kept or stack.enter_context(tempfile.TemporaryDirectory(prefix="demo-", ignore_cleanup_errors=True))

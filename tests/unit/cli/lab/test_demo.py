@@ -6,6 +6,8 @@ import pytest
 from typer.testing import CliRunner
 
 from votesync_cli.commands.app import app
+from votesync_cli.errors import Interrupted
+from votesync_cli.lab.demo.command import _interrupt_unless_ending
 from votesync_cli.lab.demo.grep import grep
 from votesync_cli.lab.demo.player import WIDTH, format_command, plan_start, shorten_verdict
 from votesync_cli.lab.demo.scenarios import VERIFY_STEP
@@ -49,3 +51,19 @@ def test_the_grep_for_windows_counts_cuts_and_shows_the_line_before():
     assert grep("-c", "side", text) == ["2"]
     assert grep("-o", "b.* side", text) == ["big side"]
     assert grep("-B", "big", text) == ["one\na big side"]
+
+
+@pytest.mark.parametrize("ending", [KeyboardInterrupt(), Interrupted("The demo was ended.", "")])
+def test_only_the_first_ctrl_c_interrupts_a_demo(ending):
+    def is_interrupted():
+        try:
+            _interrupt_unless_ending()
+        except KeyboardInterrupt:
+            return True
+        return False
+
+    assert is_interrupted()
+    try:
+        raise ending
+    except type(ending):
+        assert not is_interrupted()
