@@ -183,6 +183,14 @@ def test_on_a_terminal_a_pass_ends_with_the_problems_of_the_run(lab, numbers, ag
     assert replace(report, is_brief=True).page[-1] == (f"But {problems} (see above)." if problems else report.sentence)
 
 
+def test_the_report_does_not_deny_messages_whose_times_are_unknown(lab):
+    write(lab, 1, 2)
+    lab.run("report")
+    page = (lab.project.directory / "report.html").read_text("utf-8")
+    assert "No vote log or history shows when a message was written." in page
+    assert "No message was written" not in page
+
+
 def test_a_failure_of_another_rule_does_not_hide_a_gap(lab):
     write(lab, 1, 3)
     with lab.project.output.open("ab") as file:
