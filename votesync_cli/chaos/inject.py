@@ -27,6 +27,7 @@ from votesync_cli.cluster.engines.node_status import (
     observe_nodes,
     query_after_election,
     query_node_statuses,
+    wait_for_client_ports,
 )
 from votesync_cli.cluster.engines.polling import query_in_parallel
 from votesync_cli.cluster.project.services import ComposeProject
@@ -418,6 +419,7 @@ def resolve_role(engine: Engine, project: ComposeProject, role: str) -> list[int
     """
     if role == "all" and project.nodes:
         return sorted(node.id for node in project.nodes)
+    wait_for_client_ports(engine, project)
     nodes = query_after_election(engine, project, 1.0)
     matching = nodes_with_role(role, nodes)
     reports = [node.report for node in nodes if node.has_answered]

@@ -16,6 +16,7 @@ import typer
 
 from votesync_cli.cluster.engines.base import Engine, ExecResult
 from votesync_cli.cluster.engines.context import is_remote, open_project, running_nodes, warn_of_project_above
+from votesync_cli.cluster.engines.node_status import wait_for_client_ports
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.commands.options import parse_duration_option
 from votesync_cli.global_options import GlobalOptions
@@ -57,6 +58,7 @@ def bench(
     with open_project(global_options) as (engine, project):
         project.require_protocol()
         nodes = running_nodes(engine, project)
+        wait_for_client_ports(engine, project)
         if len(nodes) < len(project.nodes):
             print_progress(f"{len(nodes)} of {len(project.nodes)} nodes are running.")
         with _show_live_table(project, plan.seconds, global_options):

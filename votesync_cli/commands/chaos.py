@@ -29,7 +29,7 @@ from votesync_cli.cluster.engines.context import (
     read_project,
     warn_of_project_above,
 )
-from votesync_cli.cluster.engines.node_status import no_links_error, query_node_statuses
+from votesync_cli.cluster.engines.node_status import no_links_error, query_node_statuses, wait_for_client_ports
 from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands import completions
@@ -114,6 +114,7 @@ def chaos(
             if not fault_kinds:
                 raise UsageError(f"--kinds {kinds} works only on votesync's own nodes.", "Choose others, or omit --kinds.")
         steps = draw_chaos_plan(seed, for_, len(project.nodes), len(project.clients), fault_kinds)
+        wait_for_client_ports(engine, project)
         statuses = query_node_statuses(engine, project, RESPONSE_TIMEOUT_S)
         if all(node.report.role_name is None for node in statuses):
             steps = without_roles(steps)

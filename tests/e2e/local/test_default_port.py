@@ -6,6 +6,7 @@ import pytest
 
 from tests.e2e.workspace import Workspace
 from tests.support.waiting import LIMIT, until
+from votesync_cli.cluster.engines import node_status
 
 NODE = """\
 import os, socket, threading
@@ -106,6 +107,23 @@ def test_send_warns_of_another_protocol_and_succeeds_once_the_nodes_speak_ours(t
             assert any(sign in line for line in process.stderr)
             (workspace.directory / "elected").touch()
             assert process.wait(LIMIT) == 0
+    finally:
+        workspace.cli("down")
+
+
+@pytest.mark.parametrize("words", [("send", "hello"), ("kill", "leader"), ("bench", "--clients", "1", "--for", "1s")])
+def test_a_command_that_needs_the_port_for_clients_waits_for_it_where_up_has_not(tmp_path, monkeypatch, words):
+    peer_port = 'import os, socket\npeers = socket.socket(type=socket.SOCK_DGRAM)\npeers.bind(("127.0.0.1", 0))\n'
+    wait = NODE.partition("server =")[0]
+    server = SERVER.format(answer="serve(connection, request)", port='int(os.environ["PORT"])')
+    workspace = make_workspace(tmp_path, peer_port + wait + SERVE + server)
+    try:
+        workspace.cli("up", "--engine", "local")
+        monkeypatch.setattr(node_status, "EXPECTED_PORT_SECONDS", LIMIT)
+        listen = workspace.directory / "listen"  # the node opens its port only after the command has said that it waits
+        monkeypatch.setattr(node_status, "print_progress", listen.write_text)
+        workspace.cli(*words)
+        assert listen.read_text("utf-8").startswith("Waiting for a port for clients in a.")
     finally:
         workspace.cli("down")
 

@@ -17,7 +17,7 @@ from votesync_cli.cluster.deploy.plan import Operation, group_operations, plan_r
 from votesync_cli.cluster.deploy.readiness import ClusterProgress, UnmetCondition, unmet_conditions, unrepairable_nodes
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, NodeStatus
 from votesync_cli.cluster.engines.node_status import query_node_statuses
-from votesync_cli.cluster.engines.open_ports import describe_hidden, list_hidden_addresses, may_finish
+from votesync_cli.cluster.engines.open_ports import EXPECTED_PORT_SECONDS, describe_hidden, list_hidden_addresses, may_finish
 from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.engines.polling import poll_until
 from votesync_cli.cluster.project.compose.assumed_roles import WRITING_CLIENT_HINT
@@ -30,7 +30,6 @@ from votesync_cli.result import plural
 
 _SHORTEST_PAUSE = 0.1  # seconds between two polls
 _LONGEST_PAUSE = 1.0
-_EXPECTED_PORT_SECONDS = 30.0  # how long after its start a node without PORT is expected to listen
 _POSSIBLE_PORT_SECONDS = 2.0  # how long a node that has one port may take to open a second one
 
 
@@ -194,7 +193,7 @@ class Startup(ABC):
         age = max(waited, time.time() - max(starts, default=time.time()))
         expected = [node.service for node in nodes if node.port_wait == "expected"]
         may_open_port = bool(expected) or now - max(seen) < _POSSIBLE_PORT_SECONDS
-        if may_open_port and age < _EXPECTED_PORT_SECONDS and time.monotonic() + _LONGEST_PAUSE < self.deadline:
+        if may_open_port and age < EXPECTED_PORT_SECONDS and time.monotonic() + _LONGEST_PAUSE < self.deadline:
             return False
         if expected:
             hint = WRITING_CLIENT_HINT if self.project.has_assumed_roles else "If a node has a port for them, set its PORT."

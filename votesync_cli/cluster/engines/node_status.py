@@ -10,12 +10,21 @@ from votesync_cli.advice import format_command, format_retry
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, NodeStatus, ServiceState, State
 from votesync_cli.cluster.engines.node_probe import StatusAnswer, probe_status
 from votesync_cli.cluster.engines.node_report import NodeReport, decode_report
-from votesync_cli.cluster.engines.open_ports import OpenPorts, describe_hidden, find_missing_port, list_hidden_addresses
+from votesync_cli.cluster.engines.open_ports import (
+    EXPECTED_PORT_SECONDS,
+    OpenPorts,
+    declares_port,
+    describe_hidden,
+    find_missing_port,
+    list_hidden_addresses,
+)
 from votesync_cli.cluster.engines.polling import poll_for, query_in_parallel
 from votesync_cli.cluster.project.services import ComposeProject, NodeKind, Service
 from votesync_cli.errors import CommandFailed, VotesyncError
+from votesync_cli.progress import print_progress
 
 _ELECTION_SECONDS = 3.0
+_PORT_POLL_SECONDS = 0.5
 _UNSEEN_START_SECONDS = 1.0  # for a node to fail, if it cannot be seen whether it listens
 _HEALTHY = StatusAnswer({"ok": True, "healthy": True, "why": ""})
 
@@ -86,6 +95,31 @@ def _ask_starting_node(engine: Engine, project: ComposeProject, name: str, timeo
     if ports is None:
         time.sleep(_UNSEEN_START_SECONDS)
     return _judge_by_ports(project, node, ports)
+
+
+def wait_for_client_ports(engine: Engine, project: ComposeProject) -> None:
+    """Give nodes without PORT the rest of their time to open a port for clients, before a command that needs that port.
+
+    `up` does not wait long for a node that already has another port, because it may never open a second one.
+
+    Raises: VotesyncError.
+    """
+    is_port_unknown = project.node_kind.is_hand_written and not all(map(declares_port, project.nodes))
+    if not is_port_unknown or project.node_protocol or not project.takes_requests:
+        return
+    for count, _ in enumerate(poll_for(EXPECTED_PORT_SECONDS, _PORT_POLL_SECONDS)):
+        late = [node.service for node in observe_nodes(engine, project) if _may_still_open_port(engine, project, node)]
+        if not late:
+            return
+        if count == 0:
+            print_progress(f"Waiting for a port for clients in {', '.join(late)}. If it has one already, set its PORT.")
+
+
+def _may_still_open_port(engine: Engine, project: ComposeProject, state: ServiceState) -> bool:
+    if state.state != "running" or time.time() > (state.started_at or 0) + EXPECTED_PORT_SECONDS:
+        return False
+    node = project.service(state.service)
+    return _judge_by_ports(project, node, engine.read_open_ports(project, node)).port_wait == "possible"
 
 
 def no_links_error(project: ComposeProject) -> CommandFailed:

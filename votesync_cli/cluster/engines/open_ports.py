@@ -13,6 +13,7 @@ from typing import Literal, NamedTuple
 
 from votesync_cli.cluster.project.services import ComposeProject, Service
 
+EXPECTED_PORT_SECONDS = 30.0  # how long after its start a node without PORT is expected to listen
 # How `up` waits for a node: until --timeout, for a port that it may never open, or for a moment in case a second one follows.
 PortWait = Literal["required", "expected", "possible"]
 

@@ -29,7 +29,7 @@ from votesync_cli.chaos.inject import resolve_role
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.engines.cluster_id import do_nodes_tell_id, read_cluster_id
 from votesync_cli.cluster.engines.context import running_nodes
-from votesync_cli.cluster.engines.node_status import advise_on_idle_nodes, observe_nodes
+from votesync_cli.cluster.engines.node_status import advise_on_idle_nodes, observe_nodes, wait_for_client_ports
 from votesync_cli.cluster.engines.tunnels import NoTunnel
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, make_directory
 from votesync_cli.cluster.project.services import ComposeProject, Service
@@ -177,6 +177,7 @@ class ProjectRoute:
 
     def _open_route(self) -> Route:
         nodes = self._choose_nodes()
+        wait_for_client_ports(self._engine, self._project)
         if self._engine.capabilities.has_remote_files and not self._has_tunnels(nodes):
             return CommandRoute(self._engine, self._project, self._choose_nodes, self._job)
         job = replace(self._job, timeout_hint=f"is a majority of the nodes running? See {format_command('status')}")
