@@ -30,7 +30,9 @@ def test_the_advice_runs_an_edit_and_repeats_a_fresh_start(make_cluster):
     insert_line(node, MAIN, 'print("the edit")')
     said = cluster.cli("up").stdout
     assert "up to date" not in said
-    paste_commands(cluster, said)
+    advice, _, on_clients = " ".join(said.split()).partition(" have ended with exit code 0. ")
+    assert on_clients == "To run them again: `votesync start clients`."  # pasted too, it could send a third batch
+    paste_commands(cluster, advice)
     assert cluster.cli("tail", "--no-follow").stdout.count("the edit") == 2
     assert cluster.data().count(b"Mensagem") == 8
 
