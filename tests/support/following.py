@@ -4,7 +4,7 @@ from pathlib import Path
 
 from tests.support.local_projects import node, project
 from tests.support.memory_engine import MemoryEngine
-from votesync_cli.evidence.runs.following import ClusterFollower
+from votesync_cli.evidence.reading.following import ClusterFollower
 from votesync_cli.global_options import GlobalOptions
 
 

@@ -10,8 +10,8 @@ from tests.support.local_projects import node, project
 from tests.support.memory_engine import MemoryEngine
 from tests.support.verify_builders import file_of, good_rounds
 from tests.support.vote_builders import NODES, number_lines
+from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.runs import recorder, store
-from votesync_cli.evidence.runs.evidence import RunEvidence
 
 NOON = datetime(2026, 11, 24, 12, tzinfo=UTC)
 ROUNDS = good_rounds(6, sessions=NODES)

@@ -35,10 +35,10 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands import completions
 from votesync_cli.commands.options import ClusterOptions, parse_duration_option
 from votesync_cli.errors import CommandFailed, UsageError
+from votesync_cli.evidence.reading.checking import check_file, read_for_checker
+from votesync_cli.evidence.reading.evidence import RunEvidence
+from votesync_cli.evidence.reading.voting import logs_votes
 from votesync_cli.evidence.runs import recorder
-from votesync_cli.evidence.runs.checking import check_file, read_for_checker
-from votesync_cli.evidence.runs.evidence import RunEvidence
-from votesync_cli.evidence.runs.voting import logs_votes
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.start import start_cluster
 from votesync_cli.progress import print_progress

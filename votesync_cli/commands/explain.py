@@ -9,9 +9,9 @@ import typer
 
 from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption
 from votesync_cli.errors import Inconclusive, UsageError
-from votesync_cli.evidence.runs.custom import read_custom_run
-from votesync_cli.evidence.runs.evidence import EvidenceOverrides, open_run_evidence
-from votesync_cli.evidence.runs.locate import find_evidence_source
+from votesync_cli.evidence.reading.custom import read_custom_run
+from votesync_cli.evidence.reading.evidence import EvidenceOverrides, open_run_evidence
+from votesync_cli.evidence.reading.locate import find_evidence_source
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.views.explain.custom import explain_custom
 from votesync_cli.views.explain.explanation import Explanation

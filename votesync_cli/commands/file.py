@@ -24,7 +24,7 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands.options import parse_point_in_time
 from votesync_cli.errors import CommandFailed, Inconclusive, TimedOut, VotesyncError
 from votesync_cli.escapes import escape_codes
-from votesync_cli.evidence.runs.missing_file import advise_on_missing_output
+from votesync_cli.evidence.reading.missing_file import advise_on_missing_output
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.progress import print_progress

@@ -15,12 +15,12 @@ from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.compose.file import template_file
 from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption
 from votesync_cli.errors import Inconclusive
+from votesync_cli.evidence.reading.checking import add_earlier_failures, check_file, read_for_checker
+from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, EvidenceOverrides, RunEvidence, open_run_evidence
+from votesync_cli.evidence.reading.locate import find_evidence_source
+from votesync_cli.evidence.reading.stall import describe_stall
+from votesync_cli.evidence.reading.voting import logs_votes
 from votesync_cli.evidence.runs import store
-from votesync_cli.evidence.runs.checking import add_earlier_failures, check_file, read_for_checker
-from votesync_cli.evidence.runs.evidence import ROUND_END_WAIT_SECONDS, EvidenceOverrides, RunEvidence, open_run_evidence
-from votesync_cli.evidence.runs.locate import find_evidence_source
-from votesync_cli.evidence.runs.stall import describe_stall
-from votesync_cli.evidence.runs.voting import logs_votes
 from votesync_cli.evidence.votelog.recording import Recording
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.result import CommandResult

@@ -15,10 +15,10 @@ from votesync_cli.cluster.project.spec import WATCH_RATE
 from votesync_cli.commands import completions
 from votesync_cli.commands.typer_adapter import CommandApp
 from votesync_cli.errors import CommandFailed, UsageError
+from votesync_cli.evidence.reading.locate import find_runs_directory, resolve_run_directory
 from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.runs.gather import CopyBudget
-from votesync_cli.evidence.runs.locate import find_runs_directory, resolve_run_directory
 from votesync_cli.evidence.runs.logs import read_file_lines
 from votesync_cli.evidence.runs.prune import find_prune_candidates, parse_age, remove_runs
 from votesync_cli.evidence.runs.results import RunSummary, prune_result, run_details, run_listing, size_notice

@@ -16,10 +16,10 @@ from votesync_cli.cluster.project.spec import parse_node_id, parse_node_service_
 from votesync_cli.commands import completions
 from votesync_cli.commands.options import RunOption, parse_point_in_time
 from votesync_cli.errors import Inconclusive, UsageError
-from votesync_cli.evidence.runs.evidence import RunEvidence
-from votesync_cli.evidence.runs.locate import find_evidence_source
+from votesync_cli.evidence.reading.evidence import RunEvidence
+from votesync_cli.evidence.reading.locate import find_evidence_source
+from votesync_cli.evidence.reading.voting import logs_votes
 from votesync_cli.evidence.runs.logs import LogFiles
-from votesync_cli.evidence.runs.voting import logs_votes
 from votesync_cli.evidence.votelog.events import CLUSTER_EVENT_KINDS
 from votesync_cli.evidence.votelog.rounds import ROUND
 from votesync_cli.evidence.votelog.stream import Selection

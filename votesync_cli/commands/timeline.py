@@ -11,8 +11,8 @@ import typer
 from votesync_cli.advice import format_command_line
 from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption
 from votesync_cli.errors import Inconclusive, UsageError
-from votesync_cli.evidence.runs.evidence import EvidenceOverrides, open_run_evidence
-from votesync_cli.evidence.runs.locate import find_evidence_source
+from votesync_cli.evidence.reading.evidence import EvidenceOverrides, open_run_evidence
+from votesync_cli.evidence.reading.locate import find_evidence_source
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
 from votesync_cli.evidence.votelog.recording import Recording
 from votesync_cli.evidence.votelog.rounds import MAX_LOST_ROUNDS

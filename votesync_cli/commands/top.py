@@ -15,9 +15,9 @@ from votesync_cli.cluster.engines.context import last_lines, open_project
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands.options import TimeoutOption
-from votesync_cli.evidence.runs.evidence import RunEvidence
+from votesync_cli.evidence.reading.evidence import RunEvidence
+from votesync_cli.evidence.reading.stall import describe_stall
 from votesync_cli.evidence.runs.extent import files_in
-from votesync_cli.evidence.runs.stall import describe_stall
 from votesync_cli.evidence.votelog.sampling import Sampler
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.result import CommandResult

@@ -17,14 +17,14 @@ from votesync_cli.advice import advise_for
 from votesync_cli.cluster.deploy.failures import format_quote
 from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption
 from votesync_cli.errors import UsageError
-from votesync_cli.evidence.runs.checking import check_with_own_votes, read_for_checker
-from votesync_cli.evidence.runs.evidence import (
+from votesync_cli.evidence.reading.checking import check_with_own_votes, read_for_checker
+from votesync_cli.evidence.reading.evidence import (
     ROUND_END_WAIT_SECONDS,
     EvidenceOverrides,
     EvidenceSource,
     open_run_evidence,
 )
-from votesync_cli.evidence.runs.locate import find_evidence_source, find_other_project
+from votesync_cli.evidence.reading.locate import find_evidence_source, find_other_project
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.verification import verify_run
 from votesync_cli.progress import print_progress

@@ -21,7 +21,7 @@ from votesync_cli.cluster.engines.polling import POLL_INTERVAL, poll_for, query_
 from votesync_cli.cluster.project.services import DECLARE_CLIENT_HINT, ComposeProject, Service, describe_other_services
 from votesync_cli.commands.options import parse_timeout
 from votesync_cli.errors import Inconclusive, TimedOut
-from votesync_cli.evidence.runs.watching import RunWatch
+from votesync_cli.evidence.reading.watching import RunWatch
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
 from votesync_cli.result import CommandResult, plural

@@ -36,8 +36,8 @@ from votesync_cli.cluster.project.project_files import HISTORY_DIR
 from votesync_cli.cluster.project.spec import project_name
 from votesync_cli.commands.options import ClusterOptions
 from votesync_cli.errors import UsageError, VotesyncError
-from votesync_cli.evidence.runs.evidence import EvidenceOverrides
-from votesync_cli.evidence.runs.locate import find_evidence_source
+from votesync_cli.evidence.reading.evidence import EvidenceOverrides
+from votesync_cli.evidence.reading.locate import find_evidence_source
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.lab.cluster_settings import ClusterSettings
 from votesync_cli.lab.load import Load

@@ -12,9 +12,9 @@ from votesync_cli.cluster.engines.context import is_remote
 from votesync_cli.cluster.project.compose.sources import OVERRIDES
 from votesync_cli.cluster.project.node_source import find_source_edits
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.evidence.runs.checking import add_earlier_failures, check_with_own_votes, read_for_checker
-from votesync_cli.evidence.runs.earlier_starts import describe_earlier_violations
-from votesync_cli.evidence.runs.evidence import (
+from votesync_cli.evidence.reading.checking import add_earlier_failures, check_with_own_votes, read_for_checker
+from votesync_cli.evidence.reading.earlier_starts import describe_earlier_violations
+from votesync_cli.evidence.reading.evidence import (
     ROUND_END_WAIT_SECONDS,
     EvidenceOverrides,
     EvidenceSource,

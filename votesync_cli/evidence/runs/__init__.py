@@ -1,1 +1,1 @@
-"""Finds a run (`locate`), opens its evidence (`evidence`), and records, packs and prunes runs."""
+"""Stores runs: `recorder` records them, `store` has their format, and `pack` and `prune` export and remove them."""

@@ -9,8 +9,8 @@ from node_runtime.protocol.block_parser import BODY_START
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.polling import poll_for, wait_until
 from votesync_cli.errors import CommandFailed
-from votesync_cli.evidence.runs.checking import read_for_checker
-from votesync_cli.evidence.runs.evidence import EvidenceOverrides, RunEvidence
+from votesync_cli.evidence.reading.checking import read_for_checker
+from votesync_cli.evidence.reading.evidence import EvidenceOverrides, RunEvidence
 from votesync_cli.lab.compare.results import Contender, Cost
 from votesync_cli.lab.grade.reader import FileWatcher
 from votesync_cli.lab.testbed import TemporaryCluster

@@ -21,7 +21,7 @@ from votesync_cli.cluster.project.spec import MAX_CUSTOM_NODES
 from votesync_cli.commands import completions
 from votesync_cli.commands.options import check_known, parse_timeout
 from votesync_cli.errors import Inconclusive, check_range
-from votesync_cli.evidence.runs.locate import find_runs_directory
+from votesync_cli.evidence.reading.locate import find_runs_directory
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.lab.capacity import measure_capacity
 from votesync_cli.lab.grade.card import CONTRACT, ScenarioResult, ScoreCard

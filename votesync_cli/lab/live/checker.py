@@ -11,7 +11,7 @@ from typing import Any
 
 from node_runtime import platform
 from votesync_cli.advice import format_command
-from votesync_cli.evidence.runs.following import read_file_stamp
+from votesync_cli.evidence.reading.following import read_file_stamp
 from votesync_cli.jsonlines import parse_json_lines
 from votesync_cli.lab.live.hub import EventHub
 from votesync_cli.lab.live.runner import CommandCancelled

@@ -28,9 +28,9 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands.options import ClusterOptions, RunOption
 from votesync_cli.commands.up import up
 from votesync_cli.errors import CommandFailed
-from votesync_cli.evidence.runs.evidence import open_run_evidence
-from votesync_cli.evidence.runs.following import VIEWER_NICENESS
-from votesync_cli.evidence.runs.locate import find_evidence_source
+from votesync_cli.evidence.reading.evidence import open_run_evidence
+from votesync_cli.evidence.reading.following import VIEWER_NICENESS
+from votesync_cli.evidence.reading.locate import find_evidence_source
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.lab.live import page_actions, runner
 from votesync_cli.lab.live.checker import FileChecker

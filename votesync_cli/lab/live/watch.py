@@ -21,8 +21,7 @@ from votesync_cli.chaos.inject import read_stored_faults
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
-from votesync_cli.evidence.runs import store
-from votesync_cli.evidence.runs.following import (
+from votesync_cli.evidence.reading.following import (
     OBSERVE_SECONDS,
     VIEWER_NICENESS,
     ClusterFollower,
@@ -30,7 +29,8 @@ from votesync_cli.evidence.runs.following import (
     read_file_stamp,
     start_of_last_rounds,
 )
-from votesync_cli.evidence.runs.voting import cluster_logs_votes, logs_votes
+from votesync_cli.evidence.reading.voting import cluster_logs_votes, logs_votes
+from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.votelog.clocks import measure_zero
 from votesync_cli.evidence.votelog.events import LogReader, PeerDown, RoundEvent, Start
 from votesync_cli.evidence.votelog.recording import parse_manual_actions

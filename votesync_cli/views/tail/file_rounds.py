@@ -17,8 +17,8 @@ from pathlib import Path
 
 from votesync_cli.cluster.deploy.failures import format_quote
 from votesync_cli.cluster.engines.base import LogLine
-from votesync_cli.evidence.runs.growing_file import FileFollower, WrittenMessage
-from votesync_cli.evidence.runs.stall import IDLE_SECONDS
+from votesync_cli.evidence.reading.growing_file import FileFollower, WrittenMessage
+from votesync_cli.evidence.reading.stall import IDLE_SECONDS
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.evidence.votelog.rounds import ROUND
 from votesync_cli.evidence.votelog.stream import Selection

@@ -19,7 +19,7 @@ from typing import Protocol
 from node_runtime.protocol.fault_tracker import FaultNews
 from votesync_cli import system
 from votesync_cli.cluster.engines.base import LogLine
-from votesync_cli.evidence.runs.following import VIEWER_NICENESS, ClusterFollower
+from votesync_cli.evidence.reading.following import VIEWER_NICENESS, ClusterFollower
 from votesync_cli.evidence.votelog.events import Event
 from votesync_cli.evidence.votelog.rounds import RoundView, StreamItem
 from votesync_cli.evidence.votelog.sampling import Sampler

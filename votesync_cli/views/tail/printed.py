@@ -19,10 +19,10 @@ from votesync_cli.cluster.engines.base import Engine, LogLine
 from votesync_cli.cluster.engines.log_files import read_logs
 from votesync_cli.cluster.project.node_kinds import PRINTED_FILE
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.evidence.reading.evidence import RunEvidence
+from votesync_cli.evidence.reading.following import ClusterFollower
+from votesync_cli.evidence.reading.line_order import RECORD_DELAY_S, LineOrder
 from votesync_cli.evidence.runs import store
-from votesync_cli.evidence.runs.evidence import RunEvidence
-from votesync_cli.evidence.runs.following import ClusterFollower
-from votesync_cli.evidence.runs.line_order import RECORD_DELAY_S, LineOrder
 from votesync_cli.evidence.votelog.events import ClusterEvent, LogReader
 from votesync_cli.evidence.votelog.rounds import ROUND
 from votesync_cli.evidence.votelog.voters import VoterHistory

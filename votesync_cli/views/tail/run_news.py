@@ -12,9 +12,9 @@ from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.engines.idle_clients import describe_ended_clients
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
-from votesync_cli.evidence.runs.following import read_file_stamp
-from votesync_cli.evidence.runs.stall import BUFFERING_HINT
-from votesync_cli.evidence.runs.watching import RunWatch
+from votesync_cli.evidence.reading.following import read_file_stamp
+from votesync_cli.evidence.reading.stall import BUFFERING_HINT
+from votesync_cli.evidence.reading.watching import RunWatch
 
 LOOK_SECONDS = 1.0  # between two looks at up to ten services
 

@@ -20,12 +20,12 @@ from votesync_cli.cluster.engines.polling import poll_for
 from votesync_cli.cluster.project.node_source import LINE_FORM_FILE, find_source_edits
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
-from votesync_cli.evidence.runs.evidence import RunEvidence
-from votesync_cli.evidence.runs.following import ClusterFollower, start_of_last_rounds
-from votesync_cli.evidence.runs.locate import find_evidence_source
+from votesync_cli.evidence.reading.evidence import RunEvidence
+from votesync_cli.evidence.reading.following import ClusterFollower, start_of_last_rounds
+from votesync_cli.evidence.reading.locate import find_evidence_source
+from votesync_cli.evidence.reading.round_messages import ByteReader, read_from_files, read_from_project, read_messages
+from votesync_cli.evidence.reading.voting import cluster_logs_votes
 from votesync_cli.evidence.runs.logs import LogFiles
-from votesync_cli.evidence.runs.round_messages import ByteReader, read_from_files, read_from_project, read_messages
-from votesync_cli.evidence.runs.voting import cluster_logs_votes
 from votesync_cli.evidence.votelog.events import ClusterEvent
 from votesync_cli.evidence.votelog.rounds import ROUND, RoundView
 from votesync_cli.evidence.votelog.sampling import Sampler
@@ -207,7 +207,7 @@ def _show_printed_lines(engine: Engine, project: ComposeProject, display: Displa
 
 def show_recorded_lines(run_evidence: RunEvidence, nodes: Mapping[str, int], display: DisplayOptions) -> int:
     """Print the output of the custom nodes of a recorded run. `nodes` has their ids by log. Return the exit code."""
-    from votesync_cli.evidence.runs.stall import BUFFERING_HINT, describe_run
+    from votesync_cli.evidence.reading.stall import BUFFERING_HINT, describe_run
     from votesync_cli.views.tail.printed import print_output, read_recorded_lines
 
     services = run_evidence.run.node_names if run_evidence.run else {}

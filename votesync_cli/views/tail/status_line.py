@@ -13,7 +13,7 @@ from rich.console import Console
 
 from votesync_cli.cluster.engines.base import Engine, NodeStatus
 from votesync_cli.errors import VotesyncError
-from votesync_cli.evidence.runs.following import OBSERVE_SECONDS, ClusterFollower, observe_processes
+from votesync_cli.evidence.reading.following import OBSERVE_SECONDS, ClusterFollower, observe_processes
 from votesync_cli.evidence.votelog import events
 from votesync_cli.evidence.votelog.cluster_state import ClusterState, ClusterTracker
 from votesync_cli.evidence.votelog.rounds import StreamItem

@@ -10,8 +10,8 @@ from votesync_cli.advice import format_command
 from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.compose.file import template_file
 from votesync_cli.errors import Inconclusive
-from votesync_cli.evidence.runs.custom import read_custom_run
-from votesync_cli.evidence.runs.evidence import RunEvidence
+from votesync_cli.evidence.reading.custom import read_custom_run
+from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.votelog.blocks import parse_file_rounds
 from votesync_cli.evidence.votelog.events import RoundEvent
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex

@@ -14,8 +14,8 @@ from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
 from votesync_cli.escapes import escape_codes
-from votesync_cli.evidence.runs.evidence import RunEvidence
-from votesync_cli.evidence.runs.following import VIEWER_NICENESS, ClusterFollower, start_of_last_rounds
+from votesync_cli.evidence.reading.evidence import RunEvidence
+from votesync_cli.evidence.reading.following import VIEWER_NICENESS, ClusterFollower, start_of_last_rounds
 from votesync_cli.evidence.votelog.events import LogReader, RoundEvent
 from votesync_cli.evidence.votelog.rounds import RoundView
 from votesync_cli.evidence.votelog.sampling import Sampler

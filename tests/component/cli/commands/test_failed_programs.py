@@ -12,8 +12,8 @@ from tests.support.printing_nodes import COMPOSE, ROUNDS, TRACEBACK, open_nodes
 from votesync_cli.cluster.deploy.exits import check_services, explain_timeout
 from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.errors import CommandFailed, TimedOut
+from votesync_cli.evidence.reading.watching import RunWatch
 from votesync_cli.evidence.runs import recorder, store
-from votesync_cli.evidence.runs.watching import RunWatch
 
 CLIENTS = "".join(f"  client{number}: {{image: a, x-votesync: {{role: client}}}}\n" for number in range(2))
 UNCAUGHT = ["Task exception was never retrieved", *TRACEBACK]

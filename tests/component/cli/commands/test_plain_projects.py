@@ -11,9 +11,9 @@ from tests.support.cli import votesync
 from tests.support.printing_nodes import NODE, ROUNDS, TRACEBACK, open_nodes
 from tests.support.verify_builders import file_of
 from votesync_cli.cluster.engines.idle_clients import idle_clients_hint, idle_clients_line
+from votesync_cli.evidence.reading.checking import check_file, read_for_checker
+from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.runs import recorder
-from votesync_cli.evidence.runs.checking import check_file, read_for_checker
-from votesync_cli.evidence.runs.evidence import RunEvidence
 from votesync_cli.views.tail import run_news
 
 COMPOSE = "services:\n" + NODE.format(0) + NODE.format(1) + "  client0: {image: a, x-votesync: {role: client}}\n"

@@ -8,8 +8,8 @@ from tests.support.local_projects import node, project
 from tests.support.memory_engine import MemoryEngine
 from tests.support.verify_builders import file_of, good_rounds, write_histories
 from tests.support.waiting import LIMIT
-from votesync_cli.evidence.runs.checking import read_for_checker
-from votesync_cli.evidence.runs.evidence import RunEvidence
+from votesync_cli.evidence.reading.checking import read_for_checker
+from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.verify.check import check
 
 MORE = good_rounds(6, sessions=2)

@@ -22,9 +22,9 @@ from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands.options import ClusterOptions
 from votesync_cli.errors import EnvironmentFault
+from votesync_cli.evidence.reading.checking import read_for_checker
+from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.runs import gather, recorder, store
-from votesync_cli.evidence.runs.checking import read_for_checker
-from votesync_cli.evidence.runs.evidence import RunEvidence
 from votesync_cli.evidence.runs.gather import CopyBudget
 from votesync_cli.evidence.runs.recorder import RunStart
 from votesync_cli.global_options import GlobalOptions

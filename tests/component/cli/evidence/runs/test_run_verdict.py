@@ -9,8 +9,8 @@ import pytest
 from tests.support.cli import votesync
 from tests.support.successive_runs import NOON, Lab
 from tests.support.verify_builders import write_histories
+from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.runs import store
-from votesync_cli.evidence.runs.evidence import RunEvidence
 from votesync_cli.evidence.runs.verdicts import make_failure_row, read_verdict, write_verdict
 from votesync_cli.views.timeline.page import describe_verdict
 

@@ -7,8 +7,8 @@ from dataclasses import replace
 
 import pytest
 
+from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.runs import store
-from votesync_cli.evidence.runs.evidence import RunEvidence
 from votesync_cli.evidence.runs.pack import pack_run
 from votesync_cli.evidence.runs.results import size_notice
 from votesync_cli.evidence.runs.sharing import MIN_BYTES, share_files

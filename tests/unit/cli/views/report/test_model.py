@@ -10,7 +10,7 @@ from tests.support import snapshots
 from tests.support.run_builders import EPOCH, FakeCluster, sample_run
 from tests.support.verify_builders import write_history
 from votesync_cli.commands.report import compute_report
-from votesync_cli.evidence.runs.evidence import RunEvidence
+from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.votelog.downtimes import Downtime
 from votesync_cli.evidence.votelog.fault_intervals import FaultPeriod
 from votesync_cli.evidence.votelog.recording import find_downtimes, parse_manual_actions

@@ -14,7 +14,7 @@ from tests.support.cli import votesync
 from tests.support.run_builders import EPOCH, FakeCluster, sample_run
 from tests.support.tables import cells
 from tests.support.vote_logs import make_cluster_event, make_round_view, only_rounds, read_stream
-from votesync_cli.evidence.runs.round_messages import read_messages
+from votesync_cli.evidence.reading.round_messages import read_messages
 from votesync_cli.evidence.votelog.voters import VoterHistory
 from votesync_cli.views.tail.printer import DenseWhenFast, TailPrinter
 from votesync_cli.views.tail.round_table import MessageTable, describe_votes

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 from node_runtime.protocol.link_records import describe_printed_line
 from node_runtime.protocol.votelog import encode
 from votesync_cli.cluster.engines.base import LogLine
-from votesync_cli.evidence.runs.line_order import LineOrder
+from votesync_cli.evidence.reading.line_order import LineOrder
 
 LINES = st.lists(st.builds(LogLine, st.sampled_from("ab"), st.sampled_from(["x", "y", "", "z" * 2000])), max_size=12)
 

@@ -12,7 +12,7 @@ from votesync_cli.cluster.engines.polling import poll_for
 from votesync_cli.cluster.project.compose.file import render
 from votesync_cli.cluster.project.spec import ClusterSpec
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.evidence.runs.following import ClusterFollower
+from votesync_cli.evidence.reading.following import ClusterFollower
 from votesync_cli.global_options import GlobalOptions
 
 

@@ -37,8 +37,8 @@ TIMES = ("s", "s"), ("ms", "ms"), ("s", "ms"), ("ns", "s")
 HABITS = "none", "two streams", "shared lines", "REQUEST_ENTER", "TRYENTER", "traced function", "crash", "only the request"
 JUDGE = """
 import json, pathlib, sys
-from votesync_cli.evidence.runs.checking import check_file, read_for_checker
-from votesync_cli.evidence.runs.evidence import RunEvidence
+from votesync_cli.evidence.reading.checking import check_file, read_for_checker
+from votesync_cli.evidence.reading.evidence import RunEvidence
 statuses = {}
 for path in pathlib.Path(sys.argv[1]).iterdir():
     run = RunEvidence.from_recorded_run(path)

@@ -5,7 +5,7 @@ import pytest
 from node_runtime.protocol.votelog import encode
 from votesync_cli.cluster.project.node_kinds import LINKED
 from votesync_cli.cluster.project.services import BUILT_IN
-from votesync_cli.evidence.runs.voting import logs_votes
+from votesync_cli.evidence.reading.voting import logs_votes
 
 HEADER = {"ts": 1.5, "mono": 1, "node": 0, "term": 1}
 OTHER_LINES = ["ENTER 1800000000.5", '{"event": "mine"}', encode({**HEADER, "event": "heal", "count": 1})]

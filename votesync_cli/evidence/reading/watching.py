@@ -11,8 +11,8 @@ from votesync_cli.cluster.deploy.failures import Failure, has_ended, has_finishe
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.project.project_files import HISTORY_DIR
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.evidence.runs.open_messages import find_open_messages
-from votesync_cli.evidence.runs.stall import (
+from votesync_cli.evidence.reading.open_messages import find_open_messages
+from votesync_cli.evidence.reading.stall import (
     STALL_SECONDS,
     Pause,
     Statement,

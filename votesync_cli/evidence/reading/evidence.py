@@ -26,18 +26,18 @@ from votesync_cli.cluster.project.node_kinds import LINKS_LOG, read_recorded_kin
 from votesync_cli.cluster.project.project_files import HISTORY_DIR, relative_to_cwd
 from votesync_cli.cluster.project.services import BUILT_IN, JOURNAL_DIR, OUTPUT_FILE, ComposeProject, NodeKind
 from votesync_cli.errors import Inconclusive, UsageError, VotesyncError
-from votesync_cli.evidence.runs import store
-from votesync_cli.evidence.runs.earlier_runs import (
+from votesync_cli.evidence.reading.earlier_runs import (
     EarlierPart,
     find_earlier_parts,
     find_project_history,
     find_runs_before,
     read_vote_logs,
 )
+from votesync_cli.evidence.reading.lost_votes import explain_lost_votes
+from votesync_cli.evidence.reading.missing_file import advise_on_missing_output
+from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.extent import file_size, files_in, measure_extent
 from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles, read_file_lines
-from votesync_cli.evidence.runs.lost_votes import explain_lost_votes
-from votesync_cli.evidence.runs.missing_file import advise_on_missing_output
 from votesync_cli.evidence.runs.recorded_services import list_recorded_services, read_recorded_output
 from votesync_cli.evidence.runs.sharing import unshare_files
 from votesync_cli.evidence.runs.verdicts import RunVerdict, hash_checked_bytes, read_verdict, write_verdict

@@ -15,11 +15,11 @@ from pathlib import PurePath
 from node_runtime.protocol.link_records import MAX_CONTENT
 from votesync_cli.cluster.project.node_kinds import PRINTED_FILE
 from votesync_cli.cluster.project.spec import parse_node_service_name
+from votesync_cli.evidence.reading.evidence import RunEvidence
+from votesync_cli.evidence.reading.voting import logs_votes
 from votesync_cli.evidence.runs import store
-from votesync_cli.evidence.runs.evidence import RunEvidence
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.runs.logs import read_file_lines
-from votesync_cli.evidence.runs.voting import logs_votes
 from votesync_cli.evidence.votelog.activity import ActivityReader, PeerMessage, PrintedLine
 from votesync_cli.evidence.votelog.blocks import parse_file_rounds
 from votesync_cli.evidence.votelog.custom_run import CustomRun

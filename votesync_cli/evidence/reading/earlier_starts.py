@@ -7,8 +7,8 @@ from datetime import datetime
 from itertools import islice
 
 from votesync_cli.advice import format_command
-from votesync_cli.evidence.runs.earlier_runs import has_inherited
-from votesync_cli.evidence.runs.evidence import RunEvidence
+from votesync_cli.evidence.reading.earlier_runs import has_inherited
+from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.sections.reader import find_overlaps
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.verdict import Report, Verdict

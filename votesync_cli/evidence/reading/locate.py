@@ -21,8 +21,8 @@ from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.same_entry import is_same_entry
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.errors import ComposeFileError, EnvironmentFault, Inconclusive, UsageError, VotesyncError
+from votesync_cli.evidence.reading.evidence import EvidenceSource, StandaloneFile
 from votesync_cli.evidence.runs import store
-from votesync_cli.evidence.runs.evidence import EvidenceSource, StandaloneFile
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
 

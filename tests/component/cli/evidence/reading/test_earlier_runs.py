@@ -15,9 +15,9 @@ from tests.support.cli import votesync
 from tests.support.local_projects import node, project
 from tests.support.run_builders import EPOCH, FakeCluster
 from tests.support.successive_runs import ROUNDS, Lab
+from votesync_cli.evidence.reading.checking import check_file, read_for_checker
+from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.runs import recorder, store
-from votesync_cli.evidence.runs.checking import check_file, read_for_checker
-from votesync_cli.evidence.runs.evidence import RunEvidence
 
 
 def verify(evidence):

@@ -17,12 +17,12 @@ from votesync_cli.cluster.engines.polling import POLL_INTERVAL
 from votesync_cli.cluster.project.node_source import SourceEdits
 from votesync_cli.cluster.project.recovery import recovery_notes
 from votesync_cli.errors import Inconclusive, VotesyncError
+from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, RunEvidence
+from votesync_cli.evidence.reading.sections import read_printed_sections
+from votesync_cli.evidence.reading.stall import Statement, describe_run
 from votesync_cli.evidence.runs import store
-from votesync_cli.evidence.runs.evidence import ROUND_END_WAIT_SECONDS, RunEvidence
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.runs.logs import ClusterLogs
-from votesync_cli.evidence.runs.sections import read_printed_sections
-from votesync_cli.evidence.runs.stall import Statement, describe_run
 from votesync_cli.evidence.runs.verdicts import Row, RunVerdict
 from votesync_cli.result import plural
 from votesync_cli.verify.check import Evidence, check, check_missing

@@ -29,7 +29,7 @@ from votesync_cli.cluster.deploy.failures import (
 )
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.engines.node_status import not_working_reason
-from votesync_cli.evidence.runs.evidence import RunEvidence
+from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.evidence.votelog.text import format_duration, format_nodes

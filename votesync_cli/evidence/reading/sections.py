@@ -7,8 +7,8 @@ from itertools import chain
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.selection import find_capabilities
 from votesync_cli.errors import VotesyncError
-from votesync_cli.evidence.runs.earlier_runs import has_written, list_own_logs
-from votesync_cli.evidence.runs.evidence import RunEvidence
+from votesync_cli.evidence.reading.earlier_runs import has_written, list_own_logs
+from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles, group_by_node
 from votesync_cli.sections.markers import has_marker_word, is_marker_without_time
 from votesync_cli.sections.reader import PrintedSections, explain_unusable_sections, read_sections
