@@ -14,7 +14,8 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import format_option
 from votesync_cli.commands.options import ClusterOptions, ForceOption
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations.draft import draft_compose_file, save_draft, write_compose_file
+from votesync_cli.operations.draft import draft_compose_file
+from votesync_cli.operations.saving import save_draft, write_compose_file
 from votesync_cli.operations.standalone import check_portable, write_standalone_files
 from votesync_cli.operations.survey import warn_of_unfit_journals
 from votesync_cli.progress import print_progress

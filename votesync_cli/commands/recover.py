@@ -27,7 +27,7 @@ from votesync_cli.cluster.project.state import ORDINARY_STATES, RECOVERABLE_STAT
 from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.jsonlines import pick_attributes
-from votesync_cli.operations.draft import draft_compose_file, read_or_draft_project, save_draft
+from votesync_cli.operations.draft import draft_compose_file, read_or_draft_project
 from votesync_cli.operations.recovery.histories import count_lost_acks, find_sent_lines
 from votesync_cli.operations.recovery.phases import (
     RecoveryPlan,
@@ -39,6 +39,7 @@ from votesync_cli.operations.recovery.phases import (
     require_movable_journals,
 )
 from votesync_cli.operations.recovery.remains import Remains, convert_recovery_errors, read_remains
+from votesync_cli.operations.saving import save_draft
 from votesync_cli.operations.survey import diagnose_project
 from votesync_cli.progress import print_progress
 from votesync_cli.result import CommandResult, PagePart, Table, plural

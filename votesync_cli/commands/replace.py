@@ -18,7 +18,7 @@ from votesync_cli.commands.options import TimeoutOption
 from votesync_cli.errors import UsageError
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations.draft import create_mounted_directories
+from votesync_cli.operations.saving import create_mounted_directories
 from votesync_cli.operations.survey import diagnose_project
 from votesync_cli.progress import print_progress
 from votesync_cli.result import Said

@@ -1,11 +1,10 @@
-"""Drafts and saves the compose file. A file that the user wrote or edited is never lost."""
+"""Drafts the compose file. A file that the user wrote or edited is never lost."""
 
 from __future__ import annotations
 
 import contextlib
 import os
 import re
-import shutil
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -28,7 +27,6 @@ from votesync_cli.cluster.engines.docker.images.build_context import (
     STANDALONE_IMAGE,
     find_shared_name,
     image_name,
-    write_context,
 )
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.file import Authorship, authorship, read_text, render
@@ -37,16 +35,9 @@ from votesync_cli.cluster.project.first_members import load_project
 from votesync_cli.cluster.project.journals import find_marked_cluster, initial_member_count, is_compacted
 from votesync_cli.cluster.project.node_kinds import HAND_WRITTEN, WITHOUT_PEERS
 from votesync_cli.cluster.project.old_images import describe_different_images
-from votesync_cli.cluster.project.ownership import record_owner, require_own_data
 from votesync_cli.cluster.project.project_files import (
-    chown_to_invoking_user,
-    ensure_state_dir,
     file_size,
     invoking_user,
-    make_directory,
-    service_user,
-    translate_os_errors,
-    write_file,
 )
 from votesync_cli.cluster.project.recovery import recorded_generation
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
@@ -65,15 +56,15 @@ from votesync_cli.evidence.runs import store
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations import lost_settings
 from votesync_cli.operations.rendering import render_project
-from votesync_cli.operations.standalone import require_source, warn_if_clone_cannot_start
-from votesync_cli.progress import Step, print_progress, report_step
+from votesync_cli.operations.standalone import warn_if_clone_cannot_start
+from votesync_cli.progress import print_progress
 from votesync_cli.result import plural
 
 _USER = re.compile(r'^  user: "(\d+):(\d+)"$', re.MULTILINE)
 
 # Giving one of these options turns off the stored setting that conflicts with it.
 _CONFLICTS = {"tls": "insecure", "insecure": "tls", "node": "copies", "node_image": "copies"}
-_NOT_OURS = {"edited": "was edited since votesync wrote it", "foreign": "was not written by votesync"}
+NOT_OURS = {"edited": "was edited since votesync wrote it", "foreign": "was not written by votesync"}
 
 
 class _ReplacementRefused(UsageError):
@@ -126,7 +117,7 @@ def draft_compose_file(
     author = authorship(old_text) if old_text is not None else None
     if author == "foreign" and (force or from_defaults):
         _keep_file_without_peers(global_options, force=force)
-    is_protected = author in _NOT_OURS and not force
+    is_protected = author in NOT_OURS and not force
     if old_text is not None and is_protected and not from_defaults:
         project = _read_unchanged(global_options, old_text, stored, requested, fresh=fresh)
         return ComposeDraft(old_text, project, old_text, author)
@@ -285,7 +276,7 @@ def _refuse_to_replace(flags: str, path: Path, text: str) -> UsageError:
             "Edit it, or name another file with --file. "
             "--force replaces all of its services with generated ones (the old file is kept next to it)."
         )
-    return _ReplacementRefused(f"{flags or 'This'} would replace {path}, which {_NOT_OURS[author]}.", hint)
+    return _ReplacementRefused(f"{flags or 'This'} would replace {path}, which {NOT_OURS[author]}.", hint)
 
 
 def _format_flags(names: Iterable[str]) -> str:
@@ -390,74 +381,6 @@ def _initial_node_count(global_options: GlobalOptions, stored: Mapping[str, Any]
     started = initial_member_count(compose_file_path(global_options).parent / STATE_DIR_NAME)
     has_changed = started != spec.nodes or started == stored.get("first")
     return started if has_changed else None
-
-
-def save_draft(draft: ComposeDraft) -> None:
-    """Write the file, the image's build context and the directories, so that plain docker compose works with them too.
-
-    Raises: CheckFailed if they are another project's; EnvironmentFault.
-    """
-    write_compose_file(draft)
-    create_service_files(draft.project)
-
-
-def write_compose_file(draft: ComposeDraft) -> None:
-    """Write only the file, if it has changed.
-
-    Raises: CheckFailed if its data is another project's; EnvironmentFault.
-    """
-    project = draft.project
-    require_own_data(project)
-    path = project.file
-    if draft.notice:
-        print_progress(draft.notice)
-    if draft.needs_write:
-        if draft.author in _NOT_OURS:
-            backup = draft.backup
-            with translate_os_errors(backup):
-                shutil.copyfile(path, backup)
-                chown_to_invoking_user(backup)
-            print_progress(f"Kept the old file as {backup.name}.")
-        write_file(path.resolve(), draft.text)  # resolved, so that a symlink is not replaced
-        line = f"{'Wrote' if draft.author is None else 'Rewrote'} {path.name} ({plural(len(project.nodes), 'node')})."
-        report_step(Step("file", path.name, "written", "done"), line)
-
-
-def create_service_files(project: ComposeProject) -> None:
-    """Create what the services mount or are built from, unless it exists.
-
-    Raises: UsageError, EnvironmentFault.
-    """
-    if project.source_dir is not None:
-        require_source(project.source_dir)
-    if note := ensure_state_dir(project.state_dir):
-        print_progress(f"note: {note}")
-    _make_certificates(project)
-    create_mounted_directories(project)
-    if project.has_managed_context:
-        write_context(project.managed_context)
-
-
-def create_mounted_directories(project: ComposeProject) -> None:
-    """Create the directories that the services mount, unless they exist, and record that they are this project's.
-
-    Raises: EnvironmentFault.
-    """
-    for service in project.services:
-        for mount in service.volumes:
-            if not mount.source.exists():  # what exists may be a single file
-                make_directory(mount.source, service_user(service))
-    record_owner(project)
-
-
-def _make_certificates(project: ComposeProject) -> None:
-    """Create the certificates that the project's services need."""
-    if any(service.runs_votesync and "TLS_CA" in service.environment for service in project.services):
-        from votesync_cli.cluster.project.certificates import authority_of  # imported late: most clusters have no TLS
-
-        authority = authority_of(project)
-        for node in project.nodes:
-            authority.node_certificate(node.id)
 
 
 def _read_existing(path: Path, *, force: bool, from_defaults: bool) -> tuple[str | None, Mapping[str, Any]]:

@@ -34,11 +34,9 @@ from votesync_cli.cluster.project.spec import node_service_name, parse_node_serv
 from votesync_cli.cluster.project.state import Intent, ProjectState
 from votesync_cli.errors import CheckFailed, CommandFailed, EnvironmentFault, TimedOut, VotesyncError
 from votesync_cli.evidence.runs import recorder
-from votesync_cli.operations.draft import (
-    create_service_files,
-    warn_of_other_version,
-)
+from votesync_cli.operations.draft import warn_of_other_version
 from votesync_cli.operations.faults import record_fault
+from votesync_cli.operations.saving import create_service_files
 from votesync_cli.operations.starter import Starter
 from votesync_cli.operations.survey import diagnose_project
 from votesync_cli.progress import print_progress

@@ -14,10 +14,8 @@ from votesync_cli.cluster.project.ownership import require_own_data
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.state import Intent, describe_older_than_edit
 from votesync_cli.errors import CheckFailed
-from votesync_cli.operations.draft import (
-    create_mounted_directories,
-)
 from votesync_cli.operations.hard_links import separate_hard_links
+from votesync_cli.operations.saving import create_mounted_directories
 from votesync_cli.operations.start import choose_starter
 from votesync_cli.operations.starter import find_misplaced_nodes
 from votesync_cli.operations.survey import diagnose_project

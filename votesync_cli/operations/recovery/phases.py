@@ -45,10 +45,11 @@ from votesync_cli.cluster.project.services import JOURNAL_DIR, ComposeProject, S
 from votesync_cli.cluster.project.state import Intent
 from votesync_cli.errors import CheckFailed
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations.draft import draft_compose_file, save_draft
+from votesync_cli.operations.draft import draft_compose_file
 from votesync_cli.operations.recovery.histories import count_lost_acks, find_sent_lines, write_without_lost_acks
 from votesync_cli.operations.recovery.remains import Remains, convert_recovery_errors, data_dir_of
 from votesync_cli.operations.remove import remove_cluster
+from votesync_cli.operations.saving import save_draft
 from votesync_cli.operations.survey import diagnose_project
 from votesync_cli.progress import print_progress
 

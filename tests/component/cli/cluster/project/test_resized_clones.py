@@ -18,7 +18,8 @@ from node_runtime.protocol.config import NodeConfig, parse_peers
 from node_runtime.startup import open_node
 from votesync_cli.cluster.project import journals
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations.draft import draft_compose_file, write_compose_file
+from votesync_cli.operations.draft import draft_compose_file
+from votesync_cli.operations.saving import write_compose_file
 
 
 def read_environments(directory):

@@ -1,0 +1,91 @@
+"""Saves a drafted compose file, and creates what its services mount or are built from."""
+
+from __future__ import annotations
+
+import shutil
+
+from votesync_cli.cluster.engines.docker.images.build_context import (
+    write_context,
+)
+from votesync_cli.cluster.project.ownership import record_owner, require_own_data
+from votesync_cli.cluster.project.project_files import (
+    chown_to_invoking_user,
+    ensure_state_dir,
+    make_directory,
+    service_user,
+    translate_os_errors,
+    write_file,
+)
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.operations.draft import NOT_OURS, ComposeDraft
+from votesync_cli.operations.standalone import require_source
+from votesync_cli.progress import Step, print_progress, report_step
+from votesync_cli.result import plural
+
+
+def save_draft(draft: ComposeDraft) -> None:
+    """Write the file, the image's build context and the directories, so that plain docker compose works with them too.
+
+    Raises: CheckFailed if they are another project's; EnvironmentFault.
+    """
+    write_compose_file(draft)
+    create_service_files(draft.project)
+
+
+def write_compose_file(draft: ComposeDraft) -> None:
+    """Write only the file, if it has changed.
+
+    Raises: CheckFailed if its data is another project's; EnvironmentFault.
+    """
+    project = draft.project
+    require_own_data(project)
+    path = project.file
+    if draft.notice:
+        print_progress(draft.notice)
+    if draft.needs_write:
+        if draft.author in NOT_OURS:
+            backup = draft.backup
+            with translate_os_errors(backup):
+                shutil.copyfile(path, backup)
+                chown_to_invoking_user(backup)
+            print_progress(f"Kept the old file as {backup.name}.")
+        write_file(path.resolve(), draft.text)  # resolved, so that a symlink is not replaced
+        line = f"{'Wrote' if draft.author is None else 'Rewrote'} {path.name} ({plural(len(project.nodes), 'node')})."
+        report_step(Step("file", path.name, "written", "done"), line)
+
+
+def create_service_files(project: ComposeProject) -> None:
+    """Create what the services mount or are built from, unless it exists.
+
+    Raises: UsageError, EnvironmentFault.
+    """
+    if project.source_dir is not None:
+        require_source(project.source_dir)
+    if note := ensure_state_dir(project.state_dir):
+        print_progress(f"note: {note}")
+    _make_certificates(project)
+    create_mounted_directories(project)
+    if project.has_managed_context:
+        write_context(project.managed_context)
+
+
+def create_mounted_directories(project: ComposeProject) -> None:
+    """Create the directories that the services mount, unless they exist, and record that they are this project's.
+
+    Raises: EnvironmentFault.
+    """
+    for service in project.services:
+        for mount in service.volumes:
+            if not mount.source.exists():  # what exists may be a single file
+                make_directory(mount.source, service_user(service))
+    record_owner(project)
+
+
+def _make_certificates(project: ComposeProject) -> None:
+    """Create the certificates that the project's services need."""
+    if any(service.runs_votesync and "TLS_CA" in service.environment for service in project.services):
+        from votesync_cli.cluster.project.certificates import authority_of  # imported late: most clusters have no TLS
+
+        authority = authority_of(project)
+        for node in project.nodes:
+            authority.node_certificate(node.id)
