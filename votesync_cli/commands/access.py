@@ -51,7 +51,7 @@ def access(global_options: GlobalOptions, host: HostOption = None, here: HereOpt
     with open_project(_infer_project(global_options) if here else global_options) as (engine, project):
         if here:  # for `votesync.open()`
             project.require_protocol()
-        is_open = project.exposed_service is not None and not engine.capabilities.is_loopback_only and not here
+        is_open = bool(project.exposed_services) and not engine.capabilities.is_loopback_only and not here
         services = engine.observe(project)
         nodes = dict(client_addresses(project, services, host, is_open=is_open))
         if not services:

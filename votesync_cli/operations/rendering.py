@@ -38,7 +38,7 @@ def render_project(
         builders = choose_builders(old_form, first_service, generated)
     text = render_text(builders=builders)
     project = load_text(text)
-    if project.exposed_service is not None and not project.is_secured:  # an override file may publish the ports, too
+    if project.exposed_services and not project.is_secured:  # an override file may publish the ports, too
         text = render_text(builders=builders, is_exposed=True)
         project = load_text(text)
     return text, project

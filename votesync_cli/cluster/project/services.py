@@ -390,24 +390,20 @@ class ComposeProject:
         return all(node.runs_votesync and node.environment.get("TLS_CERT") for node in self.nodes)
 
     @property
-    def exposed_service(self) -> Service | None:
-        """A service that other machines can reach, if there is one."""
-        for service in self.services:
-            if any(not port.is_local for port in service.ports):
-                return service
-        return None
+    def exposed_services(self) -> tuple[Service, ...]:
+        """The services that other machines can reach."""
+        return tuple(service for service in self.services if any(not port.is_local for port in service.ports))
 
     @property
     def insecure_warning(self) -> str:
         """The warning for a cluster that other machines can use without TLS. Empty for any other cluster."""
-        if self.exposed_service is None or self.is_secured:
+        if not self.exposed_services or self.is_secured:
             return ""
+        names = abbreviate_names(self.exposed_services)
         if self.node_kind.is_hand_written:
-            return f"Other machines can reach {self.exposed_service.name}, because {self.file.name} publishes its ports."
-        return (
-            f"INSECURE: anybody who reaches {self.exposed_service.name} can read and write, "
-            "and nothing is encrypted (--insecure)."
-        )
+            whose = "their" if self.exposed_services[1:] else "its"
+            return f"Other machines can reach {names}, because {self.file.name} publishes {whose} ports."
+        return f"INSECURE: anybody who reaches {names} can read and write, and nothing is encrypted (--insecure)."
 
     @property
     def image(self) -> str:
@@ -484,7 +480,7 @@ class ComposeProject:
                 return service
         if name in self.other_services:
             raise UsageError(f"{name} is neither a node nor a client.", f"Use `{name_compose()}` for it.")
-        raise UsageError(f"There is no service {name!r} in {self.file.name}.", f"Services: {_abbreviate_names(self.services)}.")
+        raise UsageError(f"There is no service {name!r} in {self.file.name}.", f"Services: {abbreviate_names(self.services)}.")
 
     def name_recorded_nodes(self) -> dict[int, str]:
         """Return the services of the nodes by id, for the record of a run. Empty for those of a generated file."""
@@ -563,6 +559,7 @@ def _is_within(path: str, parent: str) -> bool:
     return path == parent or path.startswith(parent.rstrip("/") + "/")
 
 
-def _abbreviate_names(services: tuple[Service, ...]) -> str:
+def abbreviate_names(services: tuple[Service, ...]) -> str:
+    """Return the names of these services for a message, without the middle of a long list."""
     names = [service.name for service in services]
     return ", ".join(names if len(names) <= 12 else [*names[:5], "…", *names[-3:]])

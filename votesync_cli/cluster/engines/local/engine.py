@@ -91,7 +91,7 @@ class LocalEngine(Engine):
 
         Raises: EnvironmentFault if a published port is taken.
         """
-        if project.exposed_service is not None:
+        if project.exposed_services:
             print_progress(
                 f"The local engine listens on {LOOPBACK} only, so other machines cannot connect. Use --engine docker for that."
             )

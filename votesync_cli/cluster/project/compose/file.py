@@ -43,6 +43,7 @@ from votesync_cli.cluster.project.services import (
     NodeKind,
     Role,
     Service,
+    abbreviate_names,
     describe_other_services,
 )
 from votesync_cli.cluster.project.spec import (
@@ -391,12 +392,12 @@ def _add_source_hash(project: ComposeProject) -> ComposeProject:
 
 def _disable_faults_if_exposed(project: ComposeProject) -> ComposeProject:
     """Turn fault injection off if other machines can connect without TLS, unless it was explicitly enabled."""
-    if project.exposed_service is None or project.is_secured or project.settings.get("faults") is True:
+    if not project.exposed_services or project.is_secured or project.settings.get("faults") is True:
         return project
     services = tuple(map(_without_faults, project.services))
     if services == project.services:
         return project
-    note = f"Fault injection is off because other machines can reach {project.exposed_service.name}."
+    note = f"Fault injection is off because other machines can reach {abbreviate_names(project.exposed_services)}."
     return replace(project, services=services, notes=(*project.notes, note))
 
 

@@ -224,7 +224,7 @@ def test_the_shared_directory_is_found_wherever_it_is_mounted_unless_the_file_na
 
 def test_published_ports_are_named_without_an_option_that_nobody_gave(tmp_path):
     warning = read(tmp_path, ports=["5000"]).insecure_warning
-    assert warning == "Other machines can reach alpha, because compose.yml publishes its ports."
+    assert warning == "Other machines can reach alpha, beta, because compose.yml publishes their ports."
 
 
 @pytest.mark.parametrize(
