@@ -14,6 +14,7 @@ from votesync_cli import system
 from votesync_cli.cluster.engines.docker.images.buildkit import has_here_document
 from votesync_cli.cluster.engines.docker.images.composed_images import differ_only_in_data, list_commands
 from votesync_cli.cluster.engines.docker.images.context_archive import pack_context, warn_of_private_keys
+from votesync_cli.cluster.engines.docker.images.tags import read_base_image
 from votesync_cli.cluster.project.compose.file import load, render
 from votesync_cli.cluster.project.compose.images import is_generated_name
 from votesync_cli.cluster.project.compose.sources import ComposeSources
@@ -242,3 +243,22 @@ def test_the_histories_of_both_builders_have_the_same_commands():
     buildkit = ["COPY . /app # buildkit", "RUN |1 TOKEN=abc /bin/sh -c make # buildkit", "ENV A=1", ""]
     for history in classic, buildkit:
         assert list_commands([{"CreatedBy": text} for text in history]) == {"|1 TOKEN=abc /bin/sh -c make", "ENV A=1"}
+
+
+@pytest.mark.parametrize(
+    ("dockerfile", "value", "is_base"),
+    [
+        ("FROM ${BASE_IMAGE}", "python:3", True),
+        ("FROM gcc AS tools\r\nfrom --platform=linux/amd64 $BASE_IMAGE as node", "python:3", True),
+        ("FROM ${BASE_IMAGE:-debian}", "python:3", True),
+        ("FROM ${BASE_IMAGE}:3", "python", False),
+        ("FROM registry.example/$BASE_IMAGE", "python", False),
+        ("FROM $BASE_IMAGE_NAME", "python", False),
+        ("# FROM ${BASE_IMAGE}\nFROM python\nLABEL base=$BASE_IMAGE", "python", False),
+        ("FROM python AS debug\nFROM ${BASE_IMAGE}", "debug", False),
+        ("FROM ${BASE_IMAGE}", "scratch", False),
+    ],
+)
+def test_the_argument_is_a_base_image_only_if_the_dockerfile_uses_it_as_one(tmp_path, dockerfile, value, is_base):
+    (tmp_path / "Dockerfile").write_text(f"ARG BASE_IMAGE\n{dockerfile}\n", "utf-8")
+    assert read_base_image(Build(tmp_path, {"BASE_IMAGE": value})) == (value if is_base else "")

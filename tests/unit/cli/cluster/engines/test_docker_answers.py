@@ -104,8 +104,9 @@ NO_PYTHON = "echo has no Python; exit 78"
     ],
 )
 def test_a_failed_build_names_its_own_cause(tmp_path, engine, instruction, errors, message, hint):
-    for name in ("Dockerfile", ".dockerignore", "notes.txt"):
+    for name in (".dockerignore", "notes.txt"):
         (tmp_path / name).touch()
+    (tmp_path / "Dockerfile").write_text("ARG BASE_IMAGE\nFROM $BASE_IMAGE\n", "utf-8")
     (step,) = split_steps(f"Step 2/2 : {instruction}\n")
     error = explain_failed_build(errors[engine], step, "img", Build(tmp_path, {"BASE_IMAGE": "base"}), is_ours=False)
     assert message in error.message

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.cluster.engines.docker.images.build_context import NO_PYTHON_EXIT_CODE
 from votesync_cli.cluster.engines.docker.images.buildkit import NeedsBuildKit
+from votesync_cli.cluster.engines.docker.images.tags import read_base_image
 from votesync_cli.cluster.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT, known_error
 from votesync_cli.cluster.engines.docker.tool_output import ToolOutput, print_last_lines
 from votesync_cli.cluster.project.services import Build
@@ -137,7 +138,8 @@ def _fail_at(step: BuildStep, reason: str, hint: str) -> EnvironmentFault:
 
 
 def _explain_unsuitable_base(reason: str, step: BuildStep, build: Build) -> EnvironmentFault | None:
-    base = f"The image {build.args['BASE_IMAGE']}" if build.args.get("BASE_IMAGE") else "The base image"
+    name = read_base_image(build)
+    base = f"The image {name}" if name else "The base image"
     exit_code = _EXIT_CODE.search(reason)
     if exit_code and int(exit_code[1]) == NO_PYTHON_EXIT_CODE and "has no Python" in step.instruction:
         return EnvironmentFault(f"{base} has no Python 3.11 or newer.", f"{BASE_IMAGE_HINT}.")

@@ -44,7 +44,7 @@ from votesync_cli.cluster.engines.docker.images.context_archive import warn_of_p
 from votesync_cli.cluster.engines.docker.images.identity import find_image, find_images
 from votesync_cli.cluster.engines.docker.images.pull import pull_image
 from votesync_cli.cluster.engines.docker.images.record import ImageRecord, RecordedTag, read_image_record, write_image_record
-from votesync_cli.cluster.engines.docker.images.tags import move_tag, starting_from_base
+from votesync_cli.cluster.engines.docker.images.tags import move_tag, read_base_image, starting_from_base
 from votesync_cli.cluster.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT
 from votesync_cli.cluster.project.node_source import DOCKERFILE, read_source
 from votesync_cli.cluster.project.old_images import was_built_under_name
@@ -180,7 +180,7 @@ class ImageBuilder:
         print_progress(f"note: {error.message} So {names[0]} is used as BuildKit has built it, without any edit since.")
 
     def _build(self, name: str, recipe: _Recipe, *, with_buildkit: bool) -> list[BuildStep]:
-        base = recipe.build.args.get("BASE_IMAGE", "")
+        base = read_base_image(recipe.build)
         report_step(Step("image", name, "building"), f"Building the image {name}" + (f" from {base}" if base else ""))
         old_id = None if recipe.content else (find_image(self._api, name) or {}).get("Id")
         if recipe.content:
@@ -240,7 +240,7 @@ class ImageBuilder:
 
 def fetch_base(api: APIClient, record: ImageRecord, build: Build, names: Sequence[str], *, is_ours: bool) -> bool:
     """Pull the base image unless it is here. Return False if that fails, but a Dockerfile of the user was built on it."""
-    base = build.args.get("BASE_IMAGE", "")
+    base = read_base_image(build)
     hint = f"{BASE_IMAGE_HINT}, run `docker pull {base}` with network access, {WITHOUT_DOCKER_HINT}."
     try:
         if base:

@@ -141,7 +141,7 @@ def _build(api: APIClient, project: ComposeProject, compose: ComposeTool, target
 
 
 def _fetch_bases(api: APIClient, project: ComposeProject, targets: Sequence[_Target]) -> list[_Target]:
-    """Pull each BASE_IMAGE, for which BuildKit would need the network at every build. Return the targets that can be built."""
+    """Pull each base image, for which BuildKit would need the network at every build. Return the targets that can be built."""
     record = read_image_record(project.state_dir)
     without_base = set()
     for title, build in {target.title: target.build for target in targets if target.build is not None}.items():

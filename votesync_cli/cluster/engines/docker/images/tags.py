@@ -1,4 +1,4 @@
-"""Moves the name of an image, also for a Dockerfile that begins with the name that it is built under."""
+"""Finds the image that a Dockerfile begins with, and moves the name of an image, also if the build extends that name."""
 
 from __future__ import annotations
 
@@ -14,6 +14,25 @@ from votesync_cli.cluster.engines.docker.images.record import ImageRecord
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
 from votesync_cli.cluster.project.project_files import translate_os_errors
 from votesync_cli.cluster.project.services import Build
+
+_FROM = re.compile(r"^[ \t]*FROM\s+(?:--\S+\s+)*(\S+)(?:\s+AS\s+(\S+))?", re.IGNORECASE | re.MULTILINE)
+_BASE_ARGUMENT = re.compile(r'"?\$(?:BASE_IMAGE|\{BASE_IMAGE(?::?[-?][^}]*)?\})"?')
+
+
+def read_base_image(build: Build) -> str:
+    """Return the argument BASE_IMAGE if a FROM takes it for the whole name of an image, and otherwise "".
+
+    A Dockerfile of the user's may mean anything by it. Raises: EnvironmentFault.
+    """
+    base = build.args.get("BASE_IMAGE", "")
+    stages = _FROM.findall(_read_dockerfile(build)) if base else []
+    is_stage = base in {"scratch", *(name.lower() for _, name in stages)}
+    return base if not is_stage and any(_BASE_ARGUMENT.fullmatch(image) for image, _ in stages) else ""
+
+
+def _read_dockerfile(build: Build) -> str:
+    with translate_os_errors(build.dockerfile_path):
+        return build.dockerfile_path.read_text("utf-8", "replace")
 
 
 def move_tag(api: APIClient, name: str, image: str) -> None:
@@ -48,7 +67,6 @@ def starting_from_base(api: APIClient, record: ImageRecord, name: str, build: Bu
 
 def _may_extend(build: Build, name: str) -> bool:
     """Return whether a Dockerfile or its arguments have the name of an image as a word."""
-    with translate_os_errors(build.dockerfile_path):
-        text = build.dockerfile_path.read_text("utf-8", "replace")
+    text = _read_dockerfile(build)
     words = {word.removesuffix(":latest") for word in (*re.split(r"[\s=\"']+", text), *build.args.values())}
     return name.removesuffix(":latest") in words
