@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import os
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -33,7 +34,6 @@ from votesync_cli.cluster.project.compose.file import Authorship, authorship, re
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, FILE_NAMES, ComposeSources
 from votesync_cli.cluster.project.first_members import load_project
 from votesync_cli.cluster.project.journals import find_marked_cluster, initial_member_count, is_compacted
-from votesync_cli.cluster.project.node_kinds import HAND_WRITTEN, WITHOUT_PEERS
 from votesync_cli.cluster.project.old_images import describe_different_images
 from votesync_cli.cluster.project.project_files import (
     file_size,
@@ -96,6 +96,11 @@ class ComposeDraft:
         """Where a file that the user wrote or edited is kept when it is replaced."""
         return self.project.file.with_name(self.project.file.name + ".old")
 
+    def choose_older_backup(self) -> Path:
+        """Return a free name for the file that an earlier replacement has kept as `backup`."""
+        paths = (Path(f"{self.backup}.{number}") for number in itertools.count(1))
+        return next(path for path in paths if not os.path.lexists(path))
+
 
 def draft_compose_file(
     global_options: GlobalOptions, options: Mapping[str, Any], *, force: bool, from_defaults: bool = False, fresh: bool = False
@@ -115,8 +120,8 @@ def draft_compose_file(
     sources = compose_sources(global_options)
     old_text, stored = _read_existing(sources.main, force=force, from_defaults=from_defaults)
     author = authorship(old_text) if old_text is not None else None
-    if author == "foreign" and (force or from_defaults):
-        _keep_file_without_peers(global_options, force=force)
+    if author == "foreign" and from_defaults and not force:
+        _keep_file_without_peers(global_options)
     is_protected = author in NOT_OURS and not force
     if old_text is not None and is_protected and not from_defaults:
         project = _read_unchanged(global_options, old_text, stored, requested, fresh=fresh)
@@ -241,19 +246,15 @@ def _read_unchanged(
     return project
 
 
-def _keep_file_without_peers(global_options: GlobalOptions, *, force: bool) -> None:
-    """Refuse to replace a file whose nodes are assumed. Until votesync has run it, `--force` replaces it like any other."""
-    path = compose_file_path(global_options)
-    run = store.latest_run(path.parent / STATE_DIR_NAME / store.RUNS)
-    if force and (run is None or run.node_kind not in {HAND_WRITTEN.name, WITHOUT_PEERS.name}):
-        return
+def _keep_file_without_peers(global_options: GlobalOptions) -> None:
+    """Refuse to replace a file whose nodes are assumed, without advising `--force`."""
     try:
         project = read_project(global_options)
     except UsageError:  # `--force` is the way to replace a damaged file
         return
     if project.has_assumed_roles:
         raise UsageError(
-            f"{path.name} runs nodes of your own, so votesync does not replace it with a generated file.",
+            f"{project.file.name} runs nodes of your own, so votesync does not replace it with a generated file.",
             f"To start them, run {format_command('up', global_options.project_flags)}. Or use another directory.",
         )
 

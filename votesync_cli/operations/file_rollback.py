@@ -23,7 +23,7 @@ def prepare_file_rollback(draft: ComposeDraft, previous: ComposeProject) -> Call
     project = draft.project
     if not draft.needs_write or draft.old_text is None:
         return lambda is_fresh_start=False: None
-    contents = {path: _read_if_present(path) for path in (project.file.resolve(), draft.backup)}
+    contents = {path: _read_if_present(path) for path in (project.file.resolve(), draft.backup, draft.choose_older_backup())}
     had_journals = journals.initial_member_count(project.state_dir) is not None
 
     def restore_files(*, is_fresh_start: bool = False) -> None:

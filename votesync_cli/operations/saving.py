@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
+import filecmp
 import shutil
 
-from votesync_cli.cluster.engines.docker.images.build_context import (
-    write_context,
-)
+from votesync_cli.cluster.engines.docker.images.build_context import write_context
 from votesync_cli.cluster.project.ownership import record_owner, require_own_data
 from votesync_cli.cluster.project.project_files import (
     chown_to_invoking_user,
@@ -46,6 +45,9 @@ def write_compose_file(draft: ComposeDraft) -> None:
         if draft.author in NOT_OURS:
             backup = draft.backup
             with translate_os_errors(backup):
+                if backup.is_file() and not filecmp.cmp(backup, path, shallow=False):
+                    older = backup.rename(draft.choose_older_backup())
+                    print_progress(f"Renamed the earlier {backup.name} to {older.name}.")
                 shutil.copyfile(path, backup)
                 chown_to_invoking_user(backup)
             print_progress(f"Kept the old file as {backup.name}.")

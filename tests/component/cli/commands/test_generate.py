@@ -16,6 +16,7 @@ from votesync_cli.cluster.project.compose.file import load, render
 from votesync_cli.cluster.project.compose.sources import find_sources
 from votesync_cli.cluster.project.node_source import SourceEdits, find_source_edits, hash_files, read_source
 from votesync_cli.cluster.project.spec import OPTIONS, ClusterSpec
+from votesync_cli.evidence.runs import store
 
 DRY_RUN = "up", "--engine", "local", "--dry-run"
 # With this round window, the five clients share a round on a busy machine too, as in the assignment's example.
@@ -293,3 +294,24 @@ def test_force_is_not_advised_for_a_file_whose_nodes_are_assumed(tmp_path, words
     refusal = votesync(tmp_path, *words, code=2).stderr
     assert "runs nodes of your own" in refusal
     assert "--force" not in refusal
+
+
+@pytest.mark.parametrize("kind", ["hand-written", "without-peers"])
+def test_force_replaces_a_file_whose_nodes_are_assumed_also_after_a_run(tmp_path, kind):
+    node = "{image: node, volumes: ['./shared_data:/shared']}"
+    text = f"services:\n  a: {node}\n  b: {node}\n"
+    (tmp_path / "compose.yml").write_text(text, "utf-8")
+    run = store.create_run_directory(tmp_path / ".votesync" / store.RUNS, store.now())
+    store.add_run(store.Run(run, "lab", "docker", 2, 0, store.now(), ended=store.now(), node_kind=kind))
+    assert "cluster_sync_3" in votesync(tmp_path, *DRY_RUN, "--force", "--nodes", "3").stdout
+    votesync(tmp_path, "generate", "--force", "--nodes", "3")
+    assert "cluster_sync_3" in (tmp_path / "compose.yml").read_text("utf-8")
+    assert (tmp_path / "compose.yml.old").read_text("utf-8") == text
+
+
+def test_force_keeps_every_file_that_it_has_replaced(tmp_path):
+    for text in "# first", "# second", "# second", "# third":
+        (tmp_path / "compose.yml").write_text(text, "utf-8")
+        votesync(tmp_path, "generate", "--force")
+    kept = {path.name: path.read_text("utf-8") for path in tmp_path.glob("compose.yml.*")}
+    assert kept == {"compose.yml.old": "# third", "compose.yml.old.1": "# first", "compose.yml.old.2": "# second"}
