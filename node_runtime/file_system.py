@@ -19,6 +19,11 @@ REFUSAL_ERRORS = {*UNSUPPORTED_ERRORS, errno.EPERM, errno.EACCES}
 _DELETED_FILE_PREFIXES = (".nfs", ".fuse_hidden", ".__smb", ".smbdelete")
 
 
+def file_size(path: AnyPath) -> int:
+    """Return the size of a file, or 0 if there is none."""
+    return os.path.getsize(path) if os.path.isfile(path) else 0
+
+
 def identify_path(path: AnyPath) -> tuple[int | str, ...]:
     """Return a value that is equal for all paths of one file or directory, for use in sets. It must not be stored.
 

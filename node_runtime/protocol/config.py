@@ -7,6 +7,7 @@ milliseconds unless stated otherwise.
 from __future__ import annotations
 
 import hashlib
+import ipaddress
 import math
 import re
 from collections.abc import Mapping
@@ -48,6 +49,14 @@ class Address:
         if len(text) > 255 or not _HOST.match(host) or not port.isdigit() or not 0 < int(port) < 65536:
             raise ValueError(f"{text!r} is not a valid address. It must be host:port, at most 255 characters.")
         return cls(host.strip("[]"), int(port))
+
+
+def is_loopback(host: str) -> bool:
+    """Return whether a name or an IP address can be reached only from this machine."""
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:  # it is a name
+        return host == "localhost"
 
 
 class TlsFiles(NamedTuple):

@@ -8,7 +8,6 @@ the node's client port instead.
 from __future__ import annotations
 
 import contextlib
-import ipaddress
 import json
 import socket
 import ssl
@@ -20,7 +19,7 @@ from typing import BinaryIO
 from node_runtime import tls
 from node_runtime.errors import ConfigError, NodeError
 from node_runtime.net.splice import splice_sockets
-from node_runtime.protocol.config import Address, TlsFiles
+from node_runtime.protocol.config import Address, TlsFiles, is_loopback
 
 MAX_LINE = 64 * 1024
 MAX_BODY = 64 * 1024 * 1024
@@ -44,7 +43,7 @@ class OperatorPort:
     def __init__(
         self, address: Address, cluster: str, files: TlsFiles | None, answer: Answer, connect: Callable[[], socket.socket]
     ) -> None:
-        if files is None and not _is_loopback(address.host):
+        if files is None and not is_loopback(address.host):
             raise ConfigError("TLS_KEY", None, f"set, with TLS_CA and TLS_CERT, as other machines can reach {address}")
         self._cluster = cluster
         self._context = tls.server_context(files) if files is not None else None
@@ -156,10 +155,3 @@ def _read_request(line: bytes, stream: BinaryIO) -> tuple[dict[str, object], byt
 
 def _encode_reply(fields: dict[str, object], data: bytes) -> bytes:
     return json.dumps(fields | {"body": len(data)}, separators=(",", ":")).encode() + b"\n" + data
-
-
-def _is_loopback(host: str) -> bool:
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"

@@ -132,8 +132,8 @@ def _take_unverified_cluster(item: pytest.Item, outcome: Any) -> Cluster | None:
 
 def _describe_deleted_output(cluster: Cluster) -> str:
     """Return a sentence about the shared file or a copy of it that is missing or empty, or "" if none is."""
+    from node_runtime.file_system import file_size
     from votesync_cli.cluster.engines.context import read_project
-    from votesync_cli.cluster.project.project_files import file_size
 
     for path in read_project(cluster._global_options).outputs.values():
         if not file_size(path):

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from node_runtime.file_system import find_relative_path
+from node_runtime.file_system import file_size, find_relative_path
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines import selection
@@ -36,7 +36,6 @@ from votesync_cli.cluster.project.first_members import load_project
 from votesync_cli.cluster.project.journals import find_marked_cluster, initial_member_count, is_compacted
 from votesync_cli.cluster.project.old_images import describe_different_images
 from votesync_cli.cluster.project.project_files import (
-    file_size,
     invoking_user,
 )
 from votesync_cli.cluster.project.recovery import recorded_generation

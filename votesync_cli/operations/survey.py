@@ -11,6 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 
+from node_runtime.file_system import file_size
 from node_runtime.output_lock import REFUSING
 from node_runtime.recovery.quorum import Quorum
 from votesync_cli.advice import format_command
@@ -22,7 +23,7 @@ from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.project import journals, ownership, recovery
 from votesync_cli.cluster.project.compose.file import authorship, read_text
 from votesync_cli.cluster.project.node_kinds import names_custom_node
-from votesync_cli.cluster.project.project_files import describe_broken_link, file_size, find_broken_link, relative_to_cwd
+from votesync_cli.cluster.project.project_files import describe_broken_link, find_broken_link, relative_to_cwd
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.cluster.project.state import Intent, ProjectDiagnosis, Survey, decide_state
 from votesync_cli.errors import VotesyncError

@@ -5,12 +5,12 @@ from __future__ import annotations
 from pathlib import Path
 from typing import BinaryIO
 
+from node_runtime.file_system import file_size
 from node_runtime.recovery.salvage import LogSink, Salvage
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.project import journals
 from votesync_cli.cluster.project.project_files import (
     complete_file,
-    file_size,
     file_starts_with,
     relative_to_cwd,
     replace_atomically,

@@ -7,7 +7,6 @@ protocol handlers (`json_protocol`, `text_protocol`, `http`) parse requests. `re
 from __future__ import annotations
 
 import asyncio
-import ipaddress
 import itertools
 import secrets
 from collections import deque
@@ -22,7 +21,7 @@ from node_runtime.net.clients.readers import Readers
 from node_runtime.net.listener import AcceptPacing, Listener
 from node_runtime.net.tls_transport import TlsTransport
 from node_runtime.protocol.budget import REPLIES
-from node_runtime.protocol.config import Address, NodeConfig
+from node_runtime.protocol.config import Address, NodeConfig, is_loopback
 from node_runtime.tls import find_read_token, load_token, server_context
 
 __all__ = ["Gateway", "GatewayBackend", "Replies"]
@@ -44,7 +43,7 @@ class Gateway:
         self._tls = None if config.tls is None else server_context(config.tls, allow_anonymous=True)
         self.token = None if config.token_file is None else load_token(config.token_file)
         if config.token_file is None:
-            is_open = config.open_reads or _is_loopback(config.client_address.host)
+            is_open = config.open_reads or is_loopback(config.client_address.host)
             self.readers = Readers(backend, None, is_open=is_open)
         else:
             self.readers = Readers(backend, find_read_token(config.token_file), is_open=False)
@@ -236,10 +235,3 @@ class Gateway:
                 break
             total -= unread[connection]
             connection.disconnect_slow_client()
-
-
-def _is_loopback(host: str) -> bool:
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"

@@ -8,14 +8,13 @@ import time
 from collections.abc import Collection, Mapping
 from pathlib import Path
 
-from node_runtime.file_system import identify_path
+from node_runtime.file_system import file_size, identify_path
 from node_runtime.output_lock import has_other_writer, is_locked
 from node_runtime.protocol.layout import LINKS_HOST_FILE, MARKER_DIR
 from votesync_cli.cluster.project.moves import list_entries
 from votesync_cli.cluster.project.own_records import has_own_journal
 from votesync_cli.cluster.project.project_files import (
     MEMBERS_FILE,
-    file_size,
     write_file,
 )
 from votesync_cli.cluster.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject, Service

@@ -6,8 +6,9 @@ import re
 from collections.abc import Sequence
 from pathlib import Path
 
+from node_runtime.file_system import file_size
 from node_runtime.protocol.blocks import KEPT_PREFIX
-from votesync_cli.cluster.project.project_files import file_size, relative_to_cwd
+from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
 
 _OFFSET = re.compile(re.escape(KEPT_PREFIX) + r"(\d+)-")

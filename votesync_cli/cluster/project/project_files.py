@@ -106,11 +106,6 @@ def relative_to_cwd(path: Path) -> Path:
     return Path(find_relative_path(path, Path.cwd()) or path) if path.is_absolute() else path
 
 
-def file_size(path: Path) -> int:
-    """Return the size of a file, or 0 if there is none."""
-    return path.stat().st_size if os.path.isfile(path) else 0
-
-
 def file_error(path: Path, error: OSError) -> EnvironmentFault:
     """Return the error for a file or directory that cannot be read or written."""
     if refused := explain_refusal(path, error):

@@ -13,7 +13,7 @@ import stat
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from node_runtime.file_system import find_relative_path, ignore_refusal, is_inside, is_same_path, remove_tree
+from node_runtime.file_system import file_size, find_relative_path, ignore_refusal, is_inside, is_same_path, remove_tree
 from node_runtime.protocol.layout import ARRIVALS_FILE
 from votesync_cli import system
 from votesync_cli.advice import quote_word
@@ -24,7 +24,6 @@ from votesync_cli.cluster.project.other_mounts import list_other_mounts
 from votesync_cli.cluster.project.project_files import (
     HISTORY_DIR,
     MEMBERS_FILE,
-    file_size,
     invoking_user,
     make_directory,
     relative_to_cwd,

@@ -16,7 +16,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any, Literal
 
-from node_runtime.file_system import find_relative_path, is_inside, is_same_path
+from node_runtime.file_system import file_size, find_relative_path, is_inside, is_same_path
 from node_runtime.protocol.config import CLUSTER_NAME
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.advice import format_compose_command, name_compose
@@ -463,7 +463,7 @@ class ComposeProject:
     def output(self) -> Path:
         """The shared file, or the copy that is currently the longest."""
         copies = list(self.outputs.values())
-        return max(copies, key=_file_size) if len(copies) > 1 else copies[0]
+        return max(copies, key=lambda path: (os.path.exists(path), file_size(path))) if len(copies) > 1 else copies[0]
 
     @property
     def state_dir(self) -> Path:
@@ -546,13 +546,6 @@ def describe_other_services(names: Sequence[str]) -> str:
 
 def _without_empty_newer_fields(fields: list[tuple[str, Any]]) -> dict[str, Any]:
     return {name: value for name, value in fields if value or name not in _NEWER_FIELDS}
-
-
-def _file_size(path: Path) -> int:
-    try:
-        return path.stat().st_size
-    except OSError:
-        return -1
 
 
 def _is_within(path: str, parent: str) -> bool:

@@ -16,6 +16,7 @@ from itertools import chain, takewhile
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from node_runtime.file_system import file_size
 from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli.advice import format_command_line, quote_word
 from votesync_cli.cluster.deploy.exits import read_output
@@ -36,7 +37,7 @@ from votesync_cli.evidence.reading.earlier_runs import (
 from votesync_cli.evidence.reading.lost_votes import explain_lost_votes
 from votesync_cli.evidence.reading.missing_file import advise_on_missing_output
 from votesync_cli.evidence.runs import store
-from votesync_cli.evidence.runs.extent import file_size, files_in, measure_extent
+from votesync_cli.evidence.runs.extent import files_in, measure_extent
 from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles, read_file_lines
 from votesync_cli.evidence.runs.recorded_services import list_recorded_services, read_recorded_output
 from votesync_cli.evidence.runs.sharing import unshare_files

@@ -9,10 +9,11 @@ from dataclasses import dataclass
 from itertools import islice, takewhile
 from pathlib import Path
 
+from node_runtime.file_system import file_size
 from node_runtime.protocol.block_parser import BODY_PREFIX, find_blocks
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.cluster.project.project_files import HISTORY_DIR
-from votesync_cli.evidence.runs.extent import file_size, files_in
+from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.votelog.blocks import Block, parse_file_rounds
 from votesync_cli.evidence.votelog.recording import Recording, SentMessage, read_history
 from votesync_cli.sections.markers import parse_unix_time

@@ -12,6 +12,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from node_runtime.file_system import file_size
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL
@@ -53,11 +54,6 @@ def _fetch_remote_files(engine: Engine | None, project: ComposeProject) -> Seque
         return engine.fetch_files(project) if engine is not None else ()
     except VotesyncError as error:
         return [f"The files on other hosts were not fetched: {error.message}"]
-
-
-def file_size(file: Path) -> int:
-    """Return the size of a file; 0 if there is none."""
-    return file.stat().st_size if file.is_file() else 0
 
 
 def files_in(location: Path, *patterns: str) -> list[Path]:

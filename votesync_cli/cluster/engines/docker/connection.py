@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
-import ipaddress
 import math
 import os
 import re
@@ -21,6 +19,7 @@ from docker.utils.config import find_config_file
 from requests.utils import get_environ_proxies
 
 from node_runtime import platform
+from node_runtime.protocol.config import is_loopback
 from votesync_cli.cluster.engines.docker.contexts import DEFAULT_TLS_ADDRESS, Endpoint, find_endpoint, read_tls_variables
 from votesync_cli.cluster.engines.docker.images.registry_auth import tolerate_failing_helpers
 from votesync_cli.cluster.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT, translate_sdk_errors
@@ -126,15 +125,9 @@ class _TcpClient(APIClient):
 
     def merge_environment_settings(self, url: Any, proxies: Any, stream: Any, verify: Any, cert: Any) -> Any:
         """Return the settings of a request."""
-        found = {} if _is_loopback(urlsplit(url).hostname or "") else get_environ_proxies(url)
+        found = {} if is_loopback(urlsplit(url).hostname or "") else get_environ_proxies(url)
         proxies = {scheme: found[scheme] for scheme in ("http", "https") if scheme in found}
         return {"proxies": proxies, "stream": bool(stream), "verify": self.verify, "cert": self.cert}
-
-
-def _is_loopback(host: str) -> bool:
-    with contextlib.suppress(ValueError):  # it is a name
-        return ipaddress.ip_address(host).is_loopback
-    return host == "localhost"
 
 
 def has_feature(info: Mapping[str, Any], feature: str) -> bool:
