@@ -21,8 +21,9 @@ def test_the_lowest_versions_of_all_dependencies(tmp_path):
     python = tmp_path / "venv" / "bin" / "python"
     subprocess.run([sys.executable, "-m", "venv", tmp_path / "venv"], check=True)
     subprocess.run([python, "-m", "pip", "install", "-qq", "--disable-pip-version-check", ROOT, *lowest, *tools], check=True)
+    subjects = "cli", "doctor", "existing_file", "generate", "help", "subdirectories", "up"
     tests = [
-        "tests/component/cli/commands/test_cli.py",
+        *(f"tests/component/cli/commands/test_{subject}.py" for subject in subjects),
         "tests/component/cli/views/top/test_top.py",
         "tests/released/test_stored.py",
     ]

@@ -1,8 +1,10 @@
 """`generate`, its standalone projects and its build context, as far as the files show them."""
 
+import json
 import os
 import re
 import shutil
+import subprocess
 
 import pytest
 
@@ -315,3 +317,30 @@ def test_force_keeps_every_file_that_it_has_replaced(tmp_path):
         votesync(tmp_path, "generate", "--force")
     kept = {path.name: path.read_text("utf-8") for path in tmp_path.glob("compose.yml.*")}
     assert kept == {"compose.yml.old": "# third", "compose.yml.old.1": "# first", "compose.yml.old.2": "# second"}
+
+
+def test_generate_writes_what_plain_compose_needs_and_suggests_the_next_command(tmp_path):
+    done = votesync(tmp_path, "generate", "--nodes", "3")
+    assert "Next: votesync up" in done.stdout
+    made = {path.relative_to(tmp_path).as_posix() for path in tmp_path.rglob("*") if path.is_dir()}
+    assert {"shared_data", ".votesync/data/cluster_sync_3", ".votesync/image/node_runtime"} <= made
+    assert (tmp_path / ".votesync" / "image" / "Dockerfile").is_file()
+    assert {path.stat().st_uid for path in tmp_path.rglob("*")} == {os.getuid()}
+
+
+def test_generate_is_repeatable(tmp_path):
+    votesync(tmp_path, "generate")
+    first = (tmp_path / "compose.yml").read_bytes()
+    again = json.loads(votesync(tmp_path, "generate", "--json").stdout)
+    assert again["written"] is False
+    assert (tmp_path / "compose.yml").read_bytes() == first
+
+
+@pytest.mark.skipif(shutil.which("docker-compose") is None, reason="docker-compose 1.29 is not installed")
+@pytest.mark.parametrize("nodes", ["1", "5"])
+def test_plain_docker_compose_accepts_the_file(tmp_path, nodes):
+    votesync(tmp_path, "generate", "--nodes", nodes, "--publish", "15000", "--faults")
+    done = subprocess.run(
+        ["docker-compose", "-f", "compose.yml", "config", "--services"], cwd=tmp_path, capture_output=True, check=True
+    )
+    assert len(done.stdout.split()) == 2 * int(nodes)
