@@ -13,6 +13,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
+from votesync_cli.cluster.project.node_names import NUMBERED, NodeNames
 from votesync_cli.result import escape_text
 from votesync_cli.sections.markers import (
     Marker,
@@ -50,10 +51,9 @@ class Overlap(NamedTuple):
     holder: CriticalSection
     intruder: CriticalSection
 
-    @property
-    def text(self) -> str:
-        """The overlap as a clause."""
-        return f"node {self.intruder.node} entered the critical section while node {self.holder.node} was in it"
+    def describe(self, names: NodeNames = NUMBERED) -> str:
+        """Return the overlap as a clause."""
+        return f"{names.name(self.intruder.node)} entered the critical section while {names.name(self.holder.node)} was in it"
 
 
 class PrintedSections(NamedTuple):
@@ -66,12 +66,13 @@ class PrintedSections(NamedTuple):
     markers: Sequence[Marker] = ()
     ignored: Sequence[Marker] = ()
     obstacle: str = ""
+    names: NodeNames = NUMBERED
 
 
-def read_sections(outputs: Iterable[tuple[int, Iterable[str]]], shift: int = 0) -> PrintedSections:
+def read_sections(outputs: Iterable[tuple[int, Iterable[str]]], shift: int = 0, names: NodeNames = NUMBERED) -> PrintedSections:
     """Read the lines of each node, and add `shift` to the Unix times of the sections. The obstacle is an ambiguous line."""
     found = [marker for node, lines in outputs for line in lines for marker in find_markers(node, line)]
-    return _interpret_markers(found, shift)
+    return _interpret_markers(found, shift, names)
 
 
 class SectionFollower:
@@ -93,7 +94,7 @@ class SectionFollower:
         return completed
 
 
-def _interpret_markers(found: Sequence[Marker], shift: int) -> PrintedSections:
+def _interpret_markers(found: Sequence[Marker], shift: int, names: NodeNames = NUMBERED) -> PrintedSections:
     out_of_turn = find_words_out_of_turn(found)
     markers = select_by_name([marker for marker in found if marker.spelling not in out_of_turn])
     ambiguous = _find_competing_pairs(markers)
@@ -109,9 +110,11 @@ def _interpret_markers(found: Sequence[Marker], shift: int) -> PrintedSections:
     single = [marker for marker in select_by_name(found) if marker.spelling in out_of_turn and counts[marker.spelling] == 1]
     if single and find_overlaps(_pair_markers(markers + single)):
         ambiguous += single
-    obstacle = describe_ambiguous_marker(min(ambiguous)) if ambiguous else _explain_coarse_entry(sections, markers)
+    obstacle = (
+        describe_ambiguous_marker(min(ambiguous), names) if ambiguous else _explain_coarse_entry(sections, markers, names)
+    )
     shifted = [section._replace(start=section.start + shift, end=section.end + shift) for section in sections]
-    return PrintedSections(shifted, markers, sorted(set(found).difference(markers)), obstacle)
+    return PrintedSections(shifted, markers, sorted(set(found).difference(markers)), obstacle, names)
 
 
 def _find_competing_pairs(markers: Sequence[Marker]) -> list[Marker]:
@@ -129,15 +132,15 @@ def _find_competing_pairs(markers: Sequence[Marker]) -> list[Marker]:
     return [marker for pair in by_name.values() for marker in pair] if find_overlaps(_pair_markers(markers)) else []
 
 
-def describe_ambiguous_marker(marker: Marker) -> str:
+def describe_ambiguous_marker(marker: Marker, names: NodeNames) -> str:
     """Say that a line may or may not belong to a critical section, and what to do about it."""
     return (
-        f"{_quote_marker(marker)}, and it cannot be told whether {marker.spelling} marks its critical section. "
+        f"{_quote_marker(marker, names)}, and it cannot be told whether {marker.spelling} marks its critical section. "
         "Print ENTER and LEAVE as words of their own, and only there"
     )
 
 
-def _explain_coarse_entry(sections: Sequence[CriticalSection], markers: Sequence[Marker]) -> str:
+def _explain_coarse_entry(sections: Sequence[CriticalSection], markers: Sequence[Marker], names: NodeNames) -> str:
     """Quote an ENTER whose missing digits decide whether two sections overlap; "" if there is none."""
     if not any(section.has_left and section.uncertainty for section in sections):
         return ""
@@ -146,12 +149,13 @@ def _explain_coarse_entry(sections: Sequence[CriticalSection], markers: Sequence
         return ""
     intruder = overlaps[0].intruder
     marker = next(each for each in markers if each[:3] == (intruder.start, "ENTER", intruder.node))
-    return f"{_quote_marker(marker)}, which may be before or after another node left. Print all times with the same digits"
+    quoted = _quote_marker(marker, names)
+    return f"{quoted}, which may be before or after another node left. Print all times with the same digits"
 
 
-def _quote_marker(marker: Marker) -> str:
+def _quote_marker(marker: Marker, names: NodeNames) -> str:
     ending = "…" if len(marker.line) > _MAX_QUOTED_CHARACTERS else ""
-    return f"node {marker.node} printed `{escape_text(marker.line[:_MAX_QUOTED_CHARACTERS])}{ending}`"
+    return f"{names.name(marker.node)} printed `{escape_text(marker.line[:_MAX_QUOTED_CHARACTERS])}{ending}`"
 
 
 def _pair_markers(markers: Sequence[Marker]) -> list[CriticalSection]:

@@ -7,8 +7,9 @@ from dataclasses import replace
 from datetime import datetime
 from math import inf
 
+from votesync_cli.cluster.project.node_names import NodeNames
 from votesync_cli.result import plural
-from votesync_cli.sections.markers import Marker, parse_unix_time
+from votesync_cli.sections.markers import parse_unix_time
 from votesync_cli.sections.reader import CriticalSection, Overlap, PrintedSections, describe_ambiguous_marker, find_overlaps
 from votesync_cli.verify.findings import RuleResult, Violations, parse_number, printable_text
 from votesync_cli.verify.history import Histories
@@ -31,19 +32,21 @@ def check_sections(printed: PrintedSections, file: FramingChecker, histories: Hi
     findings = Violations()
     obstacle = printed.obstacle
     if own := [overlap for overlap in overlaps if overlap.intruder.start >= since]:
-        findings.add(_describe_overlap(own[0]), *_quote_markers(own[0], printed.markers), count=len(own), hint=_OVERLAP_HINT)
+        what = _describe_overlap(own[0], printed.names)
+        findings.add(what, *_quote_markers(own[0], printed), count=len(own), hint=_OVERLAP_HINT)
     elif overlaps:
         reason = "that was before its first message was sent"
         if file_start is None:
             reason = "neither a client's history nor a Unix timestamp says when its first message was sent"
-        obstacle = f"{_describe_overlap(overlaps[-1])}, but it cannot be told whether that concerns this file: {reason}"
+        what = _describe_overlap(overlaps[-1], printed.names)
+        obstacle = f"{what}, but it cannot be told whether that concerns this file: {reason}"
     coverage = Coverage(0 if obstacle else min(total, file.blocks), file.blocks, "message")
     detail = plural(total, "critical section") if total else ""
     result = RuleResult("one-writer", detail, findings, coverage, "an ENTER and a LEAVE line for each message")
     if findings.count:
         return result, ""
     if not obstacle and printed.ignored and total < file.blocks:  # the missing sections may be among them
-        obstacle = describe_ambiguous_marker(printed.ignored[0])
+        obstacle = describe_ambiguous_marker(printed.ignored[0], printed.names)
     if obstacle:
         return result, f"Mutual exclusion was not checked: {obstacle}."
     return result, f"No two nodes were in the critical section at once ({plural(total, 'section')})."
@@ -97,17 +100,17 @@ def _count_back(sections: Sequence[CriticalSection], file: FramingChecker) -> fl
     return min((section.start for section in sections[::-1][:count]), default=inf)
 
 
-def _describe_overlap(overlap: Overlap) -> str:
+def _describe_overlap(overlap: Overlap, names: NodeNames) -> str:
     moment = datetime.fromtimestamp(overlap.intruder.start / 1e6).astimezone()
-    return f"at {moment:%H:%M:%S}, {overlap.text}"
+    return f"at {moment:%H:%M:%S}, {overlap.describe(names)}"
 
 
-def _quote_markers(overlap: Overlap, markers: Sequence[Marker]) -> list[Place]:
+def _quote_markers(overlap: Overlap, printed: PrintedSections) -> list[Place]:
     """Return the ENTER and LEAVE lines of both sections as they were printed, in the order of time."""
     wanted = {(section.start, "ENTER", section.node) for section in overlap}
     wanted |= {(section.end, "LEAVE", section.node) for section in overlap if section.has_left}
-    lines = {marker[:3]: marker.line.encode(errors="replace") for marker in markers if marker[:3] in wanted}
-    return [Place(0, printable_text(line), f"node {node}") for (_, _, node), line in lines.items()]
+    lines = {marker[:3]: marker.line.encode(errors="replace") for marker in printed.markers if marker[:3] in wanted}
+    return [Place(0, printable_text(line), printed.names.name(node)) for (_, _, node), line in lines.items()]
 
 
 def choose_result(by_votes: RuleResult | None, by_sections: RuleResult) -> RuleResult:

@@ -17,6 +17,7 @@ from votesync_cli.advice import format_command, format_retry
 from votesync_cli.cluster.engines.capabilities import Capabilities
 from votesync_cli.cluster.engines.node_report import NodeReport, decode_report
 from votesync_cli.cluster.engines.open_ports import OpenPorts, PortWait
+from votesync_cli.cluster.project.node_names import NodeNames
 from votesync_cli.cluster.project.services import BUILT_IN, ComposeProject, Mount, NodeKind, Port, Role, Service
 from votesync_cli.errors import CommandFailed, TimedOut
 from votesync_cli.progress import print_progress
@@ -132,7 +133,7 @@ class NodeStatus:
     @property
     def name(self) -> str:
         """The name of the node in messages, such as `node 1`."""
-        return f"node {self.node}"
+        return name_nodes([self]).name(self.node)
 
     @property
     def is_healthy(self) -> bool:
@@ -143,6 +144,11 @@ class NodeStatus:
     def faults(self) -> tuple[FaultRule, ...]:
         """The node's active faults."""
         return self.report.faults
+
+
+def name_nodes(nodes: Sequence[NodeStatus]) -> NodeNames:
+    """Return what the displays call these nodes."""
+    return NodeNames.of_kind(nodes[0].kind if nodes else BUILT_IN, {node.node: node.service for node in nodes})
 
 
 @dataclass(frozen=True, slots=True)

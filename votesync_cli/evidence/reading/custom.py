@@ -78,6 +78,7 @@ def read_custom_run(evidence: RunEvidence, index: VoteLogIndex) -> Recording | N
         messages=messages,
         printed=printed,
         notes=list(logs.list_notes()),
+        names=evidence.node_names,
     )
     return recording
 

@@ -24,6 +24,7 @@ from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.engines.context import is_remote, open_engine
 from votesync_cli.cluster.engines.kept_logs import list_kept_logs
 from votesync_cli.cluster.project.node_kinds import LINKS_LOG, read_recorded_kind
+from votesync_cli.cluster.project.node_names import NUMBERED, NodeNames
 from votesync_cli.cluster.project.project_files import HISTORY_DIR, relative_to_cwd
 from votesync_cli.cluster.project.services import BUILT_IN, JOURNAL_DIR, OUTPUT_FILE, ComposeProject, NodeKind
 from votesync_cli.errors import Inconclusive, UsageError, VotesyncError
@@ -136,6 +137,7 @@ class RunEvidence:
     overrides: EvidenceOverrides
     logs: LogFiles | ClusterLogs = field(default_factory=LogFiles)
     node_kind: NodeKind = BUILT_IN
+    node_names: NodeNames = NUMBERED
     data_dirs: Sequence[Path] = ()  # of a project's nodes, if any of them has a journal
     earlier_runs: Sequence[store.Run] = ()  # the runs whose vote logs cover earlier parts of the file
     copies: Mapping[int, Path] = field(default_factory=dict)
@@ -192,6 +194,7 @@ class RunEvidence:
         found.directory = directory
         found._read_node_kind(run.node_kind if run else "", *clients.glob("*"))
         if run:
+            found.node_names = NodeNames.of_kind(found.node_kind, run.node_names)
             if run.size is not None:
                 found.size = min(found.size, run.size)
             if run.histories and not overrides.history:
@@ -225,6 +228,7 @@ class RunEvidence:
         found = cls(project.name, file, extent.size, history, extent.histories, overrides, data_dirs=data_dirs, is_live=True)
         found.observed_at = time.time()
         found.node_kind = project.node_kind
+        found.node_names = NodeNames.of_project(project)
         found.run = store.current_run(project)
         found.problems = list(extent.problems)
         found.copies = project.outputs if project.has_copies else {}

@@ -25,7 +25,7 @@ def read_printed_sections(run_evidence: RunEvidence) -> PrintedSections:
         outputs = [_select_marker_lines(logs) for logs in (*earlier_logs, run_evidence.logs)]
     except VotesyncError as error:
         return PrintedSections(obstacle=error.message.removesuffix("."))
-    readings = [read_sections(by_node.items()) for by_node in outputs]
+    readings = [read_sections(by_node.items(), names=run_evidence.node_names) for by_node in outputs]
     # A node that kept running is in the logs of several runs. The latest of them may have the LEAVE that the others lack.
     by_entry = {(section.node, section.start): section for reading in readings for section in reading.sections}
     sections = sorted(by_entry.values())
@@ -36,7 +36,7 @@ def read_printed_sections(run_evidence: RunEvidence) -> PrintedSections:
     obstacle = ambiguity or explain_unusable_sections(sections, any(map(is_marker_without_time, lines)))
     markers = sorted(marker for reading in readings for marker in reading.markers)
     ignored = sorted(marker for reading in readings for marker in reading.ignored)
-    return PrintedSections(sections, markers, ignored, obstacle)
+    return PrintedSections(sections, markers, ignored, obstacle, run_evidence.node_names)
 
 
 def _explain_missing_nodes(engine: str) -> str:

@@ -29,10 +29,11 @@ from votesync_cli.cluster.deploy.failures import (
 )
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.engines.node_status import not_working_reason
+from votesync_cli.cluster.project.node_names import NodeNames
 from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
-from votesync_cli.evidence.votelog.text import format_duration, format_nodes
+from votesync_cli.evidence.votelog.text import format_duration
 from votesync_cli.result import plural
 
 MAX_SESSIONS = 5  # further ones are only counted
@@ -100,6 +101,7 @@ def describe_run(
 ) -> Iterator[Statement]:
     """Yield what keeps a run from being finished; nothing if it has finished without a failure. Raises: OSError."""
     services = run_evidence.services
+    names = run_evidence.node_names
     read_output = cache(run_evidence.read_output)
     yield from describe_unanswered(unanswered)
     are_ours = run_evidence.node_kind.is_built_in
@@ -109,12 +111,12 @@ def describe_run(
     failures = find_failures(services if may_have_trouble else filter(has_finished, services), read_output)
     if not run_evidence.node_kind.is_hand_written:  # to stop the clients is the usual way to end a generated load
         failures = [each for each in failures if each.service.role != "client" or each.error or has_crashed(each.service)]
-    yield from describe_failures(failures)
+    yield from describe_failures(failures, names)
     if are_ours:
         return
     seconds = measure_quiet_seconds(run_evidence.file, services, run_evidence.observed_at or 0.0)
     pause = Pause(run_evidence.file, seconds, bool(list_stalled(unanswered)), is_past=run_evidence.has_recorded_services)
-    statements = list(describe_pause(pause, services, read_output, has_failures=bool(failures)))
+    statements = list(describe_pause(pause, services, read_output, names, has_failures=bool(failures)))
     yield from statements
     is_explained = statements or any(has_ended(each.service) for each in failures)
     if not (is_explained or only_problems or pause.is_past) and (running := sum(map(is_running_client, services))):
@@ -167,17 +169,17 @@ def _describe_messages(messages: Sequence[UnansweredMessage]) -> str:
     return f"{text}."
 
 
-def describe_failures(failures: Sequence[Failure], *, is_news: bool = False) -> Iterator[Statement]:
+def describe_failures(failures: Sequence[Failure], names: NodeNames, *, is_news: bool = False) -> Iterator[Statement]:
     """Yield how these services have ended and what they printed, in their order. As news, a stop gets no exit code."""
     for index, group in enumerate(group_failures(failures)):
         service, error, _ = group[0]
-        subject = _name_subject(group)
+        subject = _name_subject(group, names)
         was = "were" if group[1:] else "was"
         if is_news and error is None and SIGNAL_EXIT_CODES.get(service.exit_code or 0) == "stopped":
             yield Statement(f"{name_services(group)} {was} stopped.")
             continue
         is_detail = service.role != "node"
-        statements = list(_describe_end(group, group if is_detail or is_news else failures))
+        statements = list(_describe_end(group, group if is_detail or is_news else failures, names))
         if cause := SIGNAL_EXIT_CODES.get(service.exit_code or 0):
             reason = " for lack of memory" if service.oom_killed else ""
             statements.append(
@@ -210,24 +212,26 @@ def _name_problem(failure: Failure) -> str:
     return ""
 
 
-def _describe_end(group: Sequence[Failure], others: Sequence[Failure]) -> Iterator[Statement]:
+def _describe_end(group: Sequence[Failure], others: Sequence[Failure], names: NodeNames) -> Iterator[Statement]:
     """Yield one sentence for a group and the `others` that have ended with its exit code, if the group is the first of them."""
     service = group[0].service
     ended = [each for each in others if has_ended(each.service) and each.service.role == service.role]
     same = [each for each in ended if each.service.exit_code == service.exit_code]
     if same and same[0] is group[0]:
         code = "" if service.exit_code is None else f" with exit code {service.exit_code}"
-        yield Statement(f"{_name_subject(same)} {'have' if same[1:] else 'has'} ended{code}.", is_detail=service.role != "node")
+        yield Statement(
+            f"{_name_subject(same, names)} {'have' if same[1:] else 'has'} ended{code}.", is_detail=service.role != "node"
+        )
 
 
-def _name_subject(group: Sequence[Failure]) -> str:
+def _name_subject(group: Sequence[Failure], names: NodeNames) -> str:
     if group[0].service.role != "node":
         return name_services(group)
-    return format_nodes(sorted(failure.service.id for failure in group)).capitalize()
+    return names.subject(*sorted(failure.service.id for failure in group))
 
 
 def describe_pause(
-    pause: Pause, services: Sequence[ServiceState], read_output: OutputReader, *, has_failures: bool
+    pause: Pause, services: Sequence[ServiceState], read_output: OutputReader, names: NodeNames, *, has_failures: bool
 ) -> Iterator[Statement]:
     """Yield what is known of a file that the user's nodes have stopped writing; nothing if no client seems to wait.
 
@@ -235,7 +239,7 @@ def describe_pause(
     """
     if pause.has_waiting_messages:
         if pause.seconds >= STALL_SECONDS and not has_failures:
-            yield from _describe_waiting_nodes(services, read_output)
+            yield from _describe_waiting_nodes(services, read_output, names)
         return
     if pause.seconds < IDLE_SECONDS or not any(map(is_running_client, services)):
         return
@@ -244,7 +248,7 @@ def describe_pause(
     running = [each for each in services if not has_ended(each) and each.role != "links"]
     running.sort(key=lambda each: (each.role != "node", each.id))
     if not has_failures:
-        yield from describe_failures(find_failures(running, read_output, is_hanging=True))
+        yield from describe_failures(find_failures(running, read_output, is_hanging=True), names)
     duration = format_duration(round(pause.seconds * 1e6))
     sentence = f"{pause.file.name} has not grown for {duration}, although clients run."
     if pause.is_past:
@@ -265,14 +269,16 @@ def _find_last_lines(services: Iterable[ServiceState], read_output: OutputReader
     return {name: escape_for_terminal(line) for name, line in last_lines.items()}
 
 
-def _describe_waiting_nodes(services: Sequence[ServiceState], read_output: OutputReader) -> Iterator[Statement]:
+def _describe_waiting_nodes(
+    services: Sequence[ServiceState], read_output: OutputReader, names: NodeNames
+) -> Iterator[Statement]:
     """Yield why the user's nodes may not answer although none has ended: a pause, an error, or else a deadlock."""
     nodes = sorted((each for each in services if each.role == "node"), key=attrgetter("id"))
     if reasons := list(filter(None, map(not_working_reason, nodes))):
         yield from map(Statement, reasons)
         return
     failures = find_failures(services, read_output, is_hanging=True)
-    yield from describe_failures(failures)
+    yield from describe_failures(failures, names)
     if nodes and not any(each.error and each.error.is_uncaught for each in failures):  # other errors may have been handled
         quote = list(_find_last_lines(nodes, read_output).items())
         premise = "If the printed error was handled, the nodes" if failures else "No node has exited, so they"

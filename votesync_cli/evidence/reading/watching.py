@@ -9,6 +9,7 @@ from functools import cache, partial
 from votesync_cli.cluster.deploy.exits import await_cause, read_failures, read_output
 from votesync_cli.cluster.deploy.failures import Failure, has_ended, has_finished, may_lack_cause
 from votesync_cli.cluster.engines.base import Engine, ServiceState
+from votesync_cli.cluster.project.node_names import NodeNames
 from votesync_cli.cluster.project.project_files import HISTORY_DIR
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.evidence.reading.open_messages import find_open_messages
@@ -35,6 +36,7 @@ class RunWatch:
     def __init__(self, engine: Engine, project: ComposeProject) -> None:
         self._engine = engine
         self._project = project
+        self._names = NodeNames.of_project(project)
         self._failures: Sequence[Failure] = ()  # those that were reported
         self._ended: set[_Identity] = set()  # those whose output was read
         self._is_stalled = False
@@ -66,7 +68,8 @@ class RunWatch:
             return []
         self._failures = failures
         self._ended = set(ended)
-        news = list(describe_failures([each for each in failures if _identify(each.service) not in known], is_news=True))
+        new_failures = [each for each in failures if _identify(each.service) not in known]
+        news = list(describe_failures(new_failures, self._names, is_news=True))
         if is_due:
             self._read_at = now
             stall = self._describe_stall(services, now)
@@ -77,7 +80,7 @@ class RunWatch:
     def summarize(self, services: Sequence[ServiceState], now: float) -> list[str]:
         """Return the sentences about the failures that were reported, and the first one about a stall."""
         stall = self._describe_stall(services, now)[:1] if self._is_stalled else []
-        return [statement.sentence for statement in (*describe_failures(self._failures), *stall)]
+        return [statement.sentence for statement in (*describe_failures(self._failures, self._names), *stall)]
 
     def _has_changed(self, ended: Mapping[_Identity, ServiceState]) -> bool:
         """Return whether a service runs again, or has ended in another way than a client that finishes without an error."""
@@ -108,7 +111,7 @@ class RunWatch:
             return statements
         read_lines = cache(partial(read_output, self._engine, project))
         pause = Pause(project.output, self._measure_quiet_seconds(services, now), bool(stalled))
-        return [*statements, *describe_pause(pause, services, read_lines, has_failures=bool(self._failures))]
+        return [*statements, *describe_pause(pause, services, read_lines, self._names, has_failures=bool(self._failures))]
 
 
 def _identify(service: ServiceState) -> _Identity:

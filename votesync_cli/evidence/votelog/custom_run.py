@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
+from votesync_cli.cluster.project.node_names import NUMBERED, NodeNames
 from votesync_cli.evidence.votelog.activity import PeerMessage, PrintedLine
 from votesync_cli.evidence.votelog.blocks import FileRound
 from votesync_cli.evidence.votelog.node_output import NodeOutput
@@ -26,9 +27,10 @@ class CustomRun:
     messages: Sequence[PeerMessage] = ()
     printed: Sequence[PrintedLine] = ()
     notes: Sequence[str] = ()  # on what is missing from `messages` and `printed`
+    names: NodeNames = NUMBERED
 
     @property
     def error_notes(self) -> list[str]:
         """A sentence for each node that printed an unusual error."""
-        clauses = filter(None, (output.describe_failure(node) for node, output in sorted(self.outputs.items())))
-        return [f"{clause[0].upper()}{clause[1:]}" for clause in clauses]
+        notes = (output.describe_failure(node, self.names.subject(node)) for node, output in sorted(self.outputs.items()))
+        return list(filter(None, notes))

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from node_runtime.protocol import votelog
+from votesync_cli.cluster.project.node_names import NUMBERED
 from votesync_cli.printed_errors import LAST_LINES, LINE_LENGTH, TRACEBACK, PrintedError, find_error
 from votesync_cli.sections.markers import is_section_marker
 
@@ -32,14 +33,15 @@ class NodeOutput:
         """Return the last lines that the program itself has printed for people."""
         return tuple(self.lines[index] for index in list_own_lines(self.lines)[-LAST_LINES:])
 
-    def describe_failure(self, node: int) -> str:
+    def describe_failure(self, node: int, subject: str = "") -> str:
         """Return a clause about a node that exited or had an unusual uncaught error, and "" for any other node."""
+        subject = subject or NUMBERED.name(node)
         error = self.find_error()
         if self.exit_code is not None:
             reason = f" after {error.message}" if error is not None else ""
-            return f"node {node} exited with code {self.exit_code}{reason}"
+            return f"{subject} exited with code {self.exit_code}{reason}"
         if error is not None and error.is_unusual:
-            return f"node {node} printed {error.message}"
+            return f"{subject} printed {error.message}"
         return ""
 
 

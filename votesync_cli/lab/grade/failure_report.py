@@ -123,7 +123,7 @@ def describe_overlap(trial: Trial, overlap: Overlap, count: int) -> FailureRepor
         ("expected", f"node {overlap.holder.node} leaves before node {overlap.intruder.node} enters"),
         *output,
     )
-    what = overlap.text
+    what = overlap.describe()
     if count != 1:
         what += f" (the first of {count:,} overlaps)"
     waiting = (message for message in trial.messages if _is_waiting_at(message, overlap.intruder.node, moment))

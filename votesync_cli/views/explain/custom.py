@@ -81,15 +81,14 @@ def _describe_problems(run: CustomRun, sent: SentMessage, start: int, end: int) 
         yield f"Message {sent.name} was acknowledged, but it is not in the file."
     overlap = next((overlap for overlap in find_overlaps(run.sections) if start <= overlap.intruder.start <= end), None)
     if overlap is not None:
-        yield f"While it was pending, {overlap.text}."
+        yield f"While it was pending, {overlap.describe(run.names)}."
 
 
 def _node_steps(run: CustomRun, start: int, end: int) -> Iterator[ExplainedStep]:
     overlapping = [section for section in run.sections if section.end >= start and section.start <= end]
     for section in overlapping[-MAX_SECTIONS:]:
+        name = run.names.name(section.node)
         never_left = "" if section.has_left else ", and printed no LEAVE"
-        yield ExplainedStep(
-            section.start, "entered", section.node, f"node {section.node} entered the critical section{never_left}"
-        )
+        yield ExplainedStep(section.start, "entered", section.node, f"{name} entered the critical section{never_left}")
         if section.has_left:
-            yield ExplainedStep(section.end, "left", section.node, f"node {section.node} left the critical section")
+            yield ExplainedStep(section.end, "left", section.node, f"{name} left the critical section")

@@ -11,6 +11,7 @@ from collections import defaultdict, deque
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from votesync_cli.cluster.project.node_names import NodeNames
 from votesync_cli.evidence.votelog.activity import PrintedLine
 from votesync_cli.evidence.votelog.blocks import Block
 from votesync_cli.evidence.votelog.custom_run import CustomRun
@@ -46,7 +47,7 @@ def draw_custom_run(recording: Recording, run: CustomRun, scope: DiagramScope) -
     diagram.rounds = [span._replace(start=span.start - start, end=span.end - start) for span in spans]
     sections = [section for section in run.sections if start <= section.start <= end]
     diagram.bars = [_section_bar(diagram, section, round_of_section[section]) for section in sections]
-    _add_overlaps(diagram, sections, round_of_section)
+    _add_overlaps(diagram, sections, round_of_section, run.names)
     _add_activity(diagram, run, end)
     diagram.notes += [*run.error_notes, *run.notes]
     if run.rounds and not run.sections:
@@ -132,13 +133,13 @@ def _section_bar(diagram: Timeline, section: CriticalSection, round_: int) -> Ba
 
 
 def _add_overlaps(
-    diagram: Timeline, sections: Sequence[CriticalSection], round_of_section: Mapping[CriticalSection, int]
+    diagram: Timeline, sections: Sequence[CriticalSection], round_of_section: Mapping[CriticalSection, int], names: NodeNames
 ) -> None:
     overlaps = find_overlaps(sections)
     for overlap in overlaps[:MAX_OVERLAPS]:
         start = overlap.intruder.start - diagram.origin
         end = min(overlap.holder.end, overlap.intruder.end) - diagram.origin
         round_ = round_of_section[CriticalSection(*overlap.intruder)]
-        diagram.violations.append(Violation(OVERLAP_RULE, start, end, round_, overlap.text))
+        diagram.violations.append(Violation(OVERLAP_RULE, start, end, round_, overlap.describe(names)))
     if len(overlaps) > MAX_OVERLAPS:
         diagram.notes.append(f"Only the first {MAX_OVERLAPS} of {len(overlaps):,} overlaps of critical sections are marked.")

@@ -89,12 +89,13 @@ class Nodes(Listing):
         self.snapshot = snapshot
         self.selected &= {node.node for node in snapshot.nodes}
         widths = dict(NODE_COLUMNS if snapshot.has_details else STATE_COLUMNS)
+        widths["node"] = max([widths["node"], *(len(name) + 2 for name in snapshot.names.services.values())])
         while sum(widths.values()) > self.size.width and len(widths) > 3:
             widths.popitem()
         rows = []
         for node in snapshot.nodes:
             mark = "●" if node.node in self.selected else " "
-            rows.append(top.node_cells(snapshot, node) | {"node": f"{mark}{node.node}"})
+            rows.append(top.node_cells(snapshot, node) | {"node": mark + snapshot.names.label(node.node)})
         if "no link" in widths:  # it may use what the other columns leave free
             missing = max((len(row["no link"]) + 1 for row in rows), default=0) - widths["no link"]
             widths["no link"] += max(0, min(missing, self.size.width - sum(widths.values())))
@@ -254,7 +255,7 @@ class TopApp(Application):
             self.push_screen(ResultScreen(lambda: self._cluster.explain(view)))
         elif self.snapshot is not None:
             node = self.snapshot.nodes[event.listing.cursor].node
-            self.push_screen(ResultScreen(lambda: self._cluster.log(node), f"Log of node {node}"))
+            self.push_screen(ResultScreen(lambda: self._cluster.log(node), f"Log of {self.snapshot.names.name(node)}"))
 
     def action_timeline(self) -> None:
         """Draw the latest rounds."""

@@ -10,8 +10,9 @@ from typing import Any, NamedTuple
 
 from node_runtime.protocol.fault_tracker import list_faults
 from node_runtime.protocol.faults import FaultRule
-from votesync_cli.cluster.engines.base import NodeStatus, State
+from votesync_cli.cluster.engines.base import NodeStatus, State, name_nodes
 from votesync_cli.cluster.engines.node_report import CurrentTurn
+from votesync_cli.cluster.project.node_names import NUMBERED, NodeNames
 from votesync_cli.evidence.lag import count_lag, find_leader
 from votesync_cli.evidence.votelog.events import ClusterEvent
 from votesync_cli.evidence.votelog.rounds import RoundView, StreamItem, VoteView
@@ -145,6 +146,7 @@ class ClusterSnapshot:
     idle_hint: str = ""
     advice: str = ""
     has_details: bool = True
+    names: NodeNames = NUMBERED
     view: str = "top.text"
 
     @property
@@ -225,7 +227,7 @@ def describe_leader(snapshot: ClusterSnapshot) -> str:
     """Return who leads, and in which term if the node has told that."""
     if snapshot.leader is None:
         return "no leader"
-    return f"node {snapshot.leader} leads" + ("" if snapshot.term is None else f" term {snapshot.term}")
+    return f"{snapshot.names.name(snapshot.leader)} leads" + ("" if snapshot.term is None else f" term {snapshot.term}")
 
 
 def _describe_writer(snapshot: ClusterSnapshot) -> str:
@@ -266,6 +268,7 @@ def build_snapshot(
         rounds=tuple(meter.rounds),
         idle_hint=idle_hint,
         advice=advise_on_cluster(nodes),
+        names=name_nodes(nodes),
         has_details=bool(meter.rounds) or any(node.kind.is_built_in or node.report.role_name for node in nodes),
     )
 

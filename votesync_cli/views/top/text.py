@@ -14,7 +14,7 @@ from node_runtime.protocol.fault_tracker import list_faults
 from node_runtime.protocol.faults import FaultRule, join_ids
 from votesync_cli.advice import format_command_line
 from votesync_cli.evidence.votelog.rounds import VoteView
-from votesync_cli.evidence.votelog.text import format_count, format_duration, format_nodes, format_time_of_day, sparkline
+from votesync_cli.evidence.votelog.text import format_count, format_duration, format_time_of_day, sparkline
 from votesync_cli.evidence.votelog.wording import merge_reports
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.result import PagePart, Table
@@ -93,7 +93,7 @@ def problem_lines(snapshot: ClusterSnapshot) -> list[str]:
     for node in snapshot.nodes:
         if not node.healthy:
             unhealthy.setdefault(node.why or "not healthy", []).append(node.node)
-    reasons = [f"{format_nodes(nodes)}: {why}" for why, nodes in unhealthy.items()]
+    reasons = [f"{snapshot.names.name(*nodes)}: {why}" for why, nodes in unhealthy.items()]
     return [*filter(None, [snapshot.advice]), *faults, *reasons]
 
 
@@ -126,7 +126,8 @@ def _describe_state(snapshot: ClusterSnapshot) -> Iterator[str]:
         yield describe_leader(snapshot)
     for node in snapshot.nodes:
         health = "healthy" if node.healthy else node.why or "not healthy"
-        yield f"node {node.node}: {_describe_role(node) if snapshot.has_details else node.state}, {health}"
+        state = _describe_role(node) if snapshot.has_details else node.state
+        yield f"{snapshot.names.name(node.node)}: {state}, {health}"
     faults = _describe_faults((node, replace(rule, left_ms=None)) for node, rule in snapshot.faults)
     yield from page.page_in_words(f"fault: {fault}" for fault in faults or ["none"])
     yield from page.page_in_words(filter(None, [snapshot.advice, snapshot.idle_hint]))
@@ -183,7 +184,7 @@ def node_cells(snapshot: ClusterSnapshot, node: NodeSnapshot) -> dict[str, str]:
     """Return the cells of a node's row, by column. `missed` counts the recent rounds that were decided without its vote."""
     missed = sum(rounds for (_, voter), rounds in snapshot.missed_votes.items() if voter == node.node)
     return {
-        "node": str(node.node),
+        "node": snapshot.names.label(node.node),
         "state": node.state,
         "role": _describe_role(node),
         "term": format_count(node.term),

@@ -123,7 +123,7 @@ def test_an_overlap_fails_only_nodes_with_peers_also_after_down(tmp_path, monkey
     lab.remove_all()
     for said in running, lab.run("verify", code=code), lab.run("verify", "--run", "latest", code=code):
         assert f"one-writer {status}" in said
-        assert "node 1 entered the critical section while node 0 was in it" in said
+        assert "node{0}1 entered the critical section while node{0}0 was in it".format(" " if code else "") in said
 
 
 def test_sections_that_are_printed_during_the_check_are_no_surplus(lab):

@@ -1,0 +1,49 @@
+"""A number that votesync has given a node is no name: the displays call such a node by its service."""
+
+import re
+import time
+
+import pytest
+
+from tests.support.printing_nodes import TRACEBACK, open_nodes
+from tests.support.verify_builders import file_of
+
+SERVICE = "  sync{0}: {{image: a, volumes: [./shared_data:/dados], environment: {{MEU_ID: {0}}}}}\n"
+
+
+@pytest.fixture
+def lab(tmp_path, monkeypatch):
+    """sync2, which is votesync's node 1 and writes `Container 2`, has crashed in its critical section."""
+    (tmp_path / "compose.yml").write_text("services:\n" + SERVICE.format(1) + SERVICE.format(2), "utf-8")
+    (tmp_path / "shared_data").mkdir()
+    lab = open_nodes(tmp_path, monkeypatch)
+    lab.project.output.write_bytes(file_of([[(1, "1", 100, "0"), (2, "2", 101, "0")]]))
+    start = time.time() - 100
+    lab.printed["sync1"] = [f"ENTER {start:.6f}", f"LEAVE {start + 2:.6f}"]
+    lab.printed["sync2"] = [f"ENTER {start + 1:.6f}", *TRACEBACK]
+    lab.end(1, 1)
+    return lab
+
+
+@pytest.mark.parametrize(
+    ("command", "code", "sentence"),
+    [
+        ("verify", 0, "sync2 has ended with exit code 1. sync2 printed NameError"),
+        ("verify", 0, "sync2 entered the critical section while sync1 was in it"),
+        ("tail --no-follow", 0, "sync2 has ended with exit code 1."),
+        ("who", None, "sync2 entered its critical section"),
+        ("top --once", None, "sync2 exited"),
+    ],
+)
+def test_a_display_names_the_service(lab, command, code, sentence):
+    said = lab.run(*command.split(), code=code)
+    assert sentence in said
+    assert not re.search(r"[Nn]odes? \d", said)
+
+
+@pytest.mark.parametrize("command", ["verify", "verify --run latest", "tail --run latest"])
+def test_so_does_a_recorded_run(lab, command):
+    lab.remove_all()
+    said = lab.run(*command.split())
+    assert "sync2 has ended with exit code 1." in said
+    assert not re.search(r"[Nn]odes? \d", said)

@@ -1,0 +1,51 @@
+"""What the displays call a node. Does no I/O.
+
+A node has the number that its compose file declares. Without ID and PEERS, votesync numbers the nodes itself, and their program
+may count differently. Such a number appears in JSON only: people read the name of the service.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+from node_runtime.protocol.formatting import format_nodes
+from votesync_cli.cluster.project.services import ComposeProject, NodeKind
+
+
+@dataclass(frozen=True, slots=True)
+class NodeNames:
+    """The names of a cluster's nodes. `services` has those that are not called by their numbers."""
+
+    services: Mapping[int, str] = field(default_factory=dict)
+
+    @classmethod
+    def of_kind(cls, kind: NodeKind, services: Mapping[int, str]) -> NodeNames:
+        """Return the names of nodes of this kind, whose `services` are given by id."""
+        return cls({} if kind.has_peers else services)
+
+    @classmethod
+    def of_project(cls, project: ComposeProject) -> NodeNames:
+        """Return the names of a project's nodes."""
+        return cls.of_kind(project.node_kind, project.name_recorded_nodes())
+
+    def label(self, node: int) -> str:
+        """Return `1` or `sync2`, for a column of nodes."""
+        return self.services.get(node, str(node))
+
+    def name(self, *nodes: int) -> str:
+        """Return `node 1` and `nodes 0 and 1`, or `sync2` and `sync1 and sync2`."""
+        if not self._has_services(nodes):
+            return format_nodes(nodes)
+        *others, last = map(self.label, nodes)
+        return f"{', '.join(others)} and {last}" if others else last
+
+    def subject(self, *nodes: int) -> str:
+        """Return the same for the beginning of a sentence. The name of a service keeps its spelling."""
+        return self.name(*nodes) if self._has_services(nodes) else format_nodes(nodes).capitalize()
+
+    def _has_services(self, nodes: Sequence[int]) -> bool:
+        return any(node in self.services for node in nodes)
+
+
+NUMBERED = NodeNames()
