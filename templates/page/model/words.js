@@ -56,8 +56,10 @@ function withThreeDigits(value) {
 /**
  * Format microseconds with three digits, as the command line does.
  * @param {number} us
+ * @returns {string}
  */
 export function formatDuration(us) {
+  if (us < 0) return `−${formatDuration(-us)}`;
   if (us < 1000) return `${Math.round(us)} µs`;
   if (us < 999500) return `${withThreeDigits(us / 1e3)} ms`;
   return `${withThreeDigits(us / 1e6)} s`;

@@ -68,6 +68,7 @@ export function explainRound(round, message = null) {
   sentences.push(
     "Within a round, messages are sorted by time.",
     `${size}, proposed by node ${round.leader ?? "?"}, ${round.state}${duration}.`,
+    "The times count from the proposal.",
   );
   const violations = run.violations
     .filter((violation) => violation.round === round.number)
@@ -75,7 +76,7 @@ export function explainRound(round, message = null) {
   openDetail(
     message ? `“${message.text}”` : `Round ${round.number}`,
     [...violations, createElement("p", sentences.join(" "))],
-    round.events.map(({ t, lane, text }) => ({ label: formatDuration(Math.max(0, t)), text: `${run.lanes[lane]} ${text}` })),
+    round.events.map(({ t, lane, text }) => ({ label: formatDuration(t), text: `${run.lanes[lane]} ${text}` })),
   );
 }
 

@@ -1,9 +1,10 @@
 """Works out when a round was proposed, voted on and written in a recorded run. Does no I/O.
 
-Three times are not logged directly:
+Four times are not logged directly:
 
-- *When a round was proposed*: the leader logs `ballot` only after it has made the round durable. `decided` tells how long
-  before the decision the ballot was sent (`quorum_us`). The earlier of the two is used.
+- *When a round was proposed*: `decided` tells how long before the decision the ballot was sent (`quorum_us`). The earlier of
+  that and the `ballot` event is used.
+- *When a node voted*: `persist_us` after its `vote` event, which has the time before the journal write.
 - *When a vote reached the leader*: the start of the ballot plus the time in `decided` or `written` (`late`).
 - *When a turn was written*: a writer logs its turns of a round in one line after the last of them. The others are spread evenly
   between the known times around them, and are not `is_exact`.
@@ -11,11 +12,11 @@ Three times are not logged directly:
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from itertools import groupby
 from typing import NamedTuple
 
-from votesync_cli.evidence.votelog.events import Grant, Turn, Vote
+from votesync_cli.evidence.votelog.events import Event, Grant, Turn, Vote
 from votesync_cli.evidence.votelog.rounds import Proposal, RoundState, RoundTrace
 
 MAX_LOG_DELAY_US = 20_000  # microseconds by which an event may be logged late
@@ -42,8 +43,8 @@ class CastVote(NamedTuple):
 
     @property
     def t(self) -> int | None:
-        """The time at which the vote is shown: when it was counted, or else when it was sent."""
-        return self.counted_at if self.counted_at is not None else self.sent_at
+        """When the node voted. If its log does not tell, this is when the leader counted the vote."""
+        return self.sent_at if self.sent_at is not None else self.counted_at
 
     @property
     def ok(self) -> bool:
@@ -133,13 +134,14 @@ def list_cast_votes(trace: RoundTrace, proposal: Proposal) -> list[CastVote]:
     ranged = [vote for vote in trace.votes if vote.ok and vote.round > trace.round and proposal is trace.winner]
     first_votes = {vote.node: vote for vote in reversed([*direct, *ranged])}
     counted_times = _find_counted_times(trace, proposal)
+    start = proposed_at(proposal) or 0
     votes = []
     for node in {*first_votes, *counted_times}:
         logged = first_votes.get(node)
         counted_at = counted_times.get(node)
-        sent_at = logged.t if logged else None
+        sent_at = max(start, logged.t) + (logged.persist_us or 0) if logged else None
         if sent_at is not None and counted_at:
-            sent_at = min(sent_at, counted_at)  # a vote may be logged after it has arrived
+            sent_at = min(sent_at, counted_at)  # the clocks of two nodes may differ
         votes.append(CastVote(node, sent_at, counted_at, logged))
     against = (vote for vote in trace.votes if not vote.ok and vote.term == proposal.term)
     votes += [CastVote(vote.node, vote.t, None, vote) for vote in against]
@@ -157,6 +159,19 @@ def _find_counted_times(trace: RoundTrace, proposal: Proposal) -> dict[int, int]
             counted |= report.late
     start = proposed_at(proposal) or 0
     return {node: start + us for node, us in counted.items()}
+
+
+def date_events(trace: RoundTrace) -> Iterator[tuple[Event, int]]:
+    """Yield the ballots, votes and writes of a round, each with when it happened. That may differ from its logged time."""
+    for proposal in trace.proposals.values():
+        if proposal.ballot is not None and (start := proposed_at(proposal)) is not None:
+            yield proposal.ballot, start
+        for cast in list_cast_votes(trace, proposal):
+            if cast.vote is not None and cast.vote.round == trace.round and cast.t is not None:
+                yield cast.vote, cast.t
+    for hold in list_holds(trace):
+        if hold.write_event is not None and hold.stale_write is None:
+            yield hold.write_event, hold.end
 
 
 # --- the permission to write ---

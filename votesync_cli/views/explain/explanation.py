@@ -262,14 +262,7 @@ def _ballot_steps(trace: RoundTrace, proposal: Proposal) -> Iterator[ExplainedSt
         yield ExplainedStep(start, "proposed", proposal.leader, text)
     for cast in list_cast_votes(trace, proposal):
         if cast.t is not None:
-            is_needless = _is_needless(cast, proposal)
-            t = cast.t
-            if is_needless:
-                # A leader does not log votes that arrive after the round was written, so only the sending time is known.
-                # The vote cannot have arrived before then, so it is shown no earlier, as an estimate.
-                endings = [*trace.written[:1], proposal.decided]
-                t = max([t, *(event.t for event in endings if event is not None)])
-            yield ExplainedStep(t, "vote", cast.node, _describe_vote(cast, proposal), not is_needless)
+            yield ExplainedStep(cast.t, "vote", cast.node, _describe_vote(cast, proposal))
     if decided := proposal.decided:
         text = f"node {decided.node} had the votes of {len(decided.votes)} nodes: round {decided.round} was decided"
         yield ExplainedStep(decided.t, "decided", decided.node, text)
@@ -282,11 +275,6 @@ def _describe_contents(proposal: Proposal) -> str:
     return f" with {plural(proposal.ballot.count, 'message')}"
 
 
-def _is_needless(cast: CastVote, proposal: Proposal) -> bool:
-    """Return whether the round was decided and written without this vote."""
-    return cast.ok and cast.counted_at is None and proposal.decided is not None
-
-
 def _describe_vote(cast: CastVote, proposal: Proposal) -> str:
     decided = proposal.decided
     answer = "yes" if cast.vote is None or cast.vote.ok else f"no: {cast.vote.reason}"
@@ -294,10 +282,8 @@ def _describe_vote(cast: CastVote, proposal: Proposal) -> str:
     text = f"node {cast.node}{role} voted {answer}"
     if cast.persist_us is not None:
         text += f" (its journal took {format_duration(cast.persist_us)})"
-    if decided is not None and cast.counted_at is not None and cast.node not in decided.votes:
-        text += ", after the decision"
-    if _is_needless(cast, proposal):
-        text += ", which was no longer needed"
+    if decided is not None and cast.ok and cast.node not in decided.votes:
+        text += ", which was not needed" if cast.counted_at is None else ", counted after the decision"
     return text
 
 

@@ -21,6 +21,7 @@ from votesync_cli.evidence.votelog.timing import (
     CastVote,
     RoundSpan,
     TurnHold,
+    date_events,
     find_round_span,
     list_cast_votes,
     list_grant_holds,
@@ -271,6 +272,7 @@ class _DiagramBuilder:
         self._add_bands()
         if len(self._lanes) > diagram.nodes:
             self._add_clients({*traces, *rounds})
+        self._sort_points()
         diagram.arrows.sort(key=lambda arrow: arrow.t)
         diagram.bars.sort(key=lambda bar: bar.start)
         return diagram
@@ -316,6 +318,10 @@ class _DiagramBuilder:
         span = find_round_span(trace)
         if span is not None:
             self._diagram.rounds.append(span._replace(start=span.start - self._start, end=span.end - self._start))
+        points = self._diagram.points
+        for event, t in date_events(trace):
+            if (index := self._point_index(event)) >= 0 and t != event.t:
+                points[index] = points[index]._replace(t=t - self._start)
         for proposal in trace.proposals.values():
             start = proposed_at(proposal)
             if start is not None:
@@ -332,7 +338,7 @@ class _DiagramBuilder:
     def _add_vote(self, round_number: int, cast: CastVote, proposal: Proposal, start: int) -> None:
         """Draw a ballot to a node and the vote that comes back."""
         leader = proposal.leader
-        sent_at = cast.sent_at if cast.sent_at is not None else cast.counted_at
+        sent_at = cast.t
         if leader is None or sent_at is None:
             return
         if cast.vote is not None and cast.vote.round != round_number:
@@ -420,7 +426,6 @@ class _DiagramBuilder:
         for sent in self._recording.sent.values():
             if self._is_message_drawn(sent, rounds):
                 self._add_message(sent)
-        self._sort_points()
 
     def _add_message(self, sent: SentMessage) -> None:
         """Draw each attempt to send a message, and its answer."""

@@ -157,9 +157,7 @@ def _item_for_mark(
 
     match mark.kind:
         case "ballot":
-            sent = outgoing("ballot")
-            began = min((arrow.t for arrow in sent), default=mark.t)  # the leader sends a ballot before it logs it
-            return make_item(1, "■", [arrow.to for arrow in sent])._replace(t=began)
+            return make_item(1, "■", [arrow.to for arrow in outgoing("ballot")])
         case "decided":
             return make_item(3, "◆", [arrow.lane for arrow in incoming("vote")], "●")
         case "written":

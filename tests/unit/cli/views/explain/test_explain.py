@@ -74,17 +74,18 @@ def test_a_rejection_has_its_reason_and_an_uncounted_vote_is_late():
     assert "its leader" in votes[0]
 
 
-def test_a_vote_that_came_after_the_round_was_written_does_not_seem_to_be_the_first():
+def test_a_vote_that_the_leader_never_counted_is_dated_after_its_journal_write():
     recording, where = sample_run().recording(), find_round(sample_run().file_lines(), RoundQuery(line=1))
     trace = next(trace for trace in recording.traces.values() if trace.winner and trace.winner.ballot)
     (report, *_) = trace.written
     node = next(iter(report.late))
     trace.written[:] = [report.copy_with(late={})]
+    trace.votes[:] = [vote.copy_with(persist_us=400_000) if vote.node == node else vote for vote in trace.votes]
+    logged_at = next(vote.t for vote in trace.votes if vote.node == node)
     explanation = build_explanation("made", recording, trace, where, None)
     vote = next(step for step in explanation.steps if step.kind == "vote" and step.node == node)
-    assert vote.text.endswith(", which was no longer needed")
-    assert (vote.t, vote.is_exact) == (report.t, False)
-    assert all(step.t <= vote.t for step in explanation.steps if step.kind == "vote")
+    assert vote.text.endswith("(its journal took 400ms), which was not needed")
+    assert (vote.t, vote.is_exact) == (logged_at + 400_000, True)
 
 
 def test_a_stalled_turn_is_the_longest_wait_of_its_round():

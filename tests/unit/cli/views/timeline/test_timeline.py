@@ -11,8 +11,10 @@ import pytest
 from rich.console import Console
 
 from tests.support import snapshots
+from tests.support.pages import page_data
 from tests.support.run_builders import FakeCluster, sample_run, verdict_rows
 from votesync_cli.evidence.votelog.recording import ManualStop
+from votesync_cli.views.explain.explanation import build_explanation
 from votesync_cli.views.terminal import UNLIMITED_WIDTH
 from votesync_cli.views.timeline.axis import Axis
 from votesync_cli.views.timeline.diagram import STALE_WRITE_TEXT, WHOLE_RUN, DiagramScope, Timeline, Violation, draw_timeline
@@ -42,6 +44,25 @@ def test_every_vote_has_a_ballot_that_led_to_it_and_comes_back_to_the_leader():
         if arrow.kind == "vote":
             assert picture.points[arrow.cause].kind == "vote"
             assert picture.points[arrow.effect].kind == "decided"
+
+
+@pytest.mark.parametrize("persist_us", [300, 400_000])
+def test_the_page_lists_a_round_with_the_times_of_explain(persist_us):
+    maker = sample_run()
+    for event in maker.merged_events():
+        if event["event"] == "written":
+            event["late"] = {}
+        elif event["event"] == "vote" and event["ok"] and event["node"] == 4:
+            event["persist_us"] = persist_us
+    recording = maker.recording()
+    kinds = {"ballot": "proposed", "vote": "vote", "decided": "decided", "grant": "granted", "turn": "wrote"}
+    for row in page_data(maker, recording)["rounds"]:
+        explanation = build_explanation("made", recording, recording.traces[row[0]], None, None)
+        explained = {(step.t - explanation.start_time, step.node, step.kind) for step in explanation.steps}
+        listed = [(t, node, kinds[kind]) for t, node, kind, _ in row[9] if kind in kinds]
+        assert {*listed} <= explained
+        assert listed == sorted(listed, key=lambda entry: entry[0])
+        assert [t >= persist_us for t, node, kind in listed if (node, kind) == (4, "vote")] == [True]
 
 
 def test_the_permission_passes_between_writers_and_only_one_holds_it():
