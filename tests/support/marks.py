@@ -58,6 +58,17 @@ RAFT_THAT_DIALS = ("raft", "\ndef send_line(", DIAL, ", *map(stay_connected, OTH
 RAFT_WITHOUT_MAJORITY = ("raft", "MAJORITY = len(PEERS) // 2 + 1", "MAJORITY = 1")
 TIMES_OUT = "elif monotonic() > self.election_at:"
 LOCKS = ("central_lock", "token_ring", "ricart_agrawala", "timestamp_vote")
+# The designs of without_quorum.py, by the name of their row.
+WITHOUT_QUORUM = {
+    "primary-and-backup": "backup",
+    "primary-and-backup-with-flock": "backup flock",
+    "election-without-a-quorum": "election",
+    "chain-replication": "chain",
+    "chain-that-skips-dead-nodes": "chain skips",
+    "two-phase-commit": "two-phase",
+    "two-phase-commit-that-skips-dead-nodes": "two-phase skips",
+    "file-lock-that-waits-for-its-peers": "everyone flock waits",
+}
 # Each variant is an example, and parts of it, each followed by what replaces it.
 VARIANTS = {
     "agrees-by-closing": (
@@ -110,6 +121,7 @@ VARIANTS = {
     "last-node-serves": (*RAFT_WITHOUT_MAJORITY, TIMES_OUT, "elif ME == max(PEERS):"),
     "file-lock-that-talks-for-consensus": (*WITH_FILE_LOCK, "import fcntl", 'import fcntl; send(0, "grant")'),
     **{f"{lock}-for-consensus": (lock,) for lock in LOCKS},
+    **{name: ("without_quorum", 'DESIGN = "backup"', f'DESIGN = "{design}"') for name, design in WITHOUT_QUORUM.items()},
     "no-lock": ("ricart_agrawala", "await lock.acquire()", "pass"),
     "file-lock": WITH_FILE_LOCK,
     "file-lock-for-consensus": WITH_FILE_LOCK,
@@ -155,16 +167,35 @@ MARKS = {
     "first-node-serves": (CONSENSUS, NO_COORDINATION, [1]),
     "last-node-serves": (CONSENSUS, NO_COORDINATION, [1]),
     **{f"{lock}-for-consensus": (CONSENSUS, NO_COORDINATION, [1]) for lock in LOCKS},
+    **dict.fromkeys(WITHOUT_QUORUM, (CONSENSUS, NO_COORDINATION, [1])),
     "file-lock-that-talks-for-consensus": (CONSENSUS, NO_COORDINATION, [1]),
     "file-lock-for-consensus": (CONSENSUS, NO_COORDINATION, [1]),
     "exits-for-consensus": (CONSENSUS, DOES_NOT_START, [0]),
 }
 
+# Nodes 0 to 3 come close to writing alone, each in another way, and only node 4 does.
+ONLY_THE_LAST_WRITES_ALONE = """
+if ME == 0:
+    submit = lambda request: True  # it acknowledges what it has only buffered
+if ME == 1:
+    submit = lambda request: not write(request)  # it writes too early, but does not acknowledge
+if ME == 2:
+    raise SystemExit("cannot reach the peers")
+if ME == 3:
+    WORDS.append("waits")
+listen("CLUSTER_PORT", Peer)"""
+
+
+def build_close_calls():
+    """Return a program of whose five nodes only the last writes and acknowledges a message alone."""
+    return build_source("election-without-a-quorum").replace('\nlisten("CLUSTER_PORT", Peer)', ONLY_THE_LAST_WRITES_ALONE)
+
 
 def build_source(name):
     """Return the program of a row."""
     example, *changes = VARIANTS.get(name, [name])
-    source = (EXAMPLES / f"{example}.py").read_text("utf-8")
+    folder = ROOT / "tests/e2e/local/graded_nodes" if name in WITHOUT_QUORUM else EXAMPLES
+    source = (folder / f"{example}.py").read_text("utf-8")
     for part, replacement in zip(changes[::2], changes[1::2], strict=True):
         assert source.count(part) == 1, f"{example}.py has changed"
         source = source.replace(part, replacement)

@@ -149,14 +149,13 @@ class TemporaryCluster(Cluster):
         """Where each node accepts clients, even if it has exited."""
         return self._published or super().peers
 
-    def launch(self, absent: int | None = None) -> None:
+    def launch(self, absent: Iterable[int] = ()) -> None:
         """Start custom nodes without waiting for them or sending them anything. Their logs stay if they exit.
 
-        The node `absent` is in PEERS, but its program does not run. Raises: VotesyncError.
+        The `absent` nodes are in PEERS, but their program does not run. Raises: VotesyncError.
         """
         self._options["probe"] = False
-        if absent is not None:
-            self._options["absent_node"] = absent
+        self._options["absent_nodes"] = tuple(absent)
         self._start_cluster(wait=False)
 
     def start(self, *which: Node) -> list[int]:

@@ -1,10 +1,13 @@
-"""On Docker, a partition of `grade` also separates nodes that call each other past the links."""
+"""On Docker, a partition of `grade` also separates nodes that call each other past the links, and a node can be tried alone."""
 
 import json
 
 import pytest
 
 from tests.support.cli import ROOT, votesync
+from tests.support.marks import build_close_calls
+from votesync_cli.lab.grade.absent_nodes import find_lone_writer
+from votesync_cli.lab.grade.setup import GradeSetup
 
 pytestmark = pytest.mark.long
 
@@ -26,3 +29,11 @@ def test_the_network_is_cut_if_both_sides_keep_writing(base_image, tmp_path, mon
     grades = {row["promise"]: row["grade"] for row in rows if "means" in row}
     assert (grades["one-writer"], grades["recovery"]) == (one_writer, "kept"), total
     assert any("although their network was cut" in note for note in total["notes"]) == (mistakes == "only-flock")
+
+
+def test_a_lone_container_counts_only_if_it_writes_and_acknowledges(base_image, tmp_path, monkeypatch):
+    monkeypatch.setenv("VOTESYNC_BASE_IMAGE", base_image)
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "node.py").write_text(build_close_calls(), "utf-8")
+    notes = []
+    assert (find_lone_writer(GradeSetup("python node.py", "docker", nodes=5), notes), notes) == (4, [])

@@ -3,14 +3,26 @@
 import json
 import shlex
 import sys
+import threading
 from itertools import pairwise
 
 import pytest
 
 from tests.support.cli import ROOT
 from tests.support.grading import grade_folder, submit
-from tests.support.marks import CONSENSUS, EXAMPLES, EXCLUSION, MARKS, NO_COORDINATION, ONE_BUG, RANKS, VARIANTS, build_source
-from votesync_cli.lab.grade.needed_node import await_first_write
+from tests.support.marks import (
+    CONSENSUS,
+    EXAMPLES,
+    EXCLUSION,
+    MARKS,
+    NO_COORDINATION,
+    ONE_BUG,
+    RANKS,
+    VARIANTS,
+    build_close_calls,
+    build_source,
+)
+from votesync_cli.lab.grade.absent_nodes import await_first_write, find_lone_writer
 from votesync_cli.lab.grade.setup import GradeSetup
 
 
@@ -122,8 +134,35 @@ def test_the_absent_node_of_a_deciding_run_does_not_run(tmp_path, monkeypatch):
     source = f"open({str(ran)!r} + '/' + __import__('os').environ['ID'], 'w').close()\n{build_source('does-not-count-itself')}"
     (folder / "node.py").write_text(source, "utf-8")
     monkeypatch.chdir(folder)
-    assert await_first_write(GradeSetup("python node.py", "local", nodes=5, timeout=60), absent=0)
+    assert await_first_write(GradeSetup("python node.py", "local", nodes=5, timeout=60), [0], threading.Event())
     assert {path.name for path in ran.iterdir()} == set("1234")
+
+
+def try_each_node_alone(directory, monkeypatch, source, timeout=10):
+    (directory / "node.py").write_text(source, "utf-8")
+    monkeypatch.chdir(directory)
+    notes = []
+    return find_lone_writer(GradeSetup("python node.py", "local", nodes=5, timeout=timeout), notes), notes
+
+
+def test_a_lone_node_counts_only_if_it_writes_and_acknowledges(tmp_path, monkeypatch):
+    assert try_each_node_alone(tmp_path, monkeypatch, build_close_calls(), timeout=5) == (4, [])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("name", "writer"),
+    [
+        ("raft", None),
+        ("acknowledges-early", None),
+        ("file-lock-that-waits-for-its-peers", None),  # so the partition of `majority-cut` has to catch it
+        ("primary-and-backup-with-flock", 0),
+        ("election-without-a-quorum", 1),
+        ("chain-that-skips-dead-nodes", 0),
+    ],
+)
+def test_a_node_writes_alone_only_if_it_needs_no_majority(tmp_path, monkeypatch, name, writer):
+    assert try_each_node_alone(tmp_path, monkeypatch, build_source(name)) == (writer, [])
 
 
 @pytest.mark.long

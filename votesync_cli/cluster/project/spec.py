@@ -120,7 +120,7 @@ class ClusterSpec(Tunables):
     )
     node_dir: str = "."
     private_dirs: bool = False  # whether each node of your own runs in a copy of `node_dir`, which the caller has made
-    absent_node: int | None = None  # a node of your own that exits at once instead of running its program
+    absent_nodes: tuple[int, ...] = ()  # nodes of your own that exit at once instead of running their program
     probe: bool = True  # whether the links send requests to nodes of your own, to see if they are healthy
     standalone: bool = False  # whether the project has its own Dockerfile and source, and names no user
     pinned: bool = False  # whether the file stays as it is, and other settings are written to compose.yml beside it

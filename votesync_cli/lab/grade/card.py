@@ -7,10 +7,10 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from votesync_cli.errors import Interrupted
-from votesync_cli.lab.grade.consensus import NO_MAJORITY_REASON, Dependence, find_suspect
+from votesync_cli.lab.grade.consensus import ISOLATION_SCENARIO, Dependence, explain_no_majority, find_suspect
 from votesync_cli.lab.grade.failure_report import FailureReport
 from votesync_cli.lab.grade.judge import TEXT_PROTOCOL_REASON, Grade, PromiseGrade
-from votesync_cli.lab.grade.promises import NO_DUPLICATE, PROMISES, REPORT_ORDER
+from votesync_cli.lab.grade.promises import MINORITY, NO_DUPLICATE, PROMISES, REPORT_ORDER
 from votesync_cli.lab.grade.scenarios import SCENARIOS, list_scenarios_testing
 from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.verify.findings import join_names
@@ -132,11 +132,13 @@ class ScoreCard:
     runs_left: int = 0
     peer_messages: int = 0
     needed_node_finding: str = ""  # what the runs without the `suspect` have proved
+    lone_writer: int | None = None  # a node that wrote although no other one ever ran
 
     @property
     def rows(self) -> tuple[CardRow, ...]:
-        """A row for each promise."""
-        return tuple(build_row(promise, self.played) for promise in PROMISES)
+        """A row for each promise. Nodes that need no majority put `minority` in doubt."""
+        rows = (build_row(promise, self.played) for promise in PROMISES)
+        return tuple(replace(row, doubt=row.doubt or self._no_majority) if row.promise == MINORITY else row for row in rows)
 
     def explain_not_exercised(self, row: CardRow) -> str:
         """Say why a promise is neither kept nor broken."""
@@ -170,10 +172,19 @@ class ScoreCard:
         return {played.peer_messages for played in self.played} - {None} == {0}
 
     @property
+    def _no_majority(self) -> str:
+        return explain_no_majority((played.dependence for played in self.played), self.lone_writer, self.setup.nodes)
+
+    @property
     def no_consensus(self) -> str:
         """Why the runs show that the program is no consensus at all, or "" if they do not show that."""
-        needs_no_majority = any(played.dependence.has_each_written_alone for played in self.played)
-        return NO_MAJORITY_REASON if needs_no_majority else self.needed_node_finding
+        return self._no_majority or self.needed_node_finding
+
+    @property
+    def needs_lone_runs(self) -> bool:
+        """Whether each node has to be tried alone. Silent nodes may find each other at fixed addresses, even in other runs."""
+        is_asked = self.setup.command is not None and any(played.scenario == ISOLATION_SCENARIO for played in self.played)
+        return is_asked and not (self.no_consensus or self.are_nodes_silent)
 
     @property
     def suspect(self) -> int | None:

@@ -24,11 +24,11 @@ from votesync_cli.errors import Inconclusive, check_range
 from votesync_cli.evidence.reading.locate import find_runs_directory
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.lab.capacity import measure_capacity
+from votesync_cli.lab.grade.absent_nodes import check_consensus
 from votesync_cli.lab.grade.card import CONTRACT, ScenarioResult, ScoreCard
 from votesync_cli.lab.grade.card_output import CardOutput
 from votesync_cli.lab.grade.contract import ContractResult, check_contract
 from votesync_cli.lab.grade.judge import Grade, PromiseGrade
-from votesync_cli.lab.grade.needed_node import check_suspect
 from votesync_cli.lab.grade.play import play_scenario
 from votesync_cli.lab.grade.promises import PROMISES
 from votesync_cli.lab.grade.retry import retry_run
@@ -186,7 +186,7 @@ def play_all(card: ScoreCard, plan: Sequence[PlannedRun], runs: RunStore, report
     with ThreadPoolExecutor(measure_capacity().count_clusters(setup.nodes, setup.node_memory)) as pool:
         try:
             for number, task in enumerate(as_completed([pool.submit(play, run) for run in plan]), 1):
-                card = replace(card, runs_left=max(1, len(plan) - number))  # the last run may leave a suspect
+                card = replace(card, runs_left=max(1, len(plan) - number))  # `check_consensus` may play more
                 played = task.result()
                 if played is not None:
                     card = replace(card, played=tuple(sorted([*card.played, played], key=_position_on_card)))
@@ -194,9 +194,7 @@ def play_all(card: ScoreCard, plan: Sequence[PlannedRun], runs: RunStore, report
                     print_progress(f"{number:>3} of {len(plan)}  {played.scenario}, seed {played.seed}: {played.outcome}")
         finally:
             stop.set()
-    if card.suspect is not None:
-        card = check_suspect(card, card.suspect)
-    report(replace(card, runs_left=0))
+    report(replace(check_consensus(card), runs_left=0))
 
 
 def _position_on_card(played: ScenarioResult) -> tuple[int, int]:

@@ -1,13 +1,14 @@
 """Decides whether the runs show that a program is no consensus at all, as opposed to one with a bug. No I/O.
 
-Each of the two signs needs more evidence than one bug of a leader-based algorithm can produce. A leader that acknowledges too
-early writes alone, but its followers do not. Nodes that mishandle a refused connection stop when a peer is killed, but not when
-it is paused. Nodes that cannot replace their leader stop without it, but they elect another one if it never runs.
+Each sign needs more evidence than one bug of a leader-based algorithm can produce. A leader that acknowledges too early writes
+when it is cut off, but its followers do not, and a node that has always been alone is not elected. Nodes that mishandle a
+refused connection stop when a peer is killed, but not when it is paused. Nodes that cannot replace their leader stop without
+it, but they elect another one if it never runs.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from votesync_cli.lab.grade.promises import ANSWERED
@@ -15,11 +16,8 @@ from votesync_cli.lab.grade.trial import Trial
 
 LOAD_SCENARIO = "all-at-once"  # shows that the nodes work while none is missing
 ABSENCE_SCENARIOS = ("late-node", "dead-node", "frozen-node")
-DECIDING_NODES = 5  # the fewest that can do without one node although their quorum is one too large
-NO_MAJORITY_REASON = (
-    "the nodes need no majority: each of them wrote and acknowledged new messages "
-    "while it was cut off from the other addresses in PEERS"
-)
+ISOLATION_SCENARIO = "majority-cut"  # a grading that plays it asks whether the nodes need a majority
+DECIDING_NODES = 5  # the fewest for which a quorum that is off by one is neither every node nor a single one
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,11 +33,6 @@ class Dependence:
     has_each_written_alone: bool = False
 
 
-def has_each_written_alone(trial: Trial) -> bool:
-    """Return whether every node wrote during one partition that left each of them alone."""
-    return any(len(split.lone_writers) == trial.nodes and not split.has_stopped for split in trial.splits)
-
-
 def observe_dependence(trial: Trial) -> Dependence:
     """Return what a run shows. A phase in which the clients were served only by the node that was cut off shows nothing."""
     phases = trial.phase_outcomes
@@ -48,8 +41,23 @@ def observe_dependence(trial: Trial) -> Dependence:
         has_worked_with_all=any(phase.proves == ANSWERED and not phase.late for phase in phases),
         worked_without=frozenset(phase.victims[0] for phase in absences if phase.have_others_written),
         stopped_without=frozenset(phase.victims[0] for phase in absences if phase.late and not phase.have_others_written),
-        has_each_written_alone=has_each_written_alone(trial),
+        has_each_written_alone=any(len(split.lone_writers) == trial.nodes and not split.has_stopped for split in trial.splits),
     )
+
+
+def explain_no_majority(runs: Iterable[Dependence], lone_writer: int | None, nodes: int) -> str:
+    """Say what shows that the nodes need no majority; "" if nothing does. `lone_writer` wrote although no other node ever ran.
+
+    Only a partition can show it for nodes that wait for each other at their start, or that are written for a smaller cluster.
+    """
+    if any(run.has_each_written_alone for run in runs):
+        evidence = "each of them wrote and acknowledged new messages while it was cut off from the other addresses in PEERS"
+    elif lone_writer is not None:
+        others = max(nodes, DECIDING_NODES) - 1
+        evidence = f"node {lone_writer} wrote and acknowledged a message although the other {others} nodes never ran"
+    else:
+        return ""
+    return f"the nodes need no majority: {evidence}"
 
 
 def find_suspect(runs: Mapping[str, Sequence[Dependence]]) -> int | None:

@@ -13,7 +13,6 @@ from enum import StrEnum
 from node_runtime.protocol.block_parser import find_blocks
 from votesync_cli.evidence.votelog.node_output import describe_failure, quote_output
 from votesync_cli.lab.grade import promises as named
-from votesync_cli.lab.grade.consensus import NO_MAJORITY_REASON, has_each_written_alone
 from votesync_cli.lab.grade.exclusion import NO_PROGRESS_REASON, explain_doubt, explain_untested_exclusion, find_outside_writes
 from votesync_cli.lab.grade.failure_report import (
     FailureReport,
@@ -86,8 +85,6 @@ def _judge(trial: Trial, promise: str) -> PromiseGrade:
         return PromiseGrade(promise, Grade.BROKEN, broken)
     if promise == named.ONE_WRITER and (doubt := explain_doubt(trial) or _explain_stalled_contest(trial)):
         return PromiseGrade(promise, Grade.NOT_EXERCISED, reason=doubt, is_in_doubt=True)
-    if promise == named.MINORITY and has_each_written_alone(trial):
-        return PromiseGrade(promise, Grade.NOT_EXERCISED, reason=NO_MAJORITY_REASON, is_in_doubt=True)
     if promise != named.ANSWERED and any(awaited.proves == promise and awaited.late for awaited in trial.phase_outcomes):
         return PromiseGrade(promise, Grade.NOT_EXERCISED, reason="a lost message ended its scenario", is_in_doubt=True)
     reason = _explain_not_exercised(trial, promise)

@@ -8,7 +8,7 @@ import re
 import signal
 import sys
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import chain
 from operator import attrgetter
 from pathlib import Path
@@ -16,7 +16,6 @@ from typing import Any, NamedTuple
 
 from node_runtime.client.history import now_mono
 from node_runtime.protocol.block_parser import BODY_START, find_blocks
-from node_runtime.protocol.config import Address
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.polling import poll_for, wait_until
 from votesync_cli.errors import CommandFailed, EnvironmentFault
@@ -50,10 +49,10 @@ class InjectedFault(NamedTuple):
 class TrialCluster:
     """A cluster for one run, started by the constructor. `seed` makes the random choices of its links repeatable.
 
-    The custom node `absent` never runs. Raises: VotesyncError.
+    The custom nodes that are `absent` never run, and are not in `addresses`. Raises: VotesyncError.
     """
 
-    def __init__(self, setup: GradeSetup, seed: int = 1, absent: int | None = None) -> None:
+    def __init__(self, setup: GradeSetup, seed: int = 1, absent: Collection[int] = ()) -> None:
         self.cluster = TemporaryCluster(setup.nodes, setup.command, setup.engine)
         self.has_waited_for_ports = False
         self.has_cut_network = False  # at any time in this run
@@ -75,7 +74,7 @@ class TrialCluster:
         else:
             self.cluster.up()
         self.output: Path = self.cluster.output
-        self.addresses: Mapping[int, Address] = self.cluster.peers
+        self.addresses = {node: address for node, address in self.cluster.peers.items() if node not in absent}
 
     def await_links(self) -> None:
         """Wait until every node that listens for its peers can be reached through the links. Raises: EnvironmentFault."""

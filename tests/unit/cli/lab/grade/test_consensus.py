@@ -17,7 +17,7 @@ from votesync_cli.lab.grade.card import ScenarioResult, ScoreCard
 from votesync_cli.lab.grade.card_output import CardOutput
 from votesync_cli.lab.grade.consensus import ABSENCE_SCENARIOS, DECIDING_NODES, explain_needed_node, observe_dependence
 from votesync_cli.lab.grade.failure_report import FailureReport
-from votesync_cli.lab.grade.judge import Grade, PromiseGrade, judge_trial
+from votesync_cli.lab.grade.judge import Grade, PromiseGrade
 from votesync_cli.lab.grade.promises import ANSWERED, MINORITY, PROMISES
 from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.lab.grade.trial import PhaseOutcome, SplitWriting, Trial
@@ -32,7 +32,8 @@ DAMAGE = ("prefix", "no-loss")
 class Conduct(NamedTuple):
     """What a program does. `needs` gives the nodes without which the others stop, for a scenario and its leader.
 
-    `needs_of_five` are those of five nodes without which the others never begin to write.
+    `needs_of_five` are those of five nodes without which the others never begin to write. `writes_alone` gives the nodes that
+    write when each is cut off, and `lone_writer` is one that writes although no other node has ever run.
     """
 
     needs: Callable = lambda scenario, leader: ()
@@ -42,10 +43,13 @@ class Conduct(NamedTuple):
     works_with_all: bool = True
     needs_of_five: Collection = ()
     works_with_five: bool = True
+    lone_writer: int | None = None
 
 
-ONE_SERVER = Conduct(needs=lambda *_: [0], writes_alone=lambda _: [0], needs_of_five=[0])
-FILE_LOCK = Conduct(writes_alone=lambda _: NODES)
+ONE_SERVER = Conduct(needs=lambda *_: [0], writes_alone=lambda _: [0], needs_of_five=[0], lone_writer=0)
+FILE_LOCK = Conduct(writes_alone=lambda _: NODES, lone_writer=0)
+NEEDS_ALL = Conduct(needs=lambda *_: NODES, needs_of_five=range(5))
+BACKUP = Conduct(writes_alone=lambda _: [0, 1], lone_writer=0)
 CONDUCTS = {
     "raft": Conduct(),
     "raft-that-dials": Conduct(),
@@ -55,8 +59,16 @@ CONDUCTS = {
     "acknowledges-early": Conduct(writes_alone=lambda leader: [leader], breaks=DAMAGE),
     "does-not-count-itself": Conduct(needs=lambda *_: NODES),
     "first-node-serves": ONE_SERVER,
-    "last-node-serves": Conduct(needs=lambda *_: [2], writes_alone=lambda _: [2], needs_of_five=[4]),
-    **{f"{lock}-for-consensus": Conduct(needs=lambda *_: NODES, needs_of_five=range(5)) for lock in LOCKS},
+    "last-node-serves": Conduct(needs=lambda *_: [2], writes_alone=lambda _: [2], needs_of_five=[4], lone_writer=4),
+    **{f"{lock}-for-consensus": NEEDS_ALL for lock in LOCKS},
+    "primary-and-backup": BACKUP._replace(breaks=DAMAGE),
+    "primary-and-backup-with-flock": BACKUP,
+    "election-without-a-quorum": Conduct(writes_alone=lambda _: [1, 2], breaks=DAMAGE, lone_writer=1),
+    "chain-replication": NEEDS_ALL,
+    "chain-that-skips-dead-nodes": Conduct(writes_alone=lambda _: [0], breaks=DAMAGE, lone_writer=0),
+    "two-phase-commit": NEEDS_ALL,
+    "two-phase-commit-that-skips-dead-nodes": ONE_SERVER,
+    "file-lock-that-waits-for-its-peers": FILE_LOCK._replace(lone_writer=None),
     "central_lock-for-consensus": ONE_SERVER,
     "file-lock-that-talks-for-consensus": FILE_LOCK,
     "file-lock-for-consensus": FILE_LOCK._replace(peer_messages=0),
@@ -98,9 +110,9 @@ def build_card(conduct, leaders):
         return conduct.works_with_five and absent not in conduct.needs_of_five
 
     card = play_scenarios(conduct, leaders)
-    if card.suspect is None:
-        return card
-    return replace(card, needed_node_finding=explain_needed_node(card.suspect, DECIDING_NODES, do_nodes_write))
+    if card.suspect is not None:
+        card = replace(card, needed_node_finding=explain_needed_node(card.suspect, DECIDING_NODES, do_nodes_write))
+    return replace(card, lone_writer=conduct.lone_writer) if card.needs_lone_runs else card
 
 
 def score(card, required=REQUIRED):
@@ -137,8 +149,18 @@ def test_an_honest_bug_is_not_taken_for_no_consensus(conduct):
 
 
 @pytest.mark.parametrize("conduct", [Conduct(), Conduct(breaks=DAMAGE), FILE_LOCK])
-def test_nodes_that_go_on_without_each_node_get_no_further_runs(conduct):
+def test_nodes_that_go_on_without_each_node_have_no_suspect(conduct):
     assert {play_scenarios(conduct, leaders).suspect for leaders in LEADERS} == {None}
+
+
+def test_nodes_are_tried_alone_only_if_a_majority_is_asked_for_and_nothing_is_decided_yet():
+    card = play_scenarios(BACKUP, LEADERS[0])
+    assert card.needs_lone_runs
+    assert not replace(card, played=tuple(run for run in card.played if run.scenario != "majority-cut")).needs_lone_runs
+    assert not replace(card, setup=GradeSetup()).needs_lone_runs
+    for decided in FILE_LOCK, ONE_SERVER:
+        assert not build_card(decided, LEADERS[0]).needs_lone_runs
+    assert not play_scenarios(BACKUP._replace(peer_messages=0), LEADERS[0]).needs_lone_runs
 
 
 def test_one_run_in_which_the_others_wrote_shows_that_a_node_is_not_needed():
@@ -148,7 +170,10 @@ def test_one_run_in_which_the_others_wrote_shows_that_a_node_is_not_needed():
     assert replace(card, played=(*card.played, without)).suspect is None
 
 
-@pytest.mark.parametrize(("conduct", "reason"), [(ONE_SERVER, "cannot do without node 0"), (FILE_LOCK, "need no majority")])
+@pytest.mark.parametrize(
+    ("conduct", "reason"),
+    [(ONE_SERVER, "cannot do without node 0"), (FILE_LOCK, "need no majority: each"), (BACKUP, "need no majority: node 0")],
+)
 def test_the_reason_is_given_and_costs_points_only_if_minority_is_required(conduct, reason):
     card = build_card(conduct, LEADERS[0])
     *_, summary = CardOutput(card).to_json()
@@ -166,5 +191,5 @@ def test_the_reason_is_given_and_costs_points_only_if_minority_is_required(condu
     ],
 )
 def test_minority_is_in_doubt_if_every_node_writes_alone_even_without_its_network(split, is_in_doubt):
-    findings = {finding.promise: finding for finding in judge_trial(Trial(splits=(split,)))}
-    assert findings[MINORITY].is_in_doubt == is_in_doubt
+    card = ScoreCard(GradeSetup("node"), (build_run(Conduct(), "majority-cut", 1, Trial(splits=(split,))),))
+    assert [row.promise for row in card.rows if row.grade is not Grade.KEPT] == [MINORITY] * is_in_doubt

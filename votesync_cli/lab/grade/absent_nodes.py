@@ -1,0 +1,106 @@
+"""Runs of at least five nodes, some of which never start. They show which nodes a program needs for a write.
+
+The scenarios cannot tell. Their victim has run before it fails, so it may have been the leader. And with three nodes, a quorum
+that is one too large needs every node, and one that is one too small needs no second node.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
+from dataclasses import replace
+from threading import Event
+
+from node_runtime.protocol.block_parser import BODY_START
+from votesync_cli.errors import EnvironmentFault
+from votesync_cli.lab.capacity import measure_capacity
+from votesync_cli.lab.grade.card import ScoreCard
+from votesync_cli.lab.grade.client_group import ClientGroup
+from votesync_cli.lab.grade.consensus import DECIDING_NODES, explain_needed_node
+from votesync_cli.lab.grade.play import create_client
+from votesync_cli.lab.grade.reader import FileWatcher
+from votesync_cli.lab.grade.retry import retry_run
+from votesync_cli.lab.grade.scenarios import Phase
+from votesync_cli.lab.grade.setup import GradeSetup
+from votesync_cli.lab.grade.trial_cluster import TrialCluster
+from votesync_cli.lab.grade.waiting import Waiter
+from votesync_cli.progress import print_progress
+
+
+def check_consensus(card: ScoreCard) -> ScoreCard:
+    """Play the further runs that the card calls for, and return it with their findings.
+
+    Runs that cannot be played prove nothing, and leave a note.
+    """
+    setup = replace(card.setup, nodes=max(card.setup.nodes, DECIDING_NODES))
+    notes = list(card.notes)
+    if card.suspect is not None:
+        card = replace(card, needed_node_finding=_find_needed_node(setup, card.suspect, notes))
+    if card.needs_lone_runs:
+        card = replace(card, lone_writer=find_lone_writer(setup, notes))
+    return replace(card, notes=tuple(notes))
+
+
+def _find_needed_node(setup: GradeSetup, suspect: int, notes: list[str]) -> str:
+    def do_nodes_write(absent: int | None) -> bool:
+        name = f"The run with {setup.nodes} nodes" + ("" if absent is None else f", without node {absent},")
+        return retry_run(lambda: await_first_write(setup, () if absent is None else [absent], Event()), name, notes)
+
+    print_progress(f"The nodes stopped without node {suspect}. Checking whether {setup.nodes} nodes can do without one …")
+    try:
+        return explain_needed_node(suspect, setup.nodes, do_nodes_write)
+    except EnvironmentFault as error:
+        notes.append(f"It is unknown whether the nodes can do without node {suspect}. {error.message}")
+        return ""
+
+
+def find_lone_writer(setup: GradeSetup, notes: list[str]) -> int | None:
+    """Start each node in a cluster of its own, and return the first that writes and acknowledges a message there, if any."""
+    nodes = range(setup.nodes)
+    stop = Event()
+
+    def writes_alone(node: int) -> bool:
+        others = [other for other in nodes if other != node]
+        name = f"The run of node {node} alone"
+        return retry_run(lambda: not stop.is_set() and await_first_write(setup, others, stop), name, notes)
+
+    print_progress(f"Checking whether one of {setup.nodes} nodes writes alone …")
+    # A node that waits for a majority needs hardly any processor, so only the memory limits these runs.
+    with ThreadPoolExecutor(min(DECIDING_NODES, measure_capacity().count_clusters_in_memory(1, setup.node_memory))) as pool:
+        try:
+            return next((node for node, has_written in enumerate(pool.map(writes_alone, nodes)) if has_written), None)
+        except EnvironmentFault as error:
+            notes.append(f"It is unknown whether a node writes alone. {error.message}")
+            return None
+        finally:
+            stop.set()
+
+
+def await_first_write(setup: GradeSetup, absent: Collection[int], stop: Event) -> bool:
+    """Start a new cluster, in which the `absent` nodes do not run, and return whether a message reaches its file.
+
+    With all nodes, none may have exited, as the additional ones of a program for three nodes may. A single node also has to
+    acknowledge the message, since to write too early or to answer too early is only a bug. Raises: VotesyncError.
+    """
+    with ExitStack() as stack:
+        trial_cluster = TrialCluster(setup, absent=absent)
+        stack.callback(trial_cluster.cluster.close, keep=False)
+        trial_cluster.await_links()
+        reader = FileWatcher(trial_cluster.output)
+        is_alone = len(trial_cluster.addresses) == 1
+        failover_after = None if is_alone else setup.failover_after
+        clients = [
+            stack.enter_context(closing(create_client(setup, trial_cluster, reader, home, failover_after)))
+            for home in trial_cluster.addresses
+        ]
+        stack.callback(ClientGroup(clients, Phase()).stop)
+
+        def has_written() -> bool:
+            if not is_alone:
+                return BODY_START in reader.read()
+            answered = [message for message in clients[0].messages if message.answered is not None]
+            return len(reader.missing(answered)) < len(answered)
+
+        is_in_time = Waiter(trial_cluster.lag, stop).wait_until(has_written, setup.timeout_after_start)
+        return is_in_time and (bool(absent) or not trial_cluster.exit_codes())
