@@ -324,6 +324,22 @@ def test_a_file_without_peers_starts_after_its_dependency_and_keeps_its_files(pr
 
 
 @on_docker
+@pytest.mark.parametrize("role", ["client", "other"])
+def test_a_job_completes_before_the_nodes_start_and_does_not_run_again_beside_them(project, role):
+    write_listeners(project)
+    job = {**NODE, "command": "sh -c 'echo ran >> /shared/runs'", "x-votesync": {"role": role}}
+    node = {**NODE, "environment": {"PORT": "5000"}, "command": "sh -c 'cat /shared/runs && exec python3 /app/node.py'"}
+    node["depends_on"] = {"job": {"condition": "service_completed_successfully"}}
+    (project.directory / "compose.yml").write_text(json.dumps({"services": {"a": node, "b": node, "job": job}}), "utf-8")
+    project.cli(*UP)
+    project.cli(*UP)
+    docker("kill", "lab-a-1")
+    project.cli(*UP)
+    assert list_running(project) == ["lab-a-1", "lab-b-1"]
+    assert (project.output.parent / "runs").read_text("utf-8") == "ran\n"
+
+
+@on_docker
 def test_only_commands_that_compare_settings_ask_compose(project, tmp_path, monkeypatch):
     write_project(project, "nothing special")
     project.cli(*UP)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
@@ -21,6 +21,7 @@ from votesync_cli.cluster.deploy.stopping import report_services, stop_all
 from votesync_cli.cluster.engines.base import ACTIVE_STATES
 from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.project import journals
+from votesync_cli.cluster.project.compose.assumed_roles import list_dependencies
 from votesync_cli.errors import CommandFailed, TimedOut, VotesyncError
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.operations.saving import create_service_files
@@ -127,7 +128,12 @@ class ComposedStart(Starter):
         # Compose is asked only about services with a step. It would start a finished client again, which would send again.
         remaining = [step for step in effective_operations(self.steps) if step.kind != "remove"]
         unconfirmed = [step.service for step in self.steps if self._is_guess and (step.role, step.kind) == ("node", "nothing")]
-        self._run_compose([step for step in remaining if step.role != "client"], unconfirmed)
+        later = self.list_client_steps()
+        self._run_compose([step for step in remaining if step not in later], unconfirmed)
+
+    def read_depends_on(self) -> Mapping[str, Iterable[str]]:
+        others = self.project.other_services if self.project.has_assumed_roles else ()
+        return {**super().read_depends_on(), **self.compose.read_depends_on(others)}
 
     def run_clients(self, steps: Sequence[Operation]) -> None:
         self._run_compose(effective_operations(steps))
@@ -139,6 +145,7 @@ class ComposedStart(Starter):
         self._changes = list_changes(self.steps, self.before, after)
 
     def _run_compose(self, steps: Sequence[Operation], unconfirmed: Sequence[str] = ()) -> None:
+        self.wait_for_dependencies(steps)  # Compose waits only for the services that it is told to start
         for step in steps:
             self.check_deadline(step)
             self.report(step, step.activity, "busy", step.progress_line)
@@ -146,13 +153,12 @@ class ComposedStart(Starter):
                 self.change_state(step)
         names = [*(step.service for step in steps if step.kind != "unpause"), *unconfirmed]
         forced = [step.service for step in steps if step.kind == "recreate" and step.service not in self._left_to_compose]
-        dependencies = self._create_dependencies(names)
+        dependencies = self._create_dependencies([name for name in names if name not in unconfirmed])
+        planned = [step.service for step in self.steps if step.kind != "remove"]
         timeout = self.deadline - time.monotonic() + _OVERTIME if self.patience is None else None
         try:
             if names:
-                self.compose.up(
-                    [*names, *dependencies], forced, [step.service for step in self.steps if step.kind != "remove"], timeout
-                )
+                self.compose.up([*names, *dependencies], forced, planned, timeout)
         except TimedOut as error:
             raise explain_timeout(self.engine, self.project, error) from None
         except VotesyncError:  # Compose only says that a dependency has failed, and that service says why
@@ -170,11 +176,16 @@ class ComposedStart(Starter):
     def _create_dependencies(self, names: Sequence[str]) -> list[str]:
         """Create the other services that these need and that do not run, and return them. Compose starts them in order.
 
-        A project that declares its nodes has agreed that its other services are left alone.
+        A project that declares its nodes has agreed that its other services are left alone. A job that has prepared the
+        files of a running node is not run again, since it may empty them.
         """
         needed = self.compose.list_needed_services(names) if self.project.has_assumed_roles else []
-        running = self.compose.list_running_services() if needed else []
-        missing = [name for name in needed if name not in running and name not in self._started_dependencies]
+        if not needed:
+            return []
+        active = {each.service for each in self.before if each.role == "node" and each.state in ACTIVE_STATES} - self._stopped
+        finished = self.compose.list_finished_jobs(list_dependencies(active, self.read_depends_on()))
+        satisfied = {*self.compose.list_running_services(), *finished, *self._started_dependencies}
+        missing = [name for name in needed if name not in satisfied]
         if missing:
             print_progress(f"Starting {', '.join(missing)}, which the cluster depends on")
             self._started_dependencies = [*self._started_dependencies, *missing]

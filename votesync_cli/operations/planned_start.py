@@ -111,8 +111,8 @@ class PlannedStart(Starter, Rollout):
         if self.project.members_changed:
             leaving = [step for step in self.steps if step.role == "node" and step.kind == "remove"]
         rolling = disruptive_steps(self, self.steps, self.before)
-        early = [step for step in self.steps if step.role != "client" or step.kind == "remove"]
-        return _Phases([step for step in early if step not in (*leaving, *rolling)], rolling, leaving)
+        later = *leaving, *rolling, *self.list_client_steps()
+        return _Phases([step for step in self.steps if step not in later], rolling, leaving)
 
     def _change_members(self, leaving: Sequence[Operation]) -> None:
         """Add and remove members until the cluster has the nodes of the compose file."""
@@ -153,6 +153,7 @@ class PlannedStart(Starter, Rollout):
 
     def recreate_services(self, steps: Sequence[Operation]) -> None:
         self.steps = steps
+        self.wait = False
         refuse_takeover(self.project, steps, self.before)
         with self._record_run({}, None):
             create_service_files(self.project)

@@ -7,19 +7,20 @@ from __future__ import annotations
 
 import contextlib
 from abc import abstractmethod
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.deploy.client_groups import announce_client_group
-from votesync_cli.cluster.deploy.plan import Operation
+from votesync_cli.cluster.deploy.plan import Operation, map_dependencies
 from votesync_cli.cluster.deploy.startup import Startup
 from votesync_cli.cluster.deploy.stopping import stop_all
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, NodeStatus, ServiceState
 from votesync_cli.cluster.engines.cluster_id import record_cluster_id
 from votesync_cli.cluster.project import removal
+from votesync_cli.cluster.project.compose.assumed_roles import list_dependencies
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import Interrupted, VotesyncError
 from votesync_cli.progress import print_progress
@@ -30,12 +31,11 @@ class Starter(Startup):
     """One run of `up`, whose methods `start_cluster` calls in their order here. They raise VotesyncError.
 
     `before` has the services that existed at the beginning, and `previous` is the project as it was then. `steps` is the plan.
-    `wait` and `rollback` are the options of `up`.
+    `rollback` is the option of `up`.
     """
 
     before: Sequence[ServiceState]
     previous: ComposeProject
-    wait: bool = True
     rollback: bool = True
     steps: Sequence[Operation] = ()
     _has_prepared_engine: bool = field(default=False, init=False)
@@ -61,20 +61,18 @@ class Starter(Startup):
 
     @abstractmethod
     def start_nodes(self) -> None:
-        """Remove the services that the project no longer has, and start or update all but the clients."""
+        """Remove the services that the project no longer has, and start or update the nodes and what they depend on."""
 
     def wait_for_nodes(self) -> Sequence[NodeStatus] | None:
         """Wait until the nodes are ready for the clients, and return their status. Without `wait`, return None at once."""
-        if not self.wait:
-            return None
-        nodes = self.wait_until_ready()
-        self.wait_for_dependencies(self._list_starting_clients())
-        return nodes
+        return self.wait_until_ready() if self.wait else None
 
     def start_clients(self) -> None:
         """Start the clients. With `wait`, make sure that none has failed."""
-        announce_client_group(self.engine, self.project, self._list_starting_clients())
-        self.run_clients([step for step in self.steps if step.role == "client" and step.kind != "remove"])
+        steps = self.list_client_steps()
+        starting = [step.service for step in steps if step.kind in {"create", "recreate", "start"}]
+        announce_client_group(self.engine, self.project, starting)
+        self.run_clients(steps)
 
     @abstractmethod
     def run_clients(self, steps: Sequence[Operation]) -> None:
@@ -104,8 +102,14 @@ class Starter(Startup):
 
     # --- shared by the steps ---
 
-    def _list_starting_clients(self) -> list[str]:
-        return [step.service for step in self.steps if step.role == "client" and step.kind in {"create", "recreate", "start"}]
+    def list_client_steps(self) -> list[Operation]:
+        """Return the steps that follow once the nodes are ready: those of the clients that no node depends on."""
+        needed = list_dependencies([node.name for node in self.project.nodes], self.read_depends_on())
+        return [step for step in self.steps if step.role == "client" and step.kind != "remove" and step.service not in needed]
+
+    def read_depends_on(self) -> Mapping[str, Iterable[str]]:
+        """Return what each service that may be started depends on."""
+        return map_dependencies(self.project)
 
     def prepare_engine(self) -> None:
         """Record the engine and the cluster's identity, create what the services need, and stop misplaced nodes."""

@@ -1,7 +1,7 @@
 """Compares the desired with the observed state, and returns the steps of `up` with their reasons, and their rollback.
 
-An operation is one call on an engine (`recreate` is two). Removals come first, then nodes, then clients. A second `up` has
-nothing to do, because a client that finished and exited with 0 is left alone.
+An operation is one call on an engine (`recreate` is two). Removals come first, then nodes, then clients, unless `depends_on`
+says otherwise. A second `up` has nothing to do, because a client that finished and exited with 0 is left alone.
 """
 
 from __future__ import annotations
@@ -143,6 +143,39 @@ def plan_rollback(done: Sequence[Operation], *, keeps_recreated: bool = False) -
         "unpause": "pause",
     }
     return tuple(Operation(opposite[step.kind], step.service, step.role) for step in reversed(done) if step.kind in opposite)
+
+
+def map_dependencies(project: ComposeProject) -> dict[str, dict[str, str]]:
+    """Return for each service the others of the cluster that it starts after, with their conditions from `depends_on`.
+
+    The links start first in any case, and votesync's own programs wait for the nodes themselves.
+    """
+    roles = {service.name: service.role for service in project.services}
+    dependencies = {}
+    for service in project.services:
+        awaited = {"client"} if service.runs_votesync else {"client", "node"}
+        dependencies[service.name] = {name: each for name, each in service.depends_on.items() if roles.get(name) in awaited}
+    return dependencies
+
+
+def list_awaited(project: ComposeProject, operations: Iterable[Operation], condition: str) -> set[str]:
+    """Return the other services of the cluster that those of these operations depend on under a condition."""
+    names = {step.service for step in operations}
+    sections = (section for name, section in map_dependencies(project).items() if name in names)
+    return {name for section in sections for name in section if section[name] == condition} - names
+
+
+def split_into_waves(project: ComposeProject, operations: Iterable[Operation]) -> list[list[Operation]]:
+    """Return the operations that do something, in waves. A service is in a later wave than those that it depends on."""
+    dependencies = map_dependencies(project)
+    remaining = list(effective_operations(operations))
+    waves = []
+    while remaining:
+        names = {step.service for step in remaining}
+        wave = [step for step in remaining if names.isdisjoint(dependencies.get(step.service, ()))]
+        waves.append(wave or remaining)  # services that depend on each other start together
+        remaining = [step for step in remaining if step not in waves[-1]]
+    return waves
 
 
 def group_operations(operations: Iterable[Operation]) -> list[list[Operation]]:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from votesync_cli.cluster.deploy.membership import transfer_leadership
-from votesync_cli.cluster.deploy.plan import Operation, group_operations
+from votesync_cli.cluster.deploy.plan import Operation, group_operations, split_into_waves
 from votesync_cli.cluster.deploy.startup import Startup
 from votesync_cli.cluster.engines.parallel import change_in_parallel
 
@@ -26,12 +26,13 @@ class Rollout(Startup):
     is_upgrade: bool = False
 
     def execute(self, steps: Sequence[Operation]) -> None:
-        """Execute these steps. Consecutive steps for services of one role run in parallel, if the engine allows that.
+        """Execute these steps in the order of `depends_on`. Consecutive ones of a role run in parallel, if the engine can.
 
         Raises: VotesyncError.
         """
         limit = self.engine.parallel_limit
-        for group in group_operations(steps):
+        for group in (each for wave in split_into_waves(self.project, steps) for each in group_operations(wave)):
+            self.wait_for_dependencies(group)
             if limit == 1:
                 change_in_parallel(group, self.execute_step, limit, before=self._begin_step, after=self.report_end)
             else:  # All are created before the first one starts, so that no node runs long without its peers.

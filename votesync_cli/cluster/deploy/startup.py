@@ -13,7 +13,7 @@ from node_runtime.errors import RECOVER_HINT
 from votesync_cli.advice import add_project_flags, format_command, format_retry
 from votesync_cli.cluster.deploy.exits import check_services, explain_timeout, save_output
 from votesync_cli.cluster.deploy.fault_hints import prepend_fault_hint
-from votesync_cli.cluster.deploy.plan import Operation, group_operations, plan_rollback
+from votesync_cli.cluster.deploy.plan import Operation, group_operations, list_awaited, plan_rollback
 from votesync_cli.cluster.deploy.readiness import ClusterProgress, UnmetCondition, unmet_conditions, unrepairable_nodes
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, NodeStatus
 from votesync_cli.cluster.engines.node_status import query_node_statuses
@@ -45,9 +45,11 @@ class Startup(ABC):
     project: ComposeProject
     deadline: float
     patience: float | None = None
+    wait: bool = True
     after_undo: Callable[[], None] = lambda: None
     _progress: ClusterProgress = field(default_factory=ClusterProgress)
     _is_prepared: bool = False
+    _are_nodes_ready: bool = False
     _first_port_seen: dict[str, float] = field(default_factory=dict)  # by node, on the monotonic clock
 
     @abstractmethod
@@ -162,6 +164,7 @@ class Startup(ABC):
                 if finished:
                     print_progress(f"note: {', '.join(node.service for node in finished)} finished with exit code 0.")
                 self._warn_of_loopback(nodes)
+                self._are_nodes_ready = True
                 return nodes
             if is_built_in and (damaged := unrepairable_nodes(nodes)):
                 raise CheckFailed(
@@ -215,25 +218,35 @@ class Startup(ABC):
             also = f" The same holds for {', '.join(others)}." if others else ""
             print_progress(f"warning: {first} {describe_hidden(hidden[first])}.{also} Listen on 0.0.0.0 instead.")
 
-    def wait_for_dependencies(self, clients: Sequence[str]) -> None:
-        """Wait for the health checks that the user's own clients among these name in `depends_on`.
+    def wait_for_dependencies(self, steps: Sequence[Operation]) -> None:
+        """Wait until the conditions are met under which the services of these steps depend on the rest of the cluster.
 
-        Raises: CommandFailed if a node exited, TimedOut.
+        Without `wait`, only clients that have to complete are waited for. A job may take any time, unless --timeout is given.
+
+        Raises: CommandFailed if a service has failed, TimedOut.
         """
-        conditions = [each.depends_on for each in map(self.project.service, clients) if not each.runs_votesync]
-        awaited = {name for each in conditions for name, condition in each.items() if condition == "service_healthy"}
-        if not awaited:
+        nodes = {node.name for node in self.project.nodes}
+        jobs = list_awaited(self.project, steps, "service_completed_successfully") - (set() if self.wait else nodes)
+        checked = list_awaited(self.project, steps, "service_healthy") if self.wait else set()
+        if not jobs and not checked:
             return
-        pending = sorted(awaited)
+        watched = jobs | checked | (nodes if self._are_nodes_ready else set())
         for _ in self.poll():
-            observed = self.engine.observe(self.project)
-            check_services(self.engine, self.project, with_clients=False, observed=observed)
-            pending = [each.service for each in observed if each.service in awaited and each.health not in {"", "healthy"}]
-            if not pending:
+            observed = [each for each in self.engine.observe(self.project) if each.service in watched]
+            ended = [each for each in observed if each.exit_code or each.service in checked]
+            check_services(self.engine, self.project, with_clients=False, observed=ended)
+            check_services(self.engine, self.project, with_clients=True, observed=ended)
+            running = [each.service for each in observed if each.service in jobs and each.state in {"running", "restarting"}]
+            unhealthy = [each.service for each in observed if each.service in checked and each.health not in {"", "healthy"}]
+            if not running and not unhealthy:
                 return
-            report_activity("Waiting for the health checks of the nodes")
+            if running:
+                self._extend_deadline()
+            report_activity(f"Waiting for {', '.join(running or unhealthy)}, as `depends_on` says")
+        if running:
+            raise TimedOut(f"Timed out waiting for {', '.join(running)} to finish.", "Allow more time with --timeout.")
         raise TimedOut(
-            f"A client depends on {', '.join(pending)}, whose health check has not passed.",
+            f"A {steps[0].role} depends on {', '.join(unhealthy)}, whose health check has not passed.",
             "Correct the `healthcheck`, or allow more time with --timeout.",
         )
 

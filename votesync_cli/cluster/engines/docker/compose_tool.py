@@ -183,30 +183,46 @@ class ComposeTool:
     def up(self, names: Sequence[str], forced: Sequence[str], planned: Iterable[str], timeout: float | None) -> None:
         """Bring these services up to date, and start them. The `forced` ones are recreated in any case.
 
-        Of their dependencies, only those that are `planned` to be up to date may be named too. Raises: TimedOut.
+        Of their dependencies, only those that are `planned` to be up to date may be named too. A running service outside
+        of the cluster is only waited for. Raises: TimedOut.
         """
         action = f"start {', '.join(names)}"
-        dependencies = list_hashed_dependencies(find_compose()[1], self._read_depends_on(planned), names)
+        dependencies = list_hashed_dependencies(find_compose()[1], self.read_depends_on(planned), names)
+        others = self._project.other_services if self._project.has_assumed_roles else ()
+        awaited = self._list_awaited(names, "service_healthy").intersection(others).difference(names)
         # The images were pulled before the forecast. If the registry did not answer then, the existing ones have to do.
-        up = (*_UP, "--pull", "never") if any(map(self.is_pulled_again, (*names, *dependencies))) else _UP
+        up: Sequence[str] = (*_UP, "--pull", "never") if any(map(self.is_pulled_again, (*names, *dependencies))) else _UP
         try:
-            if set(forced) == set(names) and not dependencies:
+            if set(forced) == set(names) and not dependencies and not awaited:
                 self._change(action, *up, "--detach", "--force-recreate", *names, timeout=timeout)
                 return
             if forced:
                 self._change(action, *up, "--no-start", "--force-recreate", *forced, timeout=timeout)
-            if dependencies:
+            if dependencies or awaited:
                 self._change(action, *up, "--no-start", *names, *dependencies, timeout=timeout)
-            self._change(action, *up, "--detach", *(["--no-recreate"] if dependencies else []), *names, timeout=timeout)
+                up = (*up, "--no-recreate")
+            self._change(action, *up, "--detach", *names, *sorted(awaited), timeout=timeout)
         finally:
             self._containers.record_started(self._project, names)
 
     def list_needed_services(self, names: Sequence[str]) -> list[str]:
         """Return the services outside of the cluster that these depend on, directly or through others."""
-        return list_dependencies(names, self._read_depends_on([*self._project.other_services, *names]))
+        return list_dependencies(names, self.read_depends_on([*self._project.other_services, *names]))
 
-    def _read_depends_on(self, names: Iterable[str]) -> dict[str, Iterable[str]]:
-        return {name: self.services.get(name, {}).get("depends_on") or () for name in names}
+    def read_depends_on(self, names: Iterable[str]) -> dict[str, Mapping[str, Any]]:
+        """Return the `depends_on` of these services, with what `links` and similar keys imply."""
+        return {name: self.services.get(name, {}).get("depends_on") or {} for name in names}
+
+    def _list_awaited(self, names: Iterable[str], condition: str) -> set[str]:
+        """Return the services that these depend on under a condition."""
+        sections = self.read_depends_on(names).values()
+        return {name for section in sections for name in section if section[name].get("condition") == condition}
+
+    def list_finished_jobs(self, names: Iterable[str]) -> set[str]:
+        """Return those of these services whose completion another one awaits, and which have exited with 0."""
+        jobs = self._list_awaited(self.services, "service_completed_successfully").intersection(names)
+        summaries = self._containers.list_labelled(self._project) if jobs else []
+        return jobs & {labelled_service(each) for each in summaries if each["Status"].startswith("Exited (0)")}
 
     def create(self, names: Sequence[str]) -> None:
         """Create the containers of services outside of the cluster. If a build or a pull fails, an existing image has to do."""

@@ -383,3 +383,40 @@ def test_a_change_of_members_that_a_fault_blocks_does_not_blame_the_leader(monke
         membership.change_members(engine, project, [None], lambda _: None)
     assert caught.value.message.endswith("Node 2 is catching up before it may vote.")
     assert "fault list" in caught.value.hint
+
+
+class JobEngine(MemoryEngine):
+    """Its client_1 runs until it has been observed three times, and then exits with `exit_code`."""
+
+    exit_code = 0
+    looks = 0
+
+    def observe(self, project):
+        self.looks += "client_1" in self.services
+        if self.looks == 3:
+            self._call("end", "client_1", "exited", self.exit_code)
+        return super().observe(project)
+
+
+def await_job(project):
+    condition = {"client_1": "service_completed_successfully"}
+    services = [replace(each, depends_on=condition) if each.role == "node" else each for each in project.services]
+    return replace(project, services=tuple(services))
+
+
+@pytest.mark.parametrize("wait", [True, False])
+def test_nodes_start_when_the_job_that_they_depend_on_has_completed(project, wait):
+    engine = JobEngine()
+    up(engine, await_job(project), wait=wait)
+    assert engine.calls[1:4] == ["create client_1", "end client_1", "create cluster_sync_1"]
+    engine.calls.clear()
+    up(engine, await_job(project), wait=wait)
+    assert engine.calls == [f"prepare {project.name}"]
+
+
+def test_no_node_starts_after_a_job_that_has_failed(project):
+    engine = JobEngine()
+    engine.exit_code = 3
+    with pytest.raises(CommandFailed, match="client_1 exited with exit code 3"):
+        up(engine, await_job(project))
+    assert "create cluster_sync_1" not in engine.calls

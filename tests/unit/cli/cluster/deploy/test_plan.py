@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.support.projects import generated
-from votesync_cli.cluster.deploy.plan import Operation, effective_operations, plan, plan_rollback
+from votesync_cli.cluster.deploy.plan import Operation, effective_operations, plan, plan_rollback, split_into_waves
 from votesync_cli.cluster.deploy.recreation import Cause
 from votesync_cli.cluster.engines.base import ContainerFacts, ServiceState
 from votesync_cli.cluster.project.services import Mount
@@ -187,3 +187,19 @@ def test_after_a_plan_was_executed_nothing_is_left_to_do(states, code, other):
     assert effective_operations(plan(wanted, world.values())) == ()
     assert {step.service for step in plan_rollback(plan(wanted, []))} == {service.name for service in wanted.services}
     assert touched <= {service.name for service in wanted.services}
+
+
+@pytest.mark.parametrize(
+    ("depends_on", "runs_votesync", "waves"),
+    [
+        ({"cluster_sync_2": "cluster_sync_1"}, True, ["cluster_sync_1 cluster_sync_2 client_1"]),
+        ({"cluster_sync_2": "cluster_sync_1"}, False, ["cluster_sync_1 client_1", "cluster_sync_2"]),
+        ({"cluster_sync_1": "client_1", "client_1": "cluster_sync_2"}, False, ["cluster_sync_2", "client_1", "cluster_sync_1"]),
+        ({"cluster_sync_1": "client_1", "client_1": "cluster_sync_1"}, False, ["cluster_sync_2", "cluster_sync_1 client_1"]),
+    ],
+)
+def test_a_service_is_in_a_later_wave_than_what_it_depends_on(depends_on, runs_votesync, waves):
+    sections = {name: {other: "service_started"} for name, other in depends_on.items()}
+    services = [replace(each, depends_on=sections.get(each.name, {}), runs_votesync=runs_votesync) for each in TWO.services[:3]]
+    edited = replace(TWO, services=tuple(services))
+    assert [" ".join(step.service for step in wave) for wave in split_into_waves(edited, plan(edited, []))] == waves
