@@ -63,7 +63,7 @@ def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutO
                 print_progress(line)
             engine.remove(project, service.name)
             removal.retire_journal(project, service.name, removed_id)
-            create_mounted_directories(project)
+            create_mounted_directories(project, [service.data_dir])
             print_progress(f"Creating {service.name}")
             engine.create(project, service)
 

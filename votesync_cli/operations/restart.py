@@ -15,7 +15,7 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.state import Intent, describe_older_than_edit
 from votesync_cli.errors import CheckFailed
 from votesync_cli.operations.hard_links import separate_hard_links
-from votesync_cli.operations.saving import create_mounted_directories
+from votesync_cli.operations.saving import create_mounted_directories, require_mounted_paths
 from votesync_cli.operations.start import choose_starter
 from votesync_cli.operations.starter import find_misplaced_nodes
 from votesync_cli.operations.survey import diagnose_project
@@ -32,6 +32,7 @@ def prepare_start(engine: Engine, project: ComposeProject, names: Collection[str
     Raises: VotesyncError.
     """
     require_own_data(project)
+    require_mounted_paths(service for service in project.services if service.name in names)
     leaves_misplaced_node = any(node.service not in names for node in find_misplaced_nodes(before))
     if leaves_misplaced_node or any(node.name in names for node in project.nodes):
         diagnosis = diagnose_project(engine, project, observed=before)

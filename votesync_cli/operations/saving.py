@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import filecmp
+import os
 import shutil
+from collections.abc import Iterable
+from pathlib import Path
 
 from votesync_cli.cluster.engines.docker.images.build_context import write_context
 from votesync_cli.cluster.project.ownership import record_owner, require_own_data
@@ -11,11 +14,13 @@ from votesync_cli.cluster.project.project_files import (
     chown_to_invoking_user,
     ensure_state_dir,
     make_directory,
+    relative_to_cwd,
     service_user,
     translate_os_errors,
     write_file,
 )
-from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.project.services import ComposeProject, Service
+from votesync_cli.errors import EnvironmentFault
 from votesync_cli.operations.draft import NOT_OURS, ComposeDraft
 from votesync_cli.operations.standalone import require_source
 from votesync_cli.progress import Step, print_progress, report_step
@@ -71,14 +76,28 @@ def create_service_files(project: ComposeProject) -> None:
         write_context(project.managed_context)
 
 
-def create_mounted_directories(project: ComposeProject) -> None:
-    """Create the directories that the services mount, unless they exist, and record that they are this project's.
+def require_mounted_paths(services: Iterable[Service]) -> None:
+    """Refuse to start a service, as Docker would, if it mounts a missing path that may not be created.
 
     Raises: EnvironmentFault.
     """
+    for service in services:
+        if missing := [path for path in service.required_paths if not os.path.exists(path)]:
+            raise EnvironmentFault(
+                f"{service.name} mounts {relative_to_cwd(missing[0])} with `create_host_path: false`, but that does not exist.",
+                "Create it, or correct the mount's `source`.",
+            )
+
+
+def create_mounted_directories(project: ComposeProject, moved: Iterable[Path | None] = ()) -> None:
+    """Create the directories that the services mount, unless they exist, and record that they are this project's.
+
+    One with `create_host_path: false` is created only if votesync has `moved` it aside. Raises: EnvironmentFault.
+    """
+    forbidden = {path for service in project.services for path in service.required_paths}.difference(moved)
     for service in project.services:
         for mount in service.volumes:
-            if not mount.source.exists():  # what exists may be a single file
+            if mount.source not in forbidden and not mount.source.exists():  # what exists may be a single file
                 make_directory(mount.source, service_user(service))
     record_owner(project)
 

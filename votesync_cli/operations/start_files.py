@@ -15,7 +15,7 @@ from votesync_cli.errors import CommandFailed
 from votesync_cli.operations.draft import ComposeDraft
 from votesync_cli.operations.file_rollback import prepare_file_rollback
 from votesync_cli.operations.hard_links import separate_hard_links
-from votesync_cli.operations.saving import create_mounted_directories, save_draft
+from votesync_cli.operations.saving import create_mounted_directories, require_mounted_paths, save_draft
 from votesync_cli.operations.standalone import require_source
 from votesync_cli.operations.starter import Starter
 from votesync_cli.operations.survey import diagnose_project
@@ -31,6 +31,7 @@ def choose_intent(engine: Engine, *, fresh: bool, wait: bool) -> Intent:
 
 def check_data(engine: Engine, project: ComposeProject, before: Sequence[ServiceState], intent: Intent) -> list[removal.Move]:
     """Make sure that the nodes can continue with the shared file and the journals, or return how these are moved aside."""
+    require_mounted_paths(project.services)
     diagnosis = diagnose_project(engine, project, observed=before)
     diagnosis.require(intent)
     if project.source_dir is not None:
@@ -74,7 +75,7 @@ def _start_fresh(start: Starter, moves: list[removal.Move]) -> None:
     removal.start_fresh(project, moves)
     for line in start.engine.discard_remote_data(project):
         print_progress(line)
-    create_mounted_directories(project)
+    create_mounted_directories(project, [source for source, target in moves if target.is_dir()])
 
 
 def _undo_fresh_start(start: Starter, moves: list[removal.Move], restore_files: Callable[..., None]) -> None:

@@ -41,7 +41,10 @@ _NEWER_FIELDS = frozenset(
     | {"aliases", "extra_hosts", "cap_add", "source_hash"}
 )
 # No container has these.
-DERIVED_FIELDS = "other_volumes", "runs_votesync", "owns_data_dir", "has_ignored_keys", "has_assumed_role", "found_shared_path"
+DERIVED_FIELDS = frozenset(
+    {"other_volumes", "runs_votesync", "owns_data_dir", "has_ignored_keys", "has_assumed_role", "found_shared_path"}
+    | {"required_paths"}
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,6 +177,7 @@ class Service:
     cap_add: tuple[str, ...] = ()
     source_hash: str = ""  # of the node's source in a standalone project, so that an edit makes the service outdated
     other_volumes: tuple[str, ...] = ()  # as the file has those that are no directories of this machine
+    required_paths: tuple[Path, ...] = ()  # the sources of its mounts with `create_host_path: false`
     runs_votesync: bool = True  # False for a program of the user's, to which votesync's defaults do not apply
     owns_data_dir: bool = True  # False if what it has at DATA_DIR may be more than its own data
     has_ignored_keys: bool = False  # then a container that votesync creates differs from one of Compose

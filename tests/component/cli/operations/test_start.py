@@ -11,7 +11,7 @@ from votesync_cli.advice import ProjectFlags, advise_for, format_retry
 from votesync_cli.chaos.inject import inject_fault
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.engines.docker.compose_tool import Forecast
-from votesync_cli.errors import CommandFailed, TimedOut
+from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations import start
 
@@ -119,6 +119,18 @@ def test_a_failed_fresh_start_is_not_blamed_on_the_data_that_its_rollback_puts_b
     with pytest.raises(TimedOut) as caught:
         up(timeout=1.0, fresh=True)
     assert "output.txt" not in caught.value.hint
+
+
+@pytest.mark.parametrize("is_composed", [False])
+def test_a_mount_that_may_not_be_created_fails_the_start_and_stays_missing(engine, tmp_path):
+    mount = "{type: bind, source: ./settings.json, target: /settings.json, bind: {create_host_path: false}}"
+    (tmp_path / "compose.override.yml").write_text(f"services: {{cluster_sync_2: {{volumes: [{mount}]}}}}", "utf-8")
+    votesync(tmp_path, "generate", "--nodes", "3")
+    with pytest.raises(EnvironmentFault, match=r"cluster_sync_2 mounts settings\.json with `create_host_path: false`"):
+        up()
+    assert (engine.calls, (tmp_path / "settings.json").exists()) == ([], False)
+    (tmp_path / "settings.json").touch()
+    assert len(up().nodes) == 3
 
 
 def test_advice_that_continues_the_data_does_not_get_the_options_of_a_failed_up():

@@ -324,9 +324,7 @@ def _read_values(
         with collect_error(obstacles):
             values[key] = read()
     with collect_error(obstacles):
-        mounts, other_volumes = _read_mounts(fields, directory, environment, obstacles)
-        values["volumes"] = tuple({mount.target: mount for mount in mounts}.values())
-        values["other_volumes"] = tuple(other_volumes)
+        values.update(_read_mounts(fields, directory, environment, obstacles))
     separator = "_" if environment.get("COMPOSE_COMPATIBILITY", "").lower() in {"1", "t", "true"} else "-"
     values["image"] = values.get("image") or f"{environment['COMPOSE_PROJECT_NAME']}{separator}{fields.service}"
     values.setdefault("environment", _fill_from(environment, fields.pairs("environment")))
@@ -553,17 +551,23 @@ def _read_depends_on(fields: _Fields, environment: Mapping[str, str]) -> dict[st
 
 def _read_mounts(
     fields: _Fields, directory: Path, environment: Mapping[str, str], obstacles: list[ComposeFileError]
-) -> tuple[list[Mount], list[str]]:
-    """Return the directories of this machine that a service mounts, and its other volumes, which are `obstacles`."""
-    mounts = []
+) -> dict[str, Any]:
+    """Return the fields of a `Service` that `volumes` sets. A volume that is no path of this machine adds to `obstacles`."""
+    mounts = {}
+    required = {}
     others = []
     for index, item in enumerate(fields.items("volumes", lambda item: item)):
         try:
-            mounts.append(fields.convert(lambda value: parse_mount(value, directory, environment), item, "volumes", index))
+            mount = fields.convert(lambda value: parse_mount(value, directory, environment), item, "volumes", index)
+            long_form = _Fields(fields.source, fields.service, (*fields.path, "volumes", index), item)
+            is_required = isinstance(item, dict) and long_form.inner("bind").get("create_host_path", _parse_bool) is False
+            mounts[mount.target] = mount
+            required[mount.target] = is_required
         except ComposeFileError as error:
             obstacles.append(error)
             others.append(str(item.get("source") or item.get("target")) if isinstance(item, dict) else str(item))
-    return mounts, others
+    required_paths = tuple(mount.source for target, mount in mounts.items() if required[target])
+    return {"volumes": tuple(mounts.values()), "other_volumes": tuple(others), "required_paths": required_paths}
 
 
 def parse_mount(value: Any, directory: Path, environment: Mapping[str, str]) -> Mount:
