@@ -7,7 +7,9 @@ import sys
 
 import pytest
 
+from node_runtime.protocol.config import Address
 from tests.released.versions import code_of
+from tests.support.leaks import check_steps_after_a_leak
 from tests.support.waiting import until
 from votesync_cli.progress import redirect_progress
 
@@ -22,10 +24,18 @@ def one_manager(three):
     three.docker(1, "node", "promote", *(f"hosts-{three.name}-{host}" for host in (2, 3)))
 
 
-def test_a_cluster_runs_on_three_hosts(three, lab):
+def test_a_cluster_runs_on_three_hosts_and_gets_new_keys_after_a_leak(three, lab):
     lab.up("--clients", "1")
     assert len({row["host"] for row in lab.nodes().values()}) == 3, "a node on each host"
     lab.grows("on three hosts")
+
+    def list_operator_ports():
+        return [(Address.parse(row["client_address"]).host, 9000 + node) for node, row in lab.nodes().items()]
+
+    variables = {"DOCKER_HOST": three.engine(1), "VOTESYNC_SWARM_HEARTBEAT": "120"}
+    with three.as_operator():
+        check_steps_after_a_leak(lab.directory, variables, "operator", list_operator_ports, b'{"op":"look"}\n')
+    lab.grows("with the new keys")
     lab.finish()
     assert three.docker(1, "service", "ls", "--quiet") == ""
 
