@@ -42,7 +42,7 @@ JOBS ?= 2
 BENCH ?= all
 MARKS ?= not long
 
-.PHONY: help venv demo check $(CHECKS) types-linux types-darwin scripts test smoke test-rest $(SUITES) tours long long-tests docker-suite crashes sim sim-long verdicts mutants fuzz soak python-api pictures bench clean
+.PHONY: help venv demo check $(CHECKS) types-linux types-darwin scripts test smoke test-rest $(SUITES) tours long long-tests docker-suite crashes sim sim-long verdicts mutants fuzz soak python-api configuration pictures bench clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^##@/ { printf "\n%s\n", substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  make %-14s%s\n", $$1, $$2 }' \
@@ -173,6 +173,9 @@ soak: $(TESTS) ## Put a cluster under load and faults, and watch its memory: mak
 
 python-api: $(TESTS) ## Update docs/reference/python-api.md from the signatures and docstrings
 	@$(BIN)/python -m docs.make_python_api
+
+configuration: $(TESTS) ## Update docs/reference/configuration.md from the options and variables
+	@$(BIN)/python -m docs.make_configuration
 
 pictures: $(TESTS) ## Redraw the pictures of the README from a real run
 	@$(BIN)/python docs/make_pictures.py

@@ -17,10 +17,7 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
-from node_runtime.protocol.config import Tunables
 from tests.released.offered import UNDOCUMENTED
-from votesync_cli.cluster.project.spec import OPTIONS
-from votesync_cli.lab.cluster_settings import ClusterSettings
 
 PAGE = Path(__file__).parent / "reference" / "python-api.md"
 MARKER = "<!-- `make python-api` generates the rest of this page from the docstrings. -->\n"
@@ -138,13 +135,6 @@ def _make_outline(definition: Definition) -> ast.stmt:
     return outline
 
 
-def _describe_tunables() -> str:
-    """List the keywords of `Cluster` that are no options of `up`, each with its comment in `Tunables`."""
-    texts = dict(re.findall(r"(?m)^    (\w+): .*  # (.*)", inspect.getsource(Tunables)))
-    rows = [f"- `{name}`: {texts[name]}" for name in ClusterSettings.__annotations__ if name not in OPTIONS]
-    return "`Cluster` takes the options of `votesync up` as keywords, and these numbers:\n\n" + "\n".join(rows)
-
-
 def _format_code_blocks(page: str) -> str:
     command = [sys.executable, "-m", "ruff", "format", "--stdin-filename", str(PAGE)]
     return subprocess.run(command, input=page, stdout=subprocess.PIPE, encoding="utf-8", check=True).stdout
@@ -155,7 +145,7 @@ def render_page() -> str:
     definitions = {definition.name: definition for definition in list_definitions()}
     parts = [f"### `{name}`\n\n```python\n{ast.unparse(_make_outline(definitions[name]))}\n```" for name in _SHOWN]
     tables = PAGE.read_text("utf-8").partition(MARKER)[0]
-    return _format_code_blocks(f"{tables}{MARKER}\n" + "\n\n".join([*parts, _describe_tunables()]) + "\n")
+    return _format_code_blocks(f"{tables}{MARKER}\n" + "\n\n".join(parts) + "\n")
 
 
 if __name__ == "__main__":

@@ -1,0 +1,211 @@
+"""Writes docs/reference/configuration.md from the source: `make configuration`.
+
+The options are those of `up --help`, and the tuning variables are the fields of `Tunables`. Each range is what the product
+answers to an invalid value. The other variables are described here, and tests/test_configuration.py checks them.
+"""
+
+from __future__ import annotations
+
+import inspect
+import re
+from collections.abc import Callable, Iterable, Mapping
+from pathlib import Path
+from typing import Any
+
+from node_runtime.errors import ConfigError
+from node_runtime.protocol.config import TUNABLES, LoadConfig, NodeConfig, Tunables, format_variable
+from node_runtime.supervisor.bounded_log import LOG_BYTES, read_log_limit
+from votesync_cli.cluster.project.spec import BASE_IMAGE_VARIABLE, DEFAULT_BASE_IMAGE, OPTIONS, ClusterSpec, flag_of
+from votesync_cli.commands.app import load_command
+from votesync_cli.errors import UsageError
+
+PAGE = Path(__file__).parent / "reference" / "configuration.md"
+REQUIRED = {"ID": "0", "PEERS": "0=node:6000", "NODES": "0=node:5000"}
+Reader = Callable[[Mapping[str, str]], object]
+
+# Each variable has its default and its meaning. A default in backticks is a value that can be given.
+COMMAND_VARIABLES = {
+    "VOTESYNC": (
+        "the current directory",
+        "[the cluster](../guides/client.md#where-the-log-is) of the library, and of `send` outside a project",
+    ),
+    BASE_IMAGE_VARIABLE: (
+        f"`{DEFAULT_BASE_IMAGE}`",
+        "as `--base-image`. `sudo` drops it, so write it into the project's `.env`",
+    ),
+    "VOTESYNC_PLAIN": ("`0`", "1 is `--plain`"),
+    "VOTESYNC_SWARM_HEARTBEAT": (
+        "the swarm's own",
+        "seconds between [the reports of a swarm's hosts](../guides/hosts.md#failures)",
+    ),
+    "NO_COLOR, FORCE_COLOR, COLUMNS": ("", "[colors and width](terminals.md) of the output"),
+    "COMPOSE_PROJECT_NAME, COMPOSE_PROFILES": ("", "as for Compose"),
+    "COMPOSE_FILE, COMPOSE_PATH_SEPARATOR, COMPOSE_ENV_FILES, COMPOSE_DISABLE_ENV_FILE": ("", "as for Compose"),
+    "COMPOSE_CONVERT_WINDOWS_PATHS": ("", "for [an engine without drive letters](platforms.md#windows)"),
+    "DOCKER_HOST, DOCKER_CONTEXT, DOCKER_CONFIG, DOCKER_BUILDKIT": ("", "as for `docker`"),
+    "DOCKER_TLS, DOCKER_TLS_VERIFY, DOCKER_CERT_PATH": ("", "as for `docker`"),
+}
+NODE_VARIABLES = {
+    "ID": ("required", "the node's number"),
+    "PEERS": ("required", "the peer addresses of [the first members](limits.md#members)"),
+    "FRESH_PEERS": ("", "the first members of a new cluster, if they differ from `PEERS`"),
+    "ADDRESSES": ("", "the members' current addresses, if they differ from those in the log"),
+    "CLUSTER": ("`votesync`", "the cluster's name"),
+    "CLUSTER_ID": ("", "its [identity](../internals/project-states.md#identity)"),
+    "GENERATION": ("`0`", "how often it was [recovered](../guides/recovery.md)"),
+    "BIND": ("`0.0.0.0`", "the address on which both ports listen"),
+    "PORT": ("5000 + `ID`", "the port for clients and monitoring tools"),
+    "CLUSTER_PORT": ("6000 + `ID`", "the port for other nodes"),
+    "SHARED_DIR": ("`/shared`", "the directory of `output.txt`"),
+    "DATA_DIR": ("`/data`", "the directory of the journal"),
+    "FILE": ("`shared`", "as `--shared` or `--copies`"),
+    "MARKS_DIR": ("in `SHARED_DIR`", "the directory of [the marker files](file-formats.md#the-shared-file)"),
+    "FAULTS": ("`0`", "as `--faults`"),
+    "SEED": ("random", "the seed of its random choices"),
+    "TLS_CA, TLS_CERT, TLS_KEY": ("no TLS", "the files of the CA's certificate, the node's certificate and its key"),
+    "CLIENT_TOKEN_FILE": ("no token", "the file of the clients' token. Reads require a file `read_token` next to it"),
+    "OPEN_READS": ("`0`", "without a token, serve reads even if `BIND` is no loopback address"),
+    "LOG_BYTES": (f"`{LOG_BYTES}`", "the [size of a vote log](../guides/disk-space.md) that Docker does not keep"),
+}
+CLIENT_VARIABLES = {
+    "ID": ("required", "the client's number. It begins at the node with the same number"),
+    "NODES": ("required", "the nodes' addresses for clients"),
+    "CLUSTER": ("any", "it refuses the nodes of a cluster with another name"),
+    "SESSION": ("its `ID`", "its name in the file"),
+    "TEXT": ("`{seq}`", "the text of each message; `{seq}` becomes its number"),
+    "MESSAGES": ("`50`", "as `--messages`"),
+    "IN_FLIGHT": ("`1`", "as `--in-flight`"),
+    "RATE": ("`0`", "messages a second; 0 is no limit"),
+    "WATCH_RATE": ("", "without `RATE`, the rate until `votesync wait`"),
+    "TIMEOUT": ("`0`", "seconds until it gives up; 0 is never"),
+    "ANSWER_TIMEOUT": ("`3`", "seconds until it leaves a node that does not answer"),
+    "CLIENTS": ("`1`", "how many clients [begin together](limits.md#the-start-of-the-clients)"),
+    "SHARED_DIR": ("`/shared`", "its history is in `history` there"),
+    "LOGS": ("`json`", "as `--logs`"),
+    "NODE_PROTOCOL": ("`json`", "as `--node-protocol`"),
+    "TLS_CA, CLIENT_TOKEN_FILE": ("no TLS", "as for a node"),
+}
+
+TEMPLATE = """\
+# Configuration
+
+<!-- `make configuration` generates this page from the source. -->
+
+## Options of `up`
+
+`up` stores the settings of the cluster in [`compose.yml`](compose.md), so a later `up` needs only those that change.
+`generate` takes the same settings. `MS` is a number of milliseconds.
+
+{options}
+
+## Variables of the commands
+
+{commands}
+
+## Variables of a node
+
+Set a variable that has no option under each node's `environment` in `compose.override.yml`, and run `up`.
+[A node of your own](node-contract.md) gets only some of them.
+
+### Tuning
+
+In lower case, these are also keywords of [`Cluster`](../guides/pytest.md). `ELECTION_MAX_MS` has to be more than
+`ELECTION_MIN_MS`, and `HEARTBEAT_MS` at most half of `ELECTION_MIN_MS`. [Large clusters](limits.md#large-clusters)
+get longer timeouts.
+
+{tunables}
+
+### Addresses, files and keys
+
+`up` sets those that a cluster needs. The defaults are those of a node that you start yourself, with
+`python -m node_runtime node`.
+
+{node}
+
+## Variables of a client
+
+These are for the clients of the compose file.
+
+{client}
+"""
+
+
+def read_node(environment: Mapping[str, str]) -> object:
+    """Return all that a node reads from its environment."""
+    return NodeConfig.from_env(environment), read_log_limit(environment)
+
+
+def _format_table(heading: str, rows: Iterable[Iterable[str]]) -> str:
+    columns = heading.split(", ")
+    lines = [columns, ["---"] * len(columns), *rows]
+    return "\n".join("| " + " | ".join(cell.replace("|", r"\|") for cell in line) + " |" for line in lines)
+
+
+def _format_range(expected: str) -> str:
+    """Shorten what an error says about valid values, and group the digits of large numbers."""
+    expected = re.sub(r"^a (whole )?number from |; .*| with each id .*", "", expected)
+    return re.sub(r"\d{4,}", lambda digits: f"{int(digits[0]):,}", expected)
+
+
+def _find_variable_range(read: Reader, variable: str) -> str:
+    try:
+        read({**REQUIRED, variable: "\t"})
+    except ConfigError as error:
+        return _format_range(error.takes)
+    return ""
+
+
+def _find_option_range(name: str) -> str:
+    try:
+        ClusterSpec(cluster="lab", **{name: -1})  # type: ignore[arg-type]
+    except UsageError as error:
+        return _format_range(error.hint.removeprefix("It must be ").removesuffix("."))
+    return ""
+
+
+def _describe_option(option: Any) -> list[str]:
+    meaning, _, default = option.help.removesuffix(".").partition("; default: ")
+    flags = ", ".join(f"`{flag}`" for flag in (*sorted(option.opts, key=len), *option.secondary_opts))
+    values = " or ".join(getattr(option.type, "choices", ()))
+    if option.metavar:
+        flags += f" {option.metavar}"
+    if option.name in OPTIONS and option.metavar in {"N", "R", "MS", "PORT"}:
+        values = _find_option_range(option.name)
+    if option.is_flag and not default:
+        default = "off"
+    return [flags, default, values, meaning]
+
+
+def _describe_tunables() -> Iterable[list[str]]:
+    comments = dict(re.findall(r"(?m)^    (\w+): .*  # (.*)", inspect.getsource(Tunables)))
+    for variable, tunable in TUNABLES.items():
+        meaning = f"as `{flag_of(variable)}`" if tunable.name in OPTIONS else comments[tunable.name]
+        yield [f"`{variable}`", f"`{format_variable(tunable.default)}`", _find_variable_range(read_node, variable), meaning]
+
+
+def _quote_names(names: str) -> str:
+    return re.sub(r"\w+", r"`\g<0>`", names)
+
+
+def _format_variables(variables: Mapping[str, tuple[str, str]], read: Reader) -> str:
+    rows = [
+        [_quote_names(names), default, _find_variable_range(read, names), meaning]
+        for names, (default, meaning) in variables.items()
+    ]
+    return _format_table("variable, default, values, meaning", rows)
+
+
+def render_page() -> str:
+    """Return the whole page as it should be."""
+    commands = [[_quote_names(names), *description] for names, description in COMMAND_VARIABLES.items()]
+    return TEMPLATE.format(
+        options=_format_table("option, default, values, meaning", map(_describe_option, load_command("up").params)),
+        commands=_format_table("variable, default, meaning", commands),
+        tunables=_format_table("variable, default, values, meaning", _describe_tunables()),
+        node=_format_variables(NODE_VARIABLES, read_node),
+        client=_format_variables(CLIENT_VARIABLES, LoadConfig.from_env),
+    )
+
+
+if __name__ == "__main__":
+    PAGE.write_text(render_page(), "utf-8", newline="\n")
