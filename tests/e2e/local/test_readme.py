@@ -8,11 +8,12 @@ import pytest
 
 from tests.e2e.local.tour import ROOT, Shell
 from tests.support.checkout import clone
+from tests.support.guides import read_blocks
 from tests.support.rules import PASSES_ALL
 from tests.support.waiting import LIMIT
 
 PAGE = (ROOT / "README.md").read_text("utf-8")
-BLOCK = re.compile(r"(?ms)^```sh\n(.*?)^```")
+BLOCK = re.compile(r"(?ms)^```(sh|python)\n(.*?)^```")
 NOWHERE = "unix:///nowhere/docker.sock"
 # What the reader of a command without end waits for before pressing Ctrl-C.
 AWAITED = {
@@ -26,10 +27,16 @@ def list_project_files(directory):
     return {path for pattern in ("*compose*", ".env", ".votesync", "shared_data/*") for path in directory.glob(pattern)}
 
 
+def list_lines(block):
+    return [line.partition("#")[0].strip() for line in block.splitlines() if line]
+
+
 def commands():
-    """Every command of the page, without its comment. `make test` would run this suite inside itself."""
-    lines = [line.partition("#")[0].strip() for block in BLOCK.findall(PAGE) for line in block.splitlines()]
-    return [line for line in lines if line and line != "make test"]
+    """Every command of the page, without its comment, and its program. `make test` would run this suite inside itself."""
+    lines = []
+    for language, block in BLOCK.findall(PAGE):
+        lines += list_lines(block) if language == "sh" else [f"python -c {shlex.quote(block)}"]
+    return [line for line in lines if line != "make test"]
 
 
 def test_no_page_or_example_installs_votesync_by_name():
@@ -52,7 +59,8 @@ def test_the_commands_of_the_readme_work_on_a_clean_clone(tmp_path, request, eng
         shell.run(f"cd {shlex.quote(str(tmp_path / 'clone'))}; export COMPOSE_PROJECT_NAME={project} {variable}")
         shell.run("export PIP_COMPILE=no")  # Python compiles what it imports, which is a small part of the packages
         printed = {}
-        for command in commands():
+        installation = list_lines(read_blocks("installation.md")["Linux, macOS and WSL"]) if engine_name == "local" else []
+        for command in installation + commands():
             if command.startswith("votesync up"):
                 assert "There is no shared_data/output.txt" in shell.run("votesync verify"), "the demo has left nothing here"
             # `make demo` needs the most time, because it also installs the packages.
@@ -64,6 +72,7 @@ def test_the_commands_of_the_readme_work_on_a_clean_clone(tmp_path, request, eng
         assert PASSES_ALL in printed["votesync verify"]
         assert "repair" in printed["votesync verify"].lower()
         assert "Who leads now?" in (tmp_path / "lab/shared_data/output.txt").read_text("utf-8")
+        assert "paid 12.50" in (tmp_path / "lab/shared_data/output.txt").read_text("utf-8")
         assert "Hello, class" in (tmp_path / "clone/votesync-demo/shared_data/output.txt").read_text("utf-8")
         assert list_project_files(tmp_path / "clone") == cloned, "the section on Compose begins as in a new clone"
     finally:

@@ -1,4 +1,4 @@
-"""Recognizes the forms that images had in the projects of 0.6.0 to 0.11.0 (docs/guides/upgrades.md). Nothing else needs these.
+"""Recognizes the forms that images had in the projects of 0.6.0 to 0.11.0. Nothing else needs these.
 
 Up to 0.6.0, all services of all projects had one tag. In 0.7.0, the first service built the image for all. 0.8.0 recorded in a
 label under which name it had built an image.

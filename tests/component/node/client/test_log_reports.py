@@ -17,7 +17,7 @@ from tests.support.waiting import LIMIT, until
 from votesync import log_handler
 from votesync_cli import Cluster
 
-GUIDE = (ROOT / "docs/guides/client.md").read_text("utf-8")
+GUIDE = (ROOT / "docs/reference/library-limits.md").read_text("utf-8")
 
 
 @pytest.fixture(scope="module")
