@@ -52,7 +52,7 @@ CLASSIC_MISTAKES = [
     (faulty("raises-later"), "one-client", "answered", "node 0 printed KeyError: 'mesage'"),
     (faulty("exits-later"), "one-client", "answered", "giving up"),
     (faulty("answers-first"), "one-client", "no-loss", "was answered before it was in the file"),
-    (faulty("overwrites"), "one-client", "prefix", "that readers had seen are gone"),
+    (faulty("overwrites"), "one-client", "prefix", "which readers had seen, was"),
     (faulty("mangles-text"), "any-text", "no-invention", "Ol?, cora??o"),
     (faulty("reads-once"), "any-text", "answered", "Read up to the newline"),
     (faulty("reads-once"), "slow-client", "answered", "Read up to the newline"),

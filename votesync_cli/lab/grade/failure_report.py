@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from node_runtime.protocol.block_parser import BODY_START
+from node_runtime.protocol.block_parser import BODY_PREFIX, BODY_START, find_blocks
 from node_runtime.protocol.blocks import parse_body
 from votesync_cli.evidence.votelog.node_output import (
     NodeOutput,
@@ -19,9 +19,9 @@ from votesync_cli.evidence.votelog.node_output import (
     quote_output,
 )
 from votesync_cli.jsonlines import parse_json_object
-from votesync_cli.lab.grade.promises import PREFIX
+from votesync_cli.lab.grade.promises import EXPECTED, PREFIX
 from votesync_cli.lab.grade.stall import Stall, Step, list_last_messages
-from votesync_cli.lab.grade.trial import SeenWrite, Trial, TrialFault, TrialMessage
+from votesync_cli.lab.grade.trial import ReaderViolation, SeenWrite, Trial, TrialFault, TrialMessage
 from votesync_cli.sections.reader import CriticalSection, Overlap
 from votesync_cli.verify.verdict import Place
 
@@ -65,10 +65,12 @@ def describe_violation(
     expected: str,
     stall: Stall | None = None,
     moment: int | None = None,
+    quoted: Iterable[QuotedLine] = (),
 ) -> FailureReport:
     """Describe what happened to these messages in order of time, and quote their blocks and `places` from the file.
 
     `stall` is what was seen while the clients waited in vain. `moment` is when it went wrong, if the messages do not show that.
+    The `quoted` lines come before those of the final file.
     """
     steps = [step for message in messages for step in _steps_of(message)]
     start = min((step.moment for step in steps), default=moment or 0)
@@ -88,6 +90,7 @@ def describe_violation(
     failure, output = _describe_output(trial, nodes or list(trial.outputs), moment, is_waiting=stall is not None)
     lines = (
         *format_steps([*steps, *_fault_steps(trial, start, end)], trial.origin),
+        *quoted,
         *_numbered_lines(shown),
         *(("file", f"no block for message {message.seq} of client {message.session}") for message in missing),
         ("expected", expected),
@@ -96,6 +99,40 @@ def describe_violation(
     subjects = [f"{message.session}:{message.seq}" for message in messages if message.sent]
     subjects += [str(place.line) for place in shown if place in trial.blocks]
     return FailureReport(what + failure, lines, "", moment, next(iter(subjects), ""))
+
+
+def describe_change(before: bytes, after: bytes, moment: int) -> ReaderViolation:
+    """Return the first block of the file `before` that the file `after` does not have in its place, and what stands there."""
+    offset = next((index for index, byte in enumerate(after) if byte != before[index]), len(after))
+    changed = before.count(b"\n", 0, offset)
+    is_body = before.split(b"\n")[changed].startswith(BODY_PREFIX)
+    first = max(0, changed - is_body)
+    old, new = (b"\n".join(file.split(b"\n")[first : first + 2]).removesuffix(b"\n") for file in (before, after))
+    what = f"line {changed + 1} of the file, which readers had seen, was "
+    if offset == len(after):
+        what += f"cut off: {_name_author(old)} is gone"
+    else:
+        what += f"overwritten: {_name_author(old)} was replaced by {_name_author(new)}"
+    places = (Place(first + 1, text.decode(errors="backslashreplace")) if text else None for text in (old, new))
+    return ReaderViolation(PREFIX, what, None, moment, *places)
+
+
+def _name_author(lines: bytes) -> str:
+    return next((f"a block of node {node}" for _, node, _ in find_blocks(lines + b"\n")), "other text")
+
+
+def describe_reader_violation(trial: Trial, violation: ReaderViolation) -> FailureReport:
+    """Describe what a reader saw. For a change of the file, show both versions, and who got and acknowledged each message."""
+    versions = {kind: place for kind, place in (("before", violation.before), ("after", violation.after)) if place}
+    messages = [message for message in trial.messages if (message.session, message.seq) == violation.message]
+    messages += messages_at(trial, list(versions.values()))
+    quoted = [
+        (kind, f"{number}: {escape_for_terminal(text)}")
+        for kind, place in versions.items()
+        for number, text in _numbered_lines([place])
+    ]
+    expected = EXPECTED[violation.promise]
+    return describe_violation(trial, violation.what, messages, expected=expected, moment=violation.moment, quoted=quoted)
 
 
 def _find_in_file(

@@ -18,6 +18,7 @@ from votesync_cli.lab.grade.failure_report import (
     FailureReport,
     describe_outside_write,
     describe_overlap,
+    describe_reader_violation,
     describe_violation,
     expected_answer,
     messages_at,
@@ -115,8 +116,7 @@ def _violations(trial: Trial, promise: str) -> Iterator[FailureReport]:
     yield from _failed_rules(trial, promise)
     for violation in trial.reader_violations:
         if violation.promise == promise and not (trial.protocol == "text" and promise == named.NO_LOSS):
-            messages = [message for message in trial.messages if (message.session, message.seq) == violation.message]
-            yield describe_violation(trial, violation.what, messages, expected=named.EXPECTED[promise], moment=violation.moment)
+            yield describe_reader_violation(trial, violation)
 
 
 def _failed_rules(trial: Trial, promise: str) -> Iterator[FailureReport]:

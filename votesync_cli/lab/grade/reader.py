@@ -7,7 +7,8 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from node_runtime.client.history import now_mono
-from votesync_cli.lab.grade.promises import NO_LOSS, PREFIX
+from votesync_cli.lab.grade.failure_report import describe_change
+from votesync_cli.lab.grade.promises import NO_LOSS
 from votesync_cli.lab.grade.trial import ReaderViolation, TrialMessage
 
 
@@ -52,7 +53,4 @@ class FileWatcher:
             if current != before:
                 self.changes_seen += 1
         if not current.startswith(before):
-            common = next((index for index, byte in enumerate(current) if byte != before[index]), len(current))
-            gone = before[common : common + 80].decode(errors="backslashreplace")
-            what = f"{len(before) - common} bytes that readers had seen are gone, from byte {common} on: {gone!r}"
-            self.violations.append(ReaderViolation(PREFIX, what, moment=now_mono()))
+            self.violations.append(describe_change(before, current, now_mono()))

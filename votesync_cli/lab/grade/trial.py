@@ -125,12 +125,17 @@ class PhaseOutcome:
 
 @dataclass(frozen=True, slots=True)
 class ReaderViolation:
-    """A violation that a reader of the file saw: `message` was acknowledged before it was written, or text vanished."""
+    """A violation that a reader of the file saw: `message` was acknowledged before it was written, or text changed.
+
+    `before` and `after` are the lines around such a change. `after` is None if the file ended before them.
+    """
 
     promise: str
     what: str
     message: tuple[str, int] | None = None
     moment: int | None = None
+    before: Place | None = None
+    after: Place | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -63,12 +63,12 @@ def test_a_paused_group_is_idle_after_its_last_answer_and_continues_later(tmp_pa
         client.close()
 
 
-def test_a_reader_names_the_first_byte_that_has_changed(tmp_path):
+def test_a_reader_names_the_first_line_that_has_changed(tmp_path):
     reader = FileWatcher(file := tmp_path / "output.txt")
-    for text in "abc", "abcdef", "abXdefg", "a":
-        file.write_text(text)
+    for text in b"a\n", b"a\nb\n", b"a\nX\nc\n", b"a":
+        file.write_bytes(text)
         reader.check_prefix()
-    assert [sight.what.partition("from ")[2] for sight in reader.violations] == ["byte 2 on: 'cdef'", "byte 1 on: 'bXdefg'"]
+    assert [sight.what.partition(" of ")[0] for sight in reader.violations] == ["line 2", "line 1"]
 
 
 class AnsweredAtOnce(JsonClient):

@@ -7,6 +7,7 @@ import pytest
 from tests.support.grade_builders import SECOND, make_trial, resend, round_bytes, sent_message
 from votesync_cli.evidence.votelog.node_output import NodeOutput
 from votesync_cli.lab.grade import promises as named
+from votesync_cli.lab.grade.failure_report import describe_change
 from votesync_cli.lab.grade.judge import Grade, find_wrong_last_seq, judge_trial
 from votesync_cli.lab.grade.trial import (
     PhaseOutcome,
@@ -169,6 +170,38 @@ def test_a_run_whose_fault_had_no_effect_keeps_nothing_but_can_break_a_promise(t
     assert set(grades(run).values()) == {Grade.NOT_EXERCISED}
     shrunk = replace(run, reader_violations=(ReaderViolation(named.PREFIX, "3 bytes are gone"),))
     assert grades(shrunk)[named.PREFIX] is Grade.BROKEN
+
+
+def test_an_overwritten_block_is_shown_with_its_replacement_and_the_nodes_of_both(tmp_path):
+    rival = sent_message("c2", 1, 0.4, 0.5, node=2)
+    final = round_bytes(FIRST) + round_bytes(rival, node=2)
+    run = make_trial(tmp_path, final, FIRST, SECOND_ONE, rival)
+    shown = broken(replace(run, reader_violations=(describe_change(GOOD, final, SECOND),)), named.PREFIX)
+    assert shown.what == (
+        "line 4 of the file, which readers had seen, was overwritten: a block of node 1 was replaced by a block of node 2"
+    )
+    assert lines_of(shown)[:8] == [
+        'sent: 0.20 s  client c1 to node 1, message 1: "1", time 1001',
+        "answered: 0.30 s  node 1 says that message 1 is in the file",
+        'sent: 0.40 s  client c2 to node 2, message 1: "1", time 1001',
+        "answered: 0.50 s  node 2 says that message 1 is in the file",
+        "before: line 4: Container 1 ",
+        "before: line 5: Mensagem: client c1 time: 1001 - message: 1",
+        "after: line 4: Container 2 ",
+        "after: line 5: Mensagem: client c2 time: 1001 - message: 1",
+    ]
+
+
+def test_a_change_of_any_byte_is_quoted_in_both_versions():
+    for offset in range(len(GOOD)):
+        number = GOOD.count(b"\n", 0, offset) + 1
+        overwritten = describe_change(GOOD, GOOD[:offset] + b"\xff" + GOOD[offset + 1 :], 0)
+        cut = describe_change(GOOD, GOOD[:offset], 0)
+        for change, verb in (overwritten, "overwritten"), (cut, "cut off"):
+            assert change.what.startswith(f"line {number} of the file, which readers had seen, was {verb}")
+            assert change.before.text.split("\n")[number - change.before.line] == GOOD.decode().split("\n")[number - 1]
+        assert "\\xff" in overwritten.after.text
+        assert cut.after is None or cut.before.text.startswith(cut.after.text)
 
 
 def test_an_answer_that_came_too_early_is_a_loss_that_was_lucky(tmp_path):
