@@ -250,7 +250,7 @@ class _Probe:
                 time.sleep(STEP)  # the traceback may follow the end of the connection
                 outputs = self._trial_cluster.outputs()
                 stall = self._observe_stall(exchange, exchanges, time.monotonic() - began)
-                raise _Unplayable(rules.judge_exchange(exchange, outputs, self._explain_silence(exchange), stall))
+                raise _Unplayable(rules.judge_exchange(self._examine_silence(exchange), outputs, stall))
 
     def _observe_stall(self, exchange: Exchange, exchanges: list[Exchange], seconds: float) -> Stall | None:
         """Return what was seen while a client waited in vain; None if it got a wrong answer, or lost its connection."""
@@ -261,22 +261,21 @@ class _Probe:
         nodes = {other.node for other in exchanges if other.is_waiting}
         return Stall(nodes, self._origin, now_mono(), seconds, self._trial_cluster.read_peer_log())
 
-    def _explain_silence(self, exchange: Exchange) -> str:
-        """Look for evidence of why a request got no answer. This ends its connection."""
+    def _examine_silence(self, exchange: Exchange) -> Exchange:
+        """Return the exchange with the evidence of why it got no answer. This ends its connection."""
         if exchange.reply is not None or exchange.fragment or exchange.is_closed:
-            return ""
+            return exchange
         traffic = self._trial_cluster.read_traffic()
         self._connections[exchange.client].finish_sending()
         afterwards = replace(exchange)
         self._read(afterwards, ERROR_GRACE)
         if afterwards.reply or afterwards.fragment:
-            return rules.FLUSH_HINT
+            return replace(exchange, is_unflushed=True)
         if exchange in self._appends and not self._reader.missing([self._messages[exchange.client]]):
-            return "The message is in the file, so only the answer is missing."
+            return replace(exchange, cause="The message is in the file, so only the answer is missing.")
         assert traffic is not None  # only custom nodes are checked
         difference = traffic.name_address_difference(is_local=self._trial_cluster.cluster.is_local)
-        waiting = traffic.explain_waiting()
-        return difference or (waiting and f"{waiting} {rules.SLOW_HINT}")
+        return replace(exchange, cause=difference or traffic.explain_waiting(), may_be_slow=not difference)
 
     def _await_answer(self, exchange: Exchange) -> None:
         # Twice the timeout, since a node may listen long before it is ready.

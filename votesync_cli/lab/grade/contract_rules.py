@@ -26,11 +26,11 @@ from votesync_cli.lab.grade.stall import DEADLOCK_HINT, EARLY_ANSWER_HINT, Stall
 from votesync_cli.lab.grade.trial import TrialMessage, WrongLastSeq
 
 SHOWN_LINES = 4  # of a file that lacks a message
-SLOW_HINT = "If it only needs more time, use --timeout."
-FLUSH_HINT = "The answer came only when the connection was closed. Read one line at a time, and flush the answer to it."
+_SLOW_HINT = "If it only needs more time, use --timeout."
 
 _HEADER = re.compile(HEADER_PREFIX + rb"\d+ ?")
 _TYPE_NAMES = {bool: "true", int: "a whole number, without quotes", str: "a string"}
+_FLUSH_HINT = "The answer came only when the connection was closed. Read one line at a time, and flush the answer to it."
 _KEEP_RUNNING = "A node has to keep running: wait for its threads, and accept clients in a loop."
 _REFUSAL_HINT = (
     "A node has to accept `hello` and `append`. If it is not the leader, it passes the message on, "
@@ -73,6 +73,8 @@ class Exchange:
     """A request of a `client`, the `expected` answer, and what came instead. `node` is the one that was asked last.
 
     `reply` is None if no whole answer came; then `fragment` is what did, and `is_closed` whether the connection ended.
+    If nothing came, `is_unflushed` is whether something did after the client had closed its end. Otherwise `cause` is what is
+    known about the silence, and `may_be_slow` whether the node may only need more time in spite of that.
     """
 
     client: int
@@ -84,6 +86,9 @@ class Exchange:
     is_closed: bool = False
     seconds: float = 0.0
     node: int = 0
+    is_unflushed: bool = False
+    cause: str = ""
+    may_be_slow: bool = False
 
     @property
     def is_waiting(self) -> bool:
@@ -108,18 +113,13 @@ def is_acknowledgement(reply: Mapping[str, Any], session: str, seq: int) -> bool
     return reply.get("ok") is True and reply.get("session") == session and reply.get("seq") == seq
 
 
-def judge_exchange(
-    exchange: Exchange, outputs: Mapping[int, NodeOutput], silence_hint: str = "", stall: Stall | None = None
-) -> Breach:
-    """Describe an exchange that did not get the expected answer.
-
-    `silence_hint` is the known cause of a lack of any answer, and `stall` what was seen while the client waited.
-    """
+def judge_exchange(exchange: Exchange, outputs: Mapping[int, NodeOutput], stall: Stall | None = None) -> Breach:
+    """Describe an exchange that did not get the expected answer. `stall` is what was seen while the client waited."""
     answered = "nothing"
     if exchange.reply is not None and asks_for_retry(exchange.reply):
         answered = _printable_line(exchange.reply)
         what = f"the nodes kept answering {exchange.name} with a request to try again"
-        hint = f"Some node has to accept it: check that they elect a leader, or get their lock. {SLOW_HINT}"
+        hint = f"Some node has to accept it: check that they elect a leader, or get their lock. {_SLOW_HINT}"
     elif exchange.reply is not None:
         answered = _printable_line(exchange.reply)
         what = f"node {exchange.node} answered {exchange.name} in the wrong format"
@@ -133,12 +133,12 @@ def judge_exchange(
         hint = "Keep the connection open, and answer one request after the other on it."
     else:
         what = f"node {exchange.node} did not answer {exchange.name} within {exchange.seconds:.0f} s"
-        hint = silence_hint or (stall and stall.hint) or SLOW_HINT
-    has_visible_cause = bool(exchange.fragment) or hint == FLUSH_HINT
+        hint = _hint_for_silence(exchange, stall)
+    has_visible_cause = bool(exchange.fragment) or exchange.is_unflushed
     if exchange.reply is None and not has_visible_cause and (failure := describe_failure(outputs, [exchange.node])):
         what += f"; {failure}"
         hint = _KEEP_RUNNING if _has_returned(outputs[exchange.node]) else _hint_for_error(failure)
-        hint = hint or silence_hint.removesuffix(SLOW_HINT).strip()
+        hint = hint or exchange.cause
     expected = exchange.expected if isinstance(exchange.expected, bytes) else _encode_json(exchange.expected)
     lines = [("sent", _printable_line(exchange.request)), ("answered", answered), ("expected", _printable_line(expected))]
     if not has_visible_cause:
@@ -146,6 +146,14 @@ def judge_exchange(
     lines += quote_output(outputs, [exchange.node])
     failure_report = FailureReport(what, tuple(lines), hint, suggests_deadlock=hint == DEADLOCK_HINT)
     return Breach(failure_report, ANSWERED, exchange.client)
+
+
+def _hint_for_silence(exchange: Exchange, stall: Stall | None) -> str:
+    if exchange.is_unflushed:
+        return _FLUSH_HINT
+    if exchange.cause and exchange.may_be_slow:
+        return f"{exchange.cause} {_SLOW_HINT}"
+    return exchange.cause or (stall and stall.hint) or _SLOW_HINT
 
 
 def _describe_stall(stall: Stall | None) -> list[QuotedLine]:
@@ -201,7 +209,7 @@ def judge_start(node: int, outputs: Mapping[int, NodeOutput], seconds: float, ot
     else:
         failure = describe_failure(outputs, [node])
         what = "; ".join(filter(None, [f"node {node} accepted no client within {seconds:.0f} s", failure]))
-        hint = _hint_for_error(failure) or f"Listen on the address in BIND and the port in PORT. {SLOW_HINT}"
+        hint = _hint_for_error(failure) or f"Listen on the address in BIND and the port in PORT. {_SLOW_HINT}"
     return Breach(FailureReport(what, tuple(lines), hint), ANSWERED)
 
 

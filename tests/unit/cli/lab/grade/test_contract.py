@@ -97,6 +97,13 @@ def test_a_broken_connection_does_not_hide_the_real_error_and_is_no_failure_by_i
     assert not NodeOutput((UNCAUGHT, *routine)).describe_failure(1)
 
 
+def test_more_time_is_not_suggested_for_a_node_that_has_failed():
+    exchange = append(cause="Nothing was sent.", may_be_slow=True)
+    outputs = NodeOutput(), NodeOutput(traceback("KeyError: 'x'"), 1)
+    hints = [judge_exchange(exchange, {0: output}).failure_report.hint for output in outputs]
+    assert hints == ["Nothing was sent. If it only needs more time, use --timeout.", "Nothing was sent."]
+
+
 def test_an_error_that_a_node_has_handled_is_not_given_as_a_cause():
     handled = traceback("TimeoutError: the peer is not up yet")
     report = judge_exchange(append(seconds=20), {0: NodeOutput(handled)}).failure_report

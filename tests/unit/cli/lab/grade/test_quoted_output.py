@@ -7,7 +7,7 @@ import pytest
 from tests.support.grade_builders import SECOND, make_trial, sent_message
 from votesync_cli.evidence.votelog.activity import PrintedLine
 from votesync_cli.evidence.votelog.node_output import NodeOutput
-from votesync_cli.lab.grade.contract_rules import FLUSH_HINT, Exchange, judge_exchange
+from votesync_cli.lab.grade.contract_rules import Exchange, judge_exchange
 from votesync_cli.lab.grade.failure_report import describe_violation
 from votesync_cli.printed_errors import ERROR_LINES
 
@@ -37,10 +37,10 @@ def test_an_error_is_blamed_only_if_it_led_up_to_the_violation(tmp_path, seconds
     assert ("KeyError" in what, "KeyError: 'x'" in quoted) == (is_blamed, is_blamed)
 
 
-@pytest.mark.parametrize(("fragment", "silence_hint", "cause"), [(b"{}", "", "newline"), (b"", FLUSH_HINT, "flush")])
-def test_a_traceback_does_not_replace_a_cause_that_can_be_seen(fragment, silence_hint, cause):
-    exchange = Exchange(0, "`hello`", b"{}\n", {"ok": True}, fragment=fragment)
-    report = judge_exchange(exchange, {0: NodeOutput(THREAD_ERROR)}, silence_hint).failure_report
+@pytest.mark.parametrize(("fragment", "cause"), [(b"{}", "newline"), (b"", "flush")])
+def test_a_traceback_does_not_replace_a_cause_that_can_be_seen(fragment, cause):
+    exchange = Exchange(0, "`hello`", b"{}\n", {"ok": True}, fragment=fragment, is_unflushed=not fragment)
+    report = judge_exchange(exchange, {0: NodeOutput(THREAD_ERROR)}).failure_report
     assert cause in report.hint
     assert "KeyError" not in report.what
 

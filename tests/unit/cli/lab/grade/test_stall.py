@@ -173,7 +173,7 @@ def test_the_card_notes_a_possible_deadlock(tmp_path):
 
 
 def test_a_deadlock_in_the_check_of_the_contract_is_called_one():
-    shown = judge_exchange(Exchange(0, "`append`", b"{}\n", {"ok": True}), {0: NodeOutput()}, "", STALL).failure_report
+    shown = judge_exchange(Exchange(0, "`append`", b"{}\n", {"ok": True}), {0: NodeOutput()}, STALL).failure_report
     assert "node 1 to node 0: request 1" in text_of(shown)
     findings = [PromiseGrade(promise, Grade.NOT_EXERCISED) for promise in PROMISES if promise != "answered"]
     run = ScenarioResult(CONTRACT, 1, (PromiseGrade("answered", Grade.BROKEN, shown), *findings))
