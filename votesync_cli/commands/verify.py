@@ -14,7 +14,6 @@ from typing import Annotated
 import typer
 
 from votesync_cli.advice import advise_for
-from votesync_cli.cluster.deploy.failures import format_quote
 from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption
 from votesync_cli.errors import UsageError
 from votesync_cli.evidence.reading.checking import check_with_own_votes, read_for_checker
@@ -26,12 +25,13 @@ from votesync_cli.evidence.reading.evidence import (
 )
 from votesync_cli.evidence.reading.locate import find_evidence_source, find_other_project
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.notes import Weight, format_quote
 from votesync_cli.operations.verification import verify_run
 from votesync_cli.progress import print_progress
 from votesync_cli.result import CommandResult
 from votesync_cli.verify import self_test as selftest
 from votesync_cli.verify.promises import rules_help
-from votesync_cli.verify.verdict import Report
+from votesync_cli.verify.verdict import Report, replace_notes
 
 PROGRESS_MIN_SIZE = 32 * 1024 * 1024  # bytes; checking a smaller file shows no progress
 
@@ -115,9 +115,8 @@ def _move_details_to_stderr(report: Report) -> Report:
         print_progress(sentence)
     if report.last_lines:
         print_progress(f"The services printed:{format_quote(report.last_lines)}")
-    notes = tuple(note for note in report.notes if note not in report.details)
-    stall = tuple(sentence for sentence in report.stall if sentence not in report.details)
-    return replace(report, notes=notes, stall=stall, details=(), last_lines=())
+    kept = [note for note in report.findings if note.weight is not Weight.DETAIL]
+    return replace_notes(report, [replace(note, quote=()) if note.is_about_run else note for note in kept])
 
 
 def _run_self_test(

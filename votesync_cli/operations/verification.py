@@ -22,11 +22,12 @@ from votesync_cli.evidence.reading.evidence import (
     open_run_evidence,
 )
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.notes import Note, Weight
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.diagnosis import diagnose
 from votesync_cli.verify.edited_source import explain_failure
 from votesync_cli.verify.normalize import normalized_file
-from votesync_cli.verify.verdict import Report
+from votesync_cli.verify.verdict import Report, add_notes, replace_notes
 
 # It is called with the size of a file. It yields a function that is told how many bytes are checked, or None to show nothing.
 ProgressDisplay = Callable[[int], contextlib.AbstractContextManager[Callable[[int], None] | None]]
@@ -65,7 +66,7 @@ def verify_run(
     if run_evidence.run is not None and run_verdict.word == "FAIL" and not report.failed:
         command = format_command(f"verify --run {run_evidence.run.name}")
         note = f"The verdict of the run is still FAIL, because an earlier check knew more: see {command}."
-        return replace(report, notes=(*report.notes, note))
+        return add_notes(report, Note(note))
     return report
 
 
@@ -102,9 +103,9 @@ def _check_run(
         source_dir = subject.source_dir if isinstance(subject, ComposeProject) else None
         report = explain_failure(report, run_evidence.file, evidence, find_source_edits(source_dir), can_restore=can_restore)
         earlier = describe_earlier_violations(report, run_evidence, evidence)
-        report = replace(report, notes=(*earlier, *report.notes), details=(*earlier, *report.details))
+        report = replace_notes(report, [*(Note(sentence, Weight.DETAIL) for sentence in earlier), *report.findings])
     if report.failed and not can_advise:
-        report = replace(report, notes=(*report.notes, "For advice on a repair, repeat this in the project's directory."))
+        report = add_notes(report, Note("For advice on a repair, repeat this in the project's directory."))
     return run_evidence, report
 
 
@@ -113,7 +114,7 @@ def _check_copy(run_evidence: RunEvidence, evidence: Evidence, show_progress: Pr
     with normalized_file(run_evidence.file) as (text, differences):
         if differences:
             note = f"This copy has {' and '.join(differences)}; only its text is checked."
-            evidence = replace(evidence, notes=(*evidence.notes, note))
+            evidence = replace(evidence, notes=(*evidence.notes, Note(note)))
         size = text.stat().st_size
         with show_progress(size) as progress:
             report, evidence = check_with_own_votes(replace(run_evidence, file=text, size=size), evidence, progress)

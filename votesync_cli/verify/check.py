@@ -13,6 +13,7 @@ from typing import Any, BinaryIO
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.same_entry import is_same_entry
 from votesync_cli.cluster.project.services import BUILT_IN, NodeKind
+from votesync_cli.notes import Note
 from votesync_cli.sections.reader import PrintedSections
 from votesync_cli.verify.findings import EarlierBlockQuery, RuleResult, Violations, locate_block
 from votesync_cli.verify.history import Histories
@@ -24,9 +25,8 @@ from votesync_cli.verify.rules_history import HistoryChecker
 from votesync_cli.verify.rules_journal import FileFacts, JournalChecker
 from votesync_cli.verify.rules_sections import check_sections, choose_result, describe_extra_sections, withdraw_overlaps
 from votesync_cli.verify.rules_votes import VotesChecker
-from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, Verdict
+from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, Verdict, add_notes
 from votesync_cli.verify.vote_evidence import VoteIndex
-from votesync_cli.verify.wording import NO_VOTE_EVENTS
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +36,7 @@ class Evidence:
     histories: Histories | None = None
     votes: VoteIndex | None = None
     journals: Sequence[Path] = ()  # the nodes' data directories
-    notes: tuple[str, ...] = ()  # sentences for the report about missing evidence
+    notes: tuple[Note, ...] = ()  # for the report, about missing evidence
     copies: Mapping[int, Path] = field(default_factory=dict)  # by node, if each has its own copy of the file
     copy_sizes: Mapping[int, int] = field(default_factory=dict)  # by node, if only the first bytes of its file are the copy
     recorded_size: int | None = None  # the size of the file when the run was recorded
@@ -66,7 +66,7 @@ def check(
 
 def check_missing(path: Path, evidence: Evidence) -> Report:
     """Check a file that does not exist, as if it were empty."""
-    evidence = replace(evidence, notes=(*evidence.notes, f"{path} does not exist."))
+    evidence = replace(evidence, notes=(*evidence.notes, Note(f"{path} does not exist.")))
     with tempfile.TemporaryFile(buffering=0) as file:
         return _Checker(path, file, evidence).run(0, None, ())
 
@@ -86,8 +86,6 @@ class _Checker:
             self._histories = HistoryChecker(evidence.histories, allows_any_node=not evidence.node_kind.is_built_in)
         self._votes = VotesChecker(evidence.votes) if evidence.votes else None
         self._notes = list(evidence.notes)
-        self._repeated_notes = [NO_VOTE_EVENTS]
-        self._problems: list[str] = []
 
     def run(
         self, size: int | None, progress: Callable[[int], None] | None, observers: Sequence[Callable[[BlockBatch], None]]
@@ -103,8 +101,8 @@ class _Checker:
         verdicts = self._make_verdicts(self._finish_rules(end, is_growing=extra_bytes > 0))
         if self._framing.has_zeros and self._evidence.journals and self._evidence.is_project:
             remedy = f"{format_command('up')} restores it from the journals"
-            self._notes.append(f"The file contains zero bytes. If a power cut caused this, {remedy}.")
-        return Report(
+            self._notes.append(Note(f"The file contains zero bytes. If a power cut caused this, {remedy}."))
+        report = Report(
             file=str(self._path),
             size=end.size,
             blocks=self._framing.blocks,
@@ -112,13 +110,11 @@ class _Checker:
             sessions=self._sessions.session_count,
             seconds=time.monotonic() - started,
             verdicts=verdicts,
-            notes=tuple(self._notes),
-            repeated_notes=tuple(self._repeated_notes),
-            problems=tuple(dict.fromkeys(self._problems)),
             unchecked_bytes=unchecked_bytes,
             last_round=self._votes.last_round if self._votes else 0,
             repairs=self._evidence.votes.list_file_repairs() if self._evidence.votes else (),
         )
+        return add_notes(report, *self._notes)
 
     def _read_file(
         self, size: int | None, progress: Callable[[int], None] | None, observers: Sequence[Callable[[BlockBatch], None]]
@@ -196,8 +192,7 @@ class _Checker:
     def _note_possible_loss(self, note: str) -> None:
         """Add a note on messages that may be missing, unless it is empty."""
         if note:
-            self._notes.append(note)
-            self._problems.append("messages may be missing")
+            self._notes.append(Note(note, problem="messages may be missing"))
 
     def _finish_rules_of_nodes(self) -> list[RuleResult]:
         """Return the results of `majority` and `one-writer`, as far as the nodes have logged votes or printed sections."""
@@ -206,11 +201,8 @@ class _Checker:
             by_sections, note = check_sections(printed, self._framing, self._evidence.histories)
             if by_sections.findings.count and not self._evidence.node_kind.has_peers:
                 by_sections, note = withdraw_overlaps(by_sections)
-                self._problems.append("two nodes may have had the permission at once")
             if note and (printed.sections or self._votes is None):  # nodes that log their votes need not print any
                 self._notes.insert(0, note)
-            if by_sections.coverage.is_complete:
-                self._repeated_notes.append(note)
             results["one-writer"] = choose_result(results.get("one-writer"), by_sections)
         return list(results.values())
 

@@ -17,6 +17,7 @@ from typing import BinaryIO, NamedTuple
 
 from votesync_cli.advice import format_command, format_command_line, quote_word
 from votesync_cli.cluster.project.same_entry import is_same_entry
+from votesync_cli.notes import Note
 from votesync_cli.result import shorten_path
 from votesync_cli.verify import change_wording
 from votesync_cli.verify.changes import Cause, FileChange, count_differences, find_changes
@@ -24,7 +25,7 @@ from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.line_index import ComparedFiles, TooManyLinesError
 from votesync_cli.verify.normalize import decode_text
 from votesync_cli.verify.rules_journal import DecidedFile, FileFacts, JournalChecker
-from votesync_cli.verify.verdict import MAX_SHOWN, Diagnosis, Report, Status, diagnose_violations
+from votesync_cli.verify.verdict import MAX_SHOWN, Diagnosis, Report, Status, add_notes, diagnose_violations
 from votesync_cli.verify.wording import NEEDS_INTACT_FILE
 
 MAX_FILE_BYTES = 256 * 1024 * 1024  # the decided file is a temporary file, and takes as long to check as the other
@@ -64,7 +65,7 @@ def diagnose(report: Report, path: Path, evidence: Evidence, *, can_restore: boo
         with tempfile.TemporaryDirectory(prefix="votesync-verify-") as directory:
             return _add_causes(report, path, evidence, Path(directory) / "decided.txt", can_restore=can_restore)
     except (OSError, TooManyLinesError) as error:  # the verdict stands without its causes, for example on a full disk
-        return replace(report, notes=(*report.notes, f"The file could not be compared with the journals: {error}."))
+        return add_notes(report, Note(f"The file could not be compared with the journals: {error}."))
 
 
 def _add_causes(report: Report, path: Path, evidence: Evidence, decided_path: Path, *, can_restore: bool) -> Report:

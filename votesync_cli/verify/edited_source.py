@@ -14,13 +14,14 @@ from typing import NamedTuple
 
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.cluster.project.node_source import LINE_FORM_FILE, SourceEdits
+from votesync_cli.notes import Note
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.diagnosis import MAX_FILE_BYTES, diagnose
 from votesync_cli.verify.promises import RULES
 from votesync_cli.verify.reader import BlockBatch, read_blocks
 from votesync_cli.verify.rules_file import FREE_FORM, FramingChecker
 from votesync_cli.verify.rules_journal import FileFacts, JournalChecker
-from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, Verdict
+from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, Verdict, add_notes
 from votesync_cli.verify.wording import NEEDS_KNOWN_FORM
 
 _MESSAGE_RULES = frozenset(name for name, rule in RULES.items() if rule.reads_messages)
@@ -42,7 +43,7 @@ def explain_failure(report: Report, path: Path, evidence: Evidence, edits: Sourc
     corrected = withdraw_form_failures(report, path, evidence, edits)
     if corrected is report:
         if report.failed and edits.files:
-            report = _add_note(report, f"{edits.describe()} These rules are those of the unedited nodes.")
+            report = add_notes(report, Note(f"{edits.describe()} These rules are those of the unedited nodes."))
         return diagnose(report, path, evidence, can_restore=can_restore)
     if "agreement" not in _name_failed(corrected):
         return corrected
@@ -67,7 +68,8 @@ def withdraw_form_failures(report: Report, path: Path, evidence: Evidence, edits
         verdicts["framing"] = _fail_framing(other_messages.example)
     effect = ", so their messages cannot be checked" if verdicts["no-loss"].needs == NEEDS_KNOWN_FORM else ""
     cause = edits.describe() if edits.files else "The journals have the same lines, so nodes with an edited source wrote them."
-    return _add_note(replace(report, verdicts=tuple(verdicts.values())), f"The lines have another form{effect}. {cause}")
+    note = Note(f"The lines have another form{effect}. {cause}")
+    return add_notes(replace(report, verdicts=tuple(verdicts.values())), note)
 
 
 def _find_other_messages(report: Report, path: Path, evidence: Evidence, *, may_differ: bool) -> _OtherForm | None:
@@ -142,7 +144,3 @@ def _fail_framing(block: Place) -> Verdict:
 
 def _name_failed(report: Report) -> set[str]:
     return {verdict.rule for verdict in report.failed}
-
-
-def _add_note(report: Report, note: str) -> Report:
-    return replace(report, notes=(*report.notes, note))

@@ -8,6 +8,7 @@ from datetime import datetime
 from math import inf
 
 from votesync_cli.cluster.project.node_names import NodeNames
+from votesync_cli.notes import Note, Weight
 from votesync_cli.result import plural
 from votesync_cli.sections.markers import parse_unix_time
 from votesync_cli.sections.reader import CriticalSection, Overlap, PrintedSections, describe_ambiguous_marker, find_overlaps
@@ -19,7 +20,9 @@ from votesync_cli.verify.verdict import Coverage, Place
 _OVERLAP_HINT = "A node may print ENTER only after it has got the permission, and has to print LEAVE before it passes that on."
 
 
-def check_sections(printed: PrintedSections, file: FramingChecker, histories: Histories | None) -> tuple[RuleResult, str]:
+def check_sections(
+    printed: PrintedSections, file: FramingChecker, histories: Histories | None
+) -> tuple[RuleResult, Note | None]:
     """Return the result of `one-writer` for a file that has been read, and a note if it is no failure.
 
     Nodes keep their logs when a file is deleted, so only the overlaps since this file began are violations.
@@ -44,23 +47,25 @@ def check_sections(printed: PrintedSections, file: FramingChecker, histories: Hi
     detail = plural(total, "critical section") if total else ""
     result = RuleResult("one-writer", detail, findings, coverage, "an ENTER and a LEAVE line for each message")
     if findings.count:
-        return result, ""
+        return result, None
     if not obstacle and printed.ignored and total < file.blocks:  # the missing sections may be among them
         obstacle = describe_ambiguous_marker(printed.ignored[0], printed.names)
     if obstacle:
-        return result, f"Mutual exclusion was not checked: {obstacle}."
-    return result, f"No two nodes were in the critical section at once ({plural(total, 'section')})."
+        return result, Note(f"Mutual exclusion was not checked: {obstacle}.")
+    weight = Weight.REPETITION if coverage.is_complete else Weight.FACT
+    return result, Note(f"No two nodes were in the critical section at once ({plural(total, 'section')}).", weight)
 
 
-def withdraw_overlaps(result: RuleResult) -> tuple[RuleResult, str]:
+def withdraw_overlaps(result: RuleResult) -> tuple[RuleResult, Note]:
     """Return a failed result as one that is not checked, and a note on its overlaps, for nodes without ID and PEERS.
 
     Nothing says that such nodes print LEAVE before they pass the permission on, so an overlap of their lines proves nothing.
     """
-    note = (
+    sentence = (
         f"By the ENTER and LEAVE lines, {result.findings.description}. Either both had the permission, or a node prints LEAVE"
         " only after it has passed the permission on. An overlap fails `one-writer` only if the nodes have ID and PEERS."
     )
+    note = Note(sentence, problem="two nodes may have had the permission at once")
     coverage = replace(result.coverage, checked=0)
     return result._replace(findings=Violations(), coverage=coverage, needs="ENTER and LEAVE lines without an overlap"), note
 

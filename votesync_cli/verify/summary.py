@@ -34,18 +34,20 @@ def summarize(rows: Sequence[Row]) -> Summary | None:
     return Summary(str(total["verdict"]), text[0].upper() + text[1:])
 
 
-def describe_report(rows: Sequence[Row], file: str) -> str:
+def describe_report(rows: Sequence[Row], file: str, *, has_empty_rounds: bool = False) -> str:
     """Return one sentence about `file` that says which rules it passes or violates, and how much was checked."""
     total = next(row for row in rows if "verdict" in row)
-    text = _describe_rules([row for row in rows if "rule" in row], total, file)
+    text = _describe_rules([row for row in rows if "rule" in row], total, file, has_empty_rounds)
     if unanswered := total.get("unanswered"):
         text += f"; {plural(unanswered, 'message')} {'has' if unanswered == 1 else 'have'} no answer"
     return f"{text}."
 
 
-def _describe_rules(rules: Sequence[Row], total: Row, file: str) -> str:
+def _describe_rules(rules: Sequence[Row], total: Row, file: str, has_empty_rounds: bool) -> str:
     failed = [row for row in rules if row.get("status") == "FAIL"]
     counts = f"{plural(total.get('blocks', 0), 'block')} in {plural(total.get('rounds', 0), 'round')}"
+    if has_empty_rounds:
+        counts += " with messages"
     if failed:
         return f"{_describe_failure(failed, file)} ({counts})"
     unchecked_bytes = total.get("unchecked_bytes", 0)

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from enum import StrEnum
 from typing import Any
 
 from votesync_cli.jsonlines import pick_attributes
+from votesync_cli.notes import Note, Sentences, Weight
 from votesync_cli.result import FileContent, PagePart, Quote, plural
 from votesync_cli.verify.summary import Summary, describe_report, summarize
 from votesync_cli.verify.wording import RuleRow, capitalize, describe_failure, describe_success
@@ -221,6 +222,7 @@ class Report:
         repeated_notes: The sentences that say only what the table of a pass says too, if they are among the `notes`.
         problems: A clause for each problem in `notes` and `stall`. They break no rule.
         is_brief: Whether the text of a pass is for a terminal: it says nothing twice, and ends with the `problems`.
+        findings: Each sentence of `notes` and `stall` with its weight, its quoted lines and its problem.
     """
 
     file: str
@@ -245,6 +247,12 @@ class Report:
     repeated_notes: tuple[str, ...] = ()
     problems: tuple[str, ...] = ()
     is_brief: bool = False
+    findings: tuple[Note, ...] = ()
+
+    def __post_init__(self) -> None:
+        given = Sentences(*(getattr(self, name) for name in Sentences._fields))
+        if given != Sentences.of(self.findings):  # a program has passed or replaced the text
+            object.__setattr__(self, "findings", given.parse())
 
     @property
     def failed(self) -> tuple[Verdict, ...]:
@@ -302,11 +310,12 @@ class Report:
         parts.extend(_describe_repairs(self))
         if self.last_round > self.rounds and not self.failed and not is_brief:
             parts.append(f"The last round is number {self.last_round:,}: rounds without messages are not in the file.")
-        parts.extend(note for note in self.notes if not (is_brief and note in self.repeated_notes))
+        parts.extend(_describe_notes(self.findings, is_brief=is_brief))
         parts.extend(stall)
         if self.exit_code == 3:
             parts.append(STRICT_HINT)
-        parts.append(self.sentence)
+        has_empty_rounds = self.is_brief and self.last_round > self.rounds
+        parts.append(describe_report(list(self.to_json()), self.file, has_empty_rounds=has_empty_rounds))
         if is_brief and self.problems:
             parts.append(f"But {', and '.join(dict.fromkeys(self.problems))} (see above).")
         return tuple(parts)
@@ -346,6 +355,25 @@ class Report:
             "causes": [pick_attributes(diagnosis, "cause", "what", "line", "file") for diagnosis in self.causes],
             "repairs": [pick_attributes(repair, "ts", "node", "start", "end", "kept") for repair in self.repairs],
         }
+
+
+def replace_notes(report: Report, notes: Sequence[Note]) -> Report:
+    """Return the report with these notes instead of its own."""
+    return replace(report, findings=tuple(notes), **Sentences.of(notes)._asdict())
+
+
+def add_notes(report: Report, *notes: Note) -> Report:
+    """Return the report with these notes after its own."""
+    return replace_notes(report, (*report.findings, *notes))
+
+
+def _describe_notes(notes: Iterable[Note], *, is_brief: bool) -> Iterator[PagePart]:
+    """Yield the notes about the file and the evidence, each with its lines."""
+    for note in notes:
+        if note.sentence and not note.is_about_run and not (is_brief and note.weight is Weight.REPETITION):
+            yield note.sentence
+            if note.quote:
+                yield Quote(note.quote)
 
 
 def diagnose_violations(failed: Iterable[Verdict]) -> tuple[Diagnosis, ...]:

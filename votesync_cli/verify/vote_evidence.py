@@ -9,7 +9,7 @@ from __future__ import annotations
 from array import array
 from bisect import bisect_right
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from itertools import chain
 from math import inf
@@ -107,10 +107,11 @@ class VoteIndex:
         self.written_size = 0  # bytes of the file that were reported as written
         self.order = LogOrderChecker()
         self.event_count = 0
+        self.unusable: Counter[str] = Counter()  # the events that were left out, by the field that is missing or invalid
         self._turns = array("q")  # the fields of each `WrittenTurns`, one after the other
 
     def add(self, event: Event) -> None:
-        """Add the next event of its node's log. An event with invalid fields is ignored."""
+        """Add the next event of its node's log. A handler reads all its fields before it changes the index."""
         if not 0 <= event["node"] < MAX_NODES or not self.order.advance(event, self.written_size):
             return
         self.event_count += 1
@@ -118,12 +119,13 @@ class VoteIndex:
         if handler is not None:
             try:
                 handler(event)
-            except (KeyError, TypeError, ValueError, OverflowError, IndexError):
+            except _InvalidFieldError as error:
                 self.event_count -= 1
+                self.unusable[f"`{error}` of `{event['event']}`"] += 1
 
     def _on_start(self, event: Event) -> None:
-        size = int(event["nodes"])
-        last = int(event.get("last") or 0)
+        size = _read(event, "nodes")
+        last = _read(event, "last") if event.get("last") else 0
         if not 0 < size <= MAX_NODES or event.get("joins"):
             return
         self.member_lists.setdefault(last, Voters(size))
@@ -132,23 +134,23 @@ class VoteIndex:
 
     def _on_members(self, event: Event) -> None:
         """Add a list of members, which is in effect from its own round on."""
-        index = int(event["round"])
-        ids = {int(node) for node in event["voters"]}
-        if not ids or not 0 <= min(ids) <= max(ids) < MAX_NODES:
-            raise ValueError("no such nodes")
-        voters = Voters(len(ids), sum(1 << node for node in ids), int(event["term"]))
+        index = _read(event, "round")
+        ids = _read(event, "voters", _parse_nodes)
+        if not ids:
+            raise _InvalidFieldError("voters")
+        voters = Voters(len(ids), sum(1 << node for node in ids), _read(event, "term"))
         if index not in self.member_lists or self.member_lists[index].term < voters.term:
             self.member_lists[index] = voters
 
     def _on_ballot(self, event: Event) -> None:
         ballot = LoggedBallot(
-            round=int(event["round"]),
-            digest=str(event["digest"]),
-            term=int(event["term"]),
-            leader=int(event["node"]),
-            offset=int(event["offset"]),
-            size=int(event["size"]),
-            messages=int(event["count"]),
+            round=_read(event, "round"),
+            digest=_read(event, "digest", str),
+            term=_read(event, "term"),
+            leader=_read(event, "node"),
+            offset=_read(event, "offset"),
+            size=_read(event, "size"),
+            messages=_read(event, "count"),
         )
         self._add_leader(ballot.term, event)
         known = self.ballots.setdefault(ballot.round, [])
@@ -158,34 +160,32 @@ class VoteIndex:
             self._add_vote(ballot.round, ballot.digest, ballot.leader)
 
     def _on_vote(self, event: Event) -> None:
-        first = int(event["first"])
-        last = int(event["round"])
+        first = _read(event, "first")
+        last = _read(event, "round")
         if not event.get("ok"):
             return
         if not last - _MAX_ROUNDS_IN_BALLOT < first <= last:
-            raise ValueError("no ballot is that large")
-        self._add_vote(last, str(event["digest"]), event["node"])
+            raise _InvalidFieldError("first")
+        vote = ImpliedVote(event["node"], _read(event, "term") if first < last else 0)
+        self._add_vote(last, _read(event, "digest", str), event["node"])
         for index in range(first, last):
-            vote = ImpliedVote(event["node"], int(event["term"]))
             known = self.implied_votes.setdefault(index, [])
             if vote not in known:
                 known.append(vote)
 
     def _on_decided(self, event: Event) -> None:
-        index = int(event["round"])
-        digest = str(event["digest"])
-        for node in event["votes"]:
-            self._add_vote(index, digest, int(node))
+        index = _read(event, "round")
+        digest = _read(event, "digest", str)
+        for node in _read(event, "votes", _parse_nodes):
+            self._add_vote(index, digest, node)
         self.decided.setdefault(index, set()).add(digest)
 
     def _on_grant(self, event: Event) -> None:
         key = _read_grant_key(event)
         term, index, attempt = key
-        turns = array("q")
-        for owner, _, start, end in event["turns"]:
-            turns.extend((int(owner), int(start), int(end)))
-        line_id = hash((event["ts"], event.get("mono"), event.get("line")))
-        granted = LoggedGrant(event["node"], int(event["turn"]), turns, int(event["more"]), line_id)
+        turns = _read(event, "turns", lambda rows: _pack((owner, start, end) for owner, _, start, end in rows))
+        line_id = hash((event["ts"], str(event.get("mono")), str(event.get("line"))))
+        granted = LoggedGrant(event["node"], _read(event, "turn"), turns, _read(event, "more"), line_id)
         offset = turns[1]  # where the first turn starts
         self._add_leader(term, event)
         if self.grants.setdefault(key, granted) != granted:
@@ -196,33 +196,35 @@ class VoteIndex:
         self.order.on_grant(event, key, offset, expects_written=is_own)
 
     def _on_written(self, event: Event) -> None:
-        self.written_size = max(self.written_size, int(event.get("position", 0)))
-        self.order.on_written(event, int(event["round"]))
+        index = _read(event, "round")
+        self.written_size = max(self.written_size, _read(event, "position") if "position" in event else 0)
+        self.order.on_written(event, index)
 
     def _on_repair(self, event: Event) -> None:
-        end = int(event.get("end", 0))
-        self.written_size = max(self.written_size, end)
+        end = _read(event, "end") if "end" in event else 0
         if event.get("changed"):
-            self.repairs.add((int(event["start"]), end))
+            self.repairs.add((_read(event, "start"), end))
+        self.written_size = max(self.written_size, end)
         self.order.on_written(event, inf)
 
     def _on_repaired(self, event: Event) -> None:
-        if event["part"] == "file":
+        if _read(event, "part", str) == "file":
             self._add_repair_part(event, "")
 
     def _on_kept(self, event: Event) -> None:
-        self._add_repair_part(event, printable_text(str(event["file"]).encode()))
+        self._add_repair_part(event, printable_text(_read(event, "file", lambda name: str(name).encode())))
 
     def _add_repair_part(self, event: Event, kept: str) -> None:
         if not 0 <= event["ts"] < _MAX_TIME:
-            raise ValueError("no such time")
-        self._repair_parts.add(FileRepair(event["ts"], event["node"], int(event["start"]), int(event["end"]), kept))
+            raise _InvalidFieldError("ts")
+        self._repair_parts.add(FileRepair(event["ts"], event["node"], _read(event, "start"), _read(event, "end"), kept))
 
     def _on_turn(self, event: Event) -> None:
         key = _read_grant_key(event)
-        rows = [(event["node"], *key, int(number), int(start), int(end)) for number, start, end in event["turns"]]
-        self._turns.extend(array("q", chain.from_iterable(rows)))
-        last_turns = WrittenTurns(*rows[-1])
+        writer = event["node"], *key
+        turns = _read(event, "turns", lambda rows: _pack((*writer, number, start, end) for number, start, end in rows))
+        self._turns.extend(turns)
+        last_turns = WrittenTurns(*turns[-len(WrittenTurns._fields) :])
         self.order.on_turn(event, key, last_turns.start)
 
     def _add_leader(self, term: int, event: Event) -> None:
@@ -231,8 +233,6 @@ class VoteIndex:
             self.order.add_violation(f"nodes {leader} and {event['node']} both led term {term}", event)
 
     def _add_vote(self, index: int, digest: str, node: int) -> None:
-        if not 0 <= node < MAX_NODES:
-            raise ValueError("no such node")
         key = (index, digest)
         self.votes[key] = self.votes.get(key, 0) | 1 << node
 
@@ -292,8 +292,34 @@ class VoteIndex:
             yield {"event": "turn", **turns._asdict()}
 
 
+class _InvalidFieldError(Exception):
+    """The named field of an event is missing or invalid. Any other error of a handler is a bug of the checker."""
+
+
+def _read(event: Event, name: str, parse: Callable[[Any], Any] = int) -> Any:
+    """Return a field of an event. Raises: _InvalidFieldError."""
+    try:
+        return parse(event[name])
+    except (KeyError, TypeError, ValueError, OverflowError) as error:
+        raise _InvalidFieldError(name) from error
+
+
+def _parse_nodes(values: Iterable[Any]) -> set[int]:
+    nodes = set(map(int, values))
+    if not all(0 <= node < MAX_NODES for node in nodes):
+        raise ValueError("no such node")
+    return nodes
+
+
+def _pack(turns: Iterable[Iterable[Any]]) -> array[int]:
+    numbers = array("q", map(int, chain.from_iterable(turns)))
+    if not numbers:
+        raise ValueError("no turn")
+    return numbers
+
+
 def _read_grant_key(event: Event) -> GrantKey:
-    return int(event["term"]), int(event["round"]), int(event["attempt"])
+    return _read(event, "term"), _read(event, "round"), _read(event, "attempt")
 
 
 def nodes_in_bit_set(bits: int) -> list[int]:

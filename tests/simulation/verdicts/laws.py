@@ -190,6 +190,7 @@ class Trial:
             path.write_bytes(b"".join(lines))
         histories = read_histories(paths) if paths else None
         votes = load_votes(chain.from_iterable(run.votes)) if run.votes else None
+        assert votes is None or not votes.unusable, votes.unusable
         evidence = Evidence(histories, votes, run.journals, copies=run.copies, is_original=not run.has_copies)
         report = diagnose(check(file, evidence), file, evidence)
         self._outcome.counts.update(f"FAIL of {verdict.rule}" for verdict in report.verdicts if verdict.status is Status.FAIL)

@@ -17,7 +17,6 @@ from votesync_cli.cluster.deploy.failures import (
     excerpt_from_offset,
     excerpt_last_start,
     find_failures,
-    format_quote,
     group_failures,
     has_crashed,
     has_ended,
@@ -34,6 +33,7 @@ from votesync_cli.cluster.engines.polling import poll_for, query_in_parallel
 from votesync_cli.cluster.project.project_files import relative_to_cwd, write_chunks
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut, VotesyncError
+from votesync_cli.notes import format_quote
 from votesync_cli.printed_errors import excerpt_output
 from votesync_cli.progress import print_progress
 

@@ -160,11 +160,6 @@ def quote_group(group: Sequence[Failure], *, is_first: bool) -> list[tuple[str, 
     return quoted
 
 
-def format_quote(quoted: Iterable[tuple[str, str]]) -> str:
-    """Return quoted lines as a text that can follow a sentence."""
-    return "".join(f"\n  {service} | {line}" for service, line in quoted)
-
-
 def name_services(group: Sequence[Failure]) -> str:
     """Return the names of a group's services, for a sentence."""
     *others, last = (name for _, name in sorted((failure.service.id, failure.service.service) for failure in group))

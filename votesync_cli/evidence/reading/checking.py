@@ -19,11 +19,12 @@ from votesync_cli.cluster.project.recovery import recovery_notes
 from votesync_cli.errors import Inconclusive, VotesyncError
 from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, RunEvidence
 from votesync_cli.evidence.reading.sections import read_printed_sections
-from votesync_cli.evidence.reading.stall import Statement, describe_run
+from votesync_cli.evidence.reading.stall import describe_run
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.runs.logs import ClusterLogs
 from votesync_cli.evidence.runs.verdicts import Row, RunVerdict
+from votesync_cli.notes import Note, Weight
 from votesync_cli.result import plural
 from votesync_cli.verify.check import Evidence, check, check_missing
 from votesync_cli.verify.edited_source import withdraw_form_failures
@@ -33,7 +34,7 @@ from votesync_cli.verify.promises import RULES, VOTES
 from votesync_cli.verify.reader import BlockBatch
 from votesync_cli.verify.rules_journal import FileFacts, JournalChecker, find_journal_dirs
 from votesync_cli.verify.unanswered import drop_written, find_unanswered
-from votesync_cli.verify.verdict import Report, Status, Verdict, diagnose_violations
+from votesync_cli.verify.verdict import Report, Status, Verdict, add_notes, diagnose_violations
 from votesync_cli.verify.vote_evidence import VoteIndex, load_votes
 from votesync_cli.verify.wording import NO_VOTE_EVENTS
 
@@ -72,25 +73,9 @@ def check_with_own_votes(
             evidence = own_evidence
     # A message that was written after its client had given up keeps nobody waiting.
     unanswered = [message for message in unanswered if not message.is_given_up or message.block in absent]
-    statements = list(describe_run(run_evidence, unanswered))
-    report = replace(
-        report,
-        unanswered=len(unanswered),
-        stall=tuple(statement.sentence for statement in statements),
-        details=tuple(statement.sentence for statement in statements if statement.is_detail),
-        problems=(*(statement.problem for statement in statements if statement.problem), *report.problems),
-        last_lines=_join_quotes(statements),
-        failed_clients=sum(each.role == "client" and has_crashed(each) for each in run_evidence.services),
-    )
-    return report, evidence
-
-
-def _join_quotes(statements: Iterable[Statement]) -> tuple[tuple[str, str], ...]:
-    """Return the quoted lines without repeats, since the last line of a service may be an error that is quoted already."""
-    lines: list[tuple[str, str]] = []
-    for statement in statements:
-        lines += [line for line in statement.quote if line not in lines]
-    return tuple(lines)
+    failed_clients = sum(each.role == "client" and has_crashed(each) for each in run_evidence.services)
+    report = replace(report, unanswered=len(unanswered), failed_clients=failed_clients)
+    return add_notes(report, *describe_run(run_evidence, unanswered)), evidence
 
 
 def _check_once(
@@ -113,7 +98,7 @@ def _check_once(
     if not evidence.node_kind.is_built_in and not evidence.votes:
         return report
     if any(verdict.rule == "majority" for verdict in report.unchecked) and not (report.failed and evidence.votes):
-        return replace(report, notes=(*report.notes, *run_evidence.lost_vote_notes))
+        return add_notes(report, *map(Note, run_evidence.lost_vote_notes))
     return report  # the logs cover the file, or its damage may be the reason why they do not
 
 
@@ -154,7 +139,7 @@ def _drop_other_histories(run_evidence: RunEvidence, evidence: Evidence, report:
         return None
     votes = load_votes(own.lines)
     note = f"Left out: {plural(own.other_rounds, 'round')} in the vote logs that no journal has, as after a restore."
-    return replace(evidence, votes=votes if votes.event_count else None, notes=(*evidence.notes, note))
+    return replace(evidence, votes=votes if votes.event_count else None, notes=(*evidence.notes, Note(note)))
 
 
 def _chain_vote_logs(run_evidence: RunEvidence) -> Iterable[bytes]:
@@ -166,14 +151,17 @@ def read_for_checker(run_evidence: RunEvidence, *, keep_logs: bool = False) -> E
 
     With `keep_logs`, the logs of a cluster are kept in memory, so that a later reader gets the same lines.
     """
-    notes = [*run_evidence.problems, *run_evidence.notes, *recovery_notes(run_evidence.history)]
+    notes = list(map(Note, (*run_evidence.problems, *run_evidence.notes, *recovery_notes(run_evidence.history))))
     try:
         votes = _read_votes(run_evidence, notes, keep_logs)
     except VotesyncError as error:
         if run_evidence.directory is not None:
             raise
         votes = VoteIndex()
-        notes.append(f"No vote logs: {error.message}")
+        notes.append(Note(f"No vote logs: {error.message}"))
+    if votes.unusable:
+        count = plural(votes.unusable.total(), "event")
+        notes.append(Note(f"Left out: {count} of the vote logs with a missing or invalid field: {', '.join(votes.unusable)}."))
     paths = files_in(run_evidence.history, "*.jsonl")
     histories = read_histories(paths, run_evidence.history_sizes) if paths else None
     recorded = run_evidence.run if run_evidence.directory is not None else None
@@ -204,7 +192,7 @@ def _explain_unfinished_round(run_evidence: RunEvidence) -> str:
     return ""
 
 
-def _read_votes(run_evidence: RunEvidence, notes: list[str], keep_logs: bool) -> VoteIndex:
+def _read_votes(run_evidence: RunEvidence, notes: list[Note], keep_logs: bool) -> VoteIndex:
     """Read the vote logs. A leader logs a round after it is written, so wait briefly for a running cluster."""
     cluster = run_evidence.logs if isinstance(run_evidence.logs, ClusterLogs) else None
     deadline = time.monotonic() + ROUND_END_WAIT_SECONDS
@@ -213,7 +201,7 @@ def _read_votes(run_evidence: RunEvidence, notes: list[str], keep_logs: bool) ->
             cluster.take_snapshot()
         votes = load_votes(_chain_vote_logs(run_evidence))
         if cluster and not run_evidence.node_kind.is_built_in and not votes.event_count:
-            notes.append(NO_VOTE_EVENTS)
+            notes.append(Note(NO_VOTE_EVENTS, Weight.REPETITION))
             return votes
         if not (cluster and cluster.is_growing) or votes.written_size >= run_evidence.size or time.monotonic() > deadline:
             return votes

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
 from functools import cache
 from itertools import groupby
 from operator import attrgetter
@@ -19,7 +20,6 @@ from votesync_cli.cluster.deploy.failures import (
     Failure,
     describe_doubt,
     find_failures,
-    format_quote,
     group_failures,
     has_crashed,
     has_ended,
@@ -34,6 +34,7 @@ from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.evidence.votelog.text import format_duration
+from votesync_cli.notes import Note, Weight
 from votesync_cli.result import plural
 
 MAX_SESSIONS = 5  # further ones are only counted
@@ -71,22 +72,6 @@ class UnansweredMessage(Protocol):
         """Whether its client no longer waits for it."""
 
 
-class Statement(NamedTuple):
-    """A sentence about a run, and the printed lines that show it, each with its service.
-
-    Programs that read the output of `verify` know the sentences on messages and on failed nodes. Any other one `is_detail`.
-    `problem` is a clause for the last line of `verify`, if the sentence is a sign of a mistake in a program.
-    """
-
-    sentence: str
-    quote: Sequence[tuple[str, str]] = ()
-    is_detail: bool = True
-    problem: str = ""
-
-    def __str__(self) -> str:
-        return self.sentence + format_quote(self.quote)
-
-
 class Pause(NamedTuple):
     """For how many `seconds` the `file` has not grown: until now or, if it `is_past`, until the run was recorded."""
 
@@ -96,9 +81,17 @@ class Pause(NamedTuple):
     is_past: bool = False
 
 
+def make_run_note(sentence: str, quote: Iterable[tuple[str, str]] = (), *, is_detail: bool = True, problem: str = "") -> Note:
+    """Return a note about a run.
+
+    Programs that read the output of `verify` know the sentences on messages and on failed nodes. Any other one `is_detail`.
+    """
+    return Note(sentence, Weight.DETAIL if is_detail else Weight.FACT, tuple(quote), problem, is_about_run=True)
+
+
 def describe_run(
     run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessage], *, only_problems: bool = False
-) -> Iterator[Statement]:
+) -> Iterator[Note]:
     """Yield what keeps a run from being finished; nothing if it has finished without a failure. Raises: OSError."""
     services = run_evidence.services
     names = run_evidence.node_names
@@ -116,16 +109,18 @@ def describe_run(
         return
     seconds = measure_quiet_seconds(run_evidence.file, services, run_evidence.observed_at or 0.0)
     pause = Pause(run_evidence.file, seconds, bool(list_stalled(unanswered)), is_past=run_evidence.has_recorded_services)
-    statements = list(describe_pause(pause, services, read_output, names, has_failures=bool(failures)))
-    yield from statements
-    is_explained = statements or any(has_ended(each.service) for each in failures)
+    notes = list(describe_pause(pause, services, read_output, names, has_failures=bool(failures)))
+    yield from notes
+    is_explained = notes or any(has_ended(each.service) for each in failures)
     if not (is_explained or only_problems or pause.is_past) and (running := sum(map(is_running_client, services))):
-        yield Statement(f"The run is not over: {plural(running, 'client')} {'is' if running == 1 else 'are'} still running.")
+        yield make_run_note(
+            f"The run is not over: {plural(running, 'client')} {'is' if running == 1 else 'are'} still running."
+        )
 
 
 def describe_stall(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessage]) -> list[str]:
     """Return the sentences of `describe_run` on problems, without quotes. Raises: OSError."""
-    return [statement.sentence for statement in describe_run(run_evidence, unanswered, only_problems=True)]
+    return [note.sentence for note in describe_run(run_evidence, unanswered, only_problems=True)]
 
 
 def measure_quiet_seconds(file: Path, services: Iterable[ServiceState], now: float) -> float:
@@ -146,12 +141,12 @@ def list_stalled(unanswered: Iterable[UnansweredMessage]) -> list[UnansweredMess
     return [each for each in unanswered if not each.is_given_up and (each.seconds or 0) >= STALL_SECONDS]
 
 
-def describe_unanswered(unanswered: Sequence[UnansweredMessage]) -> Iterator[Statement]:
+def describe_unanswered(unanswered: Sequence[UnansweredMessage]) -> Iterator[Note]:
     """Yield a sentence for each session that has any of these messages."""
     by_session = [list(messages) for _, messages in groupby(unanswered, attrgetter("session"))]
-    yield from (Statement(_describe_messages(messages), is_detail=False) for messages in by_session[:MAX_SESSIONS])
+    yield from (make_run_note(_describe_messages(messages), is_detail=False) for messages in by_session[:MAX_SESSIONS])
     if len(by_session) > MAX_SESSIONS:
-        yield Statement(
+        yield make_run_note(
             f"Not shown: the messages of {plural(len(by_session) - MAX_SESSIONS, 'more session')}.", is_detail=False
         )
 
@@ -169,36 +164,36 @@ def _describe_messages(messages: Sequence[UnansweredMessage]) -> str:
     return f"{text}."
 
 
-def describe_failures(failures: Sequence[Failure], names: NodeNames, *, is_news: bool = False) -> Iterator[Statement]:
+def describe_failures(failures: Sequence[Failure], names: NodeNames, *, is_news: bool = False) -> Iterator[Note]:
     """Yield how these services have ended and what they printed, in their order. As news, a stop gets no exit code."""
     for index, group in enumerate(group_failures(failures)):
         service, error, _ = group[0]
         subject = _name_subject(group, names)
         was = "were" if group[1:] else "was"
         if is_news and error is None and SIGNAL_EXIT_CODES.get(service.exit_code or 0) == "stopped":
-            yield Statement(f"{name_services(group)} {was} stopped.")
+            yield make_run_note(f"{name_services(group)} {was} stopped.")
             continue
         is_detail = service.role != "node"
-        statements = list(_describe_end(group, group if is_detail or is_news else failures, names))
+        notes = list(_describe_end(group, group if is_detail or is_news else failures, names))
         if cause := SIGNAL_EXIT_CODES.get(service.exit_code or 0):
             reason = " for lack of memory" if service.oom_killed else ""
-            statements.append(
-                Statement(f"Exit code {service.exit_code} means that {name_services(group)} {was} {cause}{reason}.")
+            notes.append(
+                make_run_note(f"Exit code {service.exit_code} means that {name_services(group)} {was} {cause}{reason}.")
             )
         if service.restarts:
-            statements.append(Statement(f"{subject} {was} started again by the `restart` policy."))
+            notes.append(make_run_note(f"{subject} {was} started again by the `restart` policy."))
         elif error is not None and error.is_uncaught and not has_ended(service):
-            statements.append(Statement(f"An uncaught error ended a thread or a task of {name_services(group)}."))
+            notes.append(make_run_note(f"An uncaught error ended a thread or a task of {name_services(group)}."))
         if error is not None:
-            statements.append(Statement(f"{subject} printed {escape_for_terminal(error.message)}", is_detail=is_detail))
-        elif not statements:
-            statements.append(Statement(f"No error was recognized in the output of {name_services(group)}."))
+            notes.append(make_run_note(f"{subject} printed {escape_for_terminal(error.message)}", is_detail=is_detail))
+        elif not notes:
+            notes.append(make_run_note(f"No error was recognized in the output of {name_services(group)}."))
         quote = quote_group(group, is_first=index == 0) if error or has_crashed(service) else []
-        yield from statements[:-1]
+        yield from notes[:-1]
         escaped_quote = [(name, escape_for_terminal(line)) for name, line in quote]
-        yield statements[-1]._replace(quote=escaped_quote, problem=_name_problem(group[0]))
+        yield replace(notes[-1], quote=tuple(escaped_quote), problem=_name_problem(group[0]))
     if doubt := describe_doubt(failures):
-        yield Statement(doubt)
+        yield make_run_note(doubt)
 
 
 def _name_problem(failure: Failure) -> str:
@@ -212,14 +207,14 @@ def _name_problem(failure: Failure) -> str:
     return ""
 
 
-def _describe_end(group: Sequence[Failure], others: Sequence[Failure], names: NodeNames) -> Iterator[Statement]:
+def _describe_end(group: Sequence[Failure], others: Sequence[Failure], names: NodeNames) -> Iterator[Note]:
     """Yield one sentence for a group and the `others` that have ended with its exit code, if the group is the first of them."""
     service = group[0].service
     ended = [each for each in others if has_ended(each.service) and each.service.role == service.role]
     same = [each for each in ended if each.service.exit_code == service.exit_code]
     if same and same[0] is group[0]:
         code = "" if service.exit_code is None else f" with exit code {service.exit_code}"
-        yield Statement(
+        yield make_run_note(
             f"{_name_subject(same, names)} {'have' if same[1:] else 'has'} ended{code}.", is_detail=service.role != "node"
         )
 
@@ -232,7 +227,7 @@ def _name_subject(group: Sequence[Failure], names: NodeNames) -> str:
 
 def describe_pause(
     pause: Pause, services: Sequence[ServiceState], read_output: OutputReader, names: NodeNames, *, has_failures: bool
-) -> Iterator[Statement]:
+) -> Iterator[Note]:
     """Yield what is known of a file that the user's nodes have stopped writing; nothing if no client seems to wait.
 
     With `has_failures`, the caller has named services that have failed, so no other cause is looked for.
@@ -255,12 +250,12 @@ def describe_pause(
         sentence = f"When the run was recorded, {pause.file.name} had not grown for {duration}, although clients ran."
     last_lines = _find_last_lines(running, read_output)
     problem = "the file stopped growing while clients ran, so they are either done or stuck"
-    yield Statement(sentence, list(last_lines.items()), problem=problem)
+    yield make_run_note(sentence, list(last_lines.items()), problem=problem)
     if not pause.is_past:
-        yield from map(Statement, filter(None, map(not_working_reason, running)))
+        yield from map(make_run_note, filter(None, map(not_working_reason, running)))
     if silent := [each for each in running if each.service not in last_lines]:
         hint = f" {BUFFERING_HINT}" if any(each.container for each in silent) else ""
-        yield Statement(f"There is no output from {', '.join(each.service for each in silent)}.{hint}")
+        yield make_run_note(f"There is no output from {', '.join(each.service for each in silent)}.{hint}")
 
 
 def _find_last_lines(services: Iterable[ServiceState], read_output: OutputReader) -> dict[str, str]:
@@ -269,19 +264,19 @@ def _find_last_lines(services: Iterable[ServiceState], read_output: OutputReader
     return {name: escape_for_terminal(line) for name, line in last_lines.items()}
 
 
-def _describe_waiting_nodes(
-    services: Sequence[ServiceState], read_output: OutputReader, names: NodeNames
-) -> Iterator[Statement]:
+def _describe_waiting_nodes(services: Sequence[ServiceState], read_output: OutputReader, names: NodeNames) -> Iterator[Note]:
     """Yield why the user's nodes may not answer although none has ended: a pause, an error, or else a deadlock."""
     nodes = sorted((each for each in services if each.role == "node"), key=attrgetter("id"))
     if reasons := list(filter(None, map(not_working_reason, nodes))):
-        yield from map(Statement, reasons)
+        yield from map(make_run_note, reasons)
         return
     failures = find_failures(services, read_output, is_hanging=True)
     yield from describe_failures(failures, names)
     if nodes and not any(each.error and each.error.is_uncaught for each in failures):  # other errors may have been handled
         quote = list(_find_last_lines(nodes, read_output).items())
         premise = "If the printed error was handled, the nodes" if failures else "No node has exited, so they"
-        yield Statement(f"{premise} may be slow, unable to reach each other, or waiting for each other (a deadlock).", quote)
+        yield make_run_note(
+            f"{premise} may be slow, unable to reach each other, or waiting for each other (a deadlock).", quote
+        )
         if any(each.role == "links" and not has_ended(each) for each in services):
-            yield Statement(f"{format_command('fault list')} shows whether a fault that you have injected is still active.")
+            yield make_run_note(f"{format_command('fault list')} shows whether a fault that you have injected is still active.")

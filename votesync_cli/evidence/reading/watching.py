@@ -16,14 +16,15 @@ from votesync_cli.evidence.reading.open_messages import find_open_messages
 from votesync_cli.evidence.reading.stall import (
     STALL_SECONDS,
     Pause,
-    Statement,
     describe_failures,
     describe_pause,
     describe_unanswered,
     is_running_client,
     list_stalled,
+    make_run_note,
     measure_quiet_seconds,
 )
+from votesync_cli.notes import Note
 
 _MAX_PATIENCE = 60.0  # seconds
 
@@ -45,7 +46,7 @@ class RunWatch:
         self._patience = STALL_SECONDS
         self.is_awaiting_cause = False  # a client's failure is put off, because its node may be about to exit
 
-    def take_news(self, observed: Sequence[ServiceState], now: float, *, is_last: bool = False) -> list[Statement]:
+    def take_news(self, observed: Sequence[ServiceState], now: float, *, is_last: bool = False) -> list[Note]:
         """Return what has changed since the last call. `now` is in Unix seconds. With `is_last`, nothing is put off."""
         names = {service.name for service in self._project.services}
         services = [each for each in observed if each.service in names]
@@ -80,7 +81,7 @@ class RunWatch:
     def summarize(self, services: Sequence[ServiceState], now: float) -> list[str]:
         """Return the sentences about the failures that were reported, and the first one about a stall."""
         stall = self._describe_stall(services, now)[:1] if self._is_stalled else []
-        return [statement.sentence for statement in (*describe_failures(self._failures, self._names), *stall)]
+        return [note.sentence for note in (*describe_failures(self._failures, self._names), *stall)]
 
     def _has_changed(self, ended: Mapping[_Identity, ServiceState]) -> bool:
         """Return whether a service runs again, or has ended in another way than a client that finishes without an error."""
@@ -99,19 +100,19 @@ class RunWatch:
             return 0.0
         return measure_quiet_seconds(self._project.output, services, now)
 
-    def _describe_stall(self, services: Sequence[ServiceState], now: float) -> list[Statement]:
+    def _describe_stall(self, services: Sequence[ServiceState], now: float) -> list[Note]:
         project = self._project
         since = min((each.started_at or 0.0 for each in services), default=0.0)
         try:
             stalled = list_stalled(find_open_messages(project.shared_dir / HISTORY_DIR, since, now))
         except OSError as error:
-            return [Statement(f"The file does not grow, and {error.filename} cannot be read: {error.strerror}.")]
-        statements = list(describe_unanswered(stalled))
+            return [make_run_note(f"The file does not grow, and {error.filename} cannot be read: {error.strerror}.")]
+        notes = list(describe_unanswered(stalled))
         if project.node_kind.is_built_in:
-            return statements
+            return notes
         read_lines = cache(partial(read_output, self._engine, project))
         pause = Pause(project.output, self._measure_quiet_seconds(services, now), bool(stalled))
-        return [*statements, *describe_pause(pause, services, read_lines, self._names, has_failures=bool(self._failures))]
+        return [*notes, *describe_pause(pause, services, read_lines, self._names, has_failures=bool(self._failures))]
 
 
 def _identify(service: ServiceState) -> _Identity:

@@ -15,7 +15,6 @@ from itertools import chain
 from operator import attrgetter
 from pathlib import Path
 
-from votesync_cli.cluster.deploy.failures import format_quote
 from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.evidence.reading.growing_file import FileFollower, WrittenMessage
 from votesync_cli.evidence.reading.stall import IDLE_SECONDS
@@ -23,6 +22,7 @@ from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.evidence.votelog.rounds import ROUND
 from votesync_cli.evidence.votelog.stream import Selection
 from votesync_cli.jsonlines import pick_attributes
+from votesync_cli.notes import format_quote
 from votesync_cli.progress import print_progress
 from votesync_cli.sections.markers import Marker, find_markers
 from votesync_cli.sections.reader import CriticalSection, SectionFollower

@@ -49,7 +49,7 @@ class RunNews:
         state = ""
         try:
             observed = self._engine.observe(self._project)
-            texts = [str(statement) for statement in self._watch.take_news(observed, time.time(), is_last=is_last)]
+            texts = [str(note) for note in self._watch.take_news(observed, time.time(), is_last=is_last)]
             if self._may_be_blank:
                 texts[:0] = self._explain_silence([each for each in observed if each.role == "node"], is_last=is_last)
             clients = [each for each in observed if each.role == "client"]

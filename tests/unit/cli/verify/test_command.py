@@ -73,6 +73,13 @@ def test_histories_next_to_the_file_are_found(tmp_path):
     assert passes_without(VOTES, JOURNALS) in out
 
 
+def test_events_that_cannot_be_used_are_counted(tmp_path):
+    log = [{name: value for name, value in event.items() if name != "offset"} for event in logs_of(ROUNDS)[0]]
+    (tmp_path / "votes.log").write_bytes(b"".join(map(encode, log)))
+    out = run(tmp_path, write_output(tmp_path, file_of(ROUNDS)), "--votes", "votes.log").stdout
+    assert "Left out: 10 events of the vote logs with a missing or invalid field: `offset` of `ballot`." in out
+
+
 def test_votes_are_read_from_a_file_or_a_directory(tmp_path):
     (tmp_path / "logs").mkdir()
     for node, log in logs_of(ROUNDS).items():

@@ -13,7 +13,7 @@ from tests.support.verify_builders import Row, file_of, good_rounds, verdicts
 from tests.support.vote_builders import NODES, Logs, drop_events, events, load_logs, logs_of, number_lines, start
 from votesync_cli.verify.rules_writers import check_writers
 from votesync_cli.verify.verdict import Status, Verdict
-from votesync_cli.verify.vote_evidence import load_votes
+from votesync_cli.verify.vote_evidence import VoteIndex, load_votes
 
 ROUNDS: list[list[Row]] = good_rounds(12, sessions=NODES)
 MIDDLE = 6
@@ -33,6 +33,38 @@ def test_a_run_without_faults_passes(tmp_path):
 def test_logs_with_a_compose_prefix_are_read():
     lines = [b"cluster_sync_1  | " + encode(event) for event in logs_of(ROUNDS)[0]]
     assert load_votes([*lines, b"not an event\n", b"{torn"]).event_count == len(lines)
+
+
+JSON = st.recursive(
+    st.none() | st.booleans() | st.integers() | st.floats() | st.text(max_size=3), lambda each: st.lists(each, max_size=4)
+)
+OTHER_EVENTS = [
+    {"event": "members", "round": 1, "term": 1, "voters": [0, 1]},
+    {"event": "repair", "changed": True, "start": 0, "end": 9},
+    {"event": "repaired", "part": "file", "start": 0, "end": 9},
+    {"event": "kept", "file": "a", "start": 0, "end": 9},
+]
+
+
+@given(st.data())
+def test_an_event_with_any_value_in_any_field_is_used_or_counted(data):
+    log = [*logs_of(ROUNDS[:1])[0], *logs_of(ROUNDS[:1])[1], *({"node": 0, "ts": 1.0} | each for each in OTHER_EVENTS)]
+    event = data.draw(st.sampled_from(log))
+    name = data.draw(st.sampled_from(sorted({*event} - {"event", "node", "ts"})))
+    del event[name]
+    event |= data.draw(st.dictionaries(st.just(name), JSON))
+    index = VoteIndex()
+    for each in log:
+        index.add(each)
+    assert index.event_count + index.unusable.total() == len(log)
+    assert index.unusable.total() <= 1
+
+
+def test_a_bug_of_a_handler_is_not_taken_for_an_invalid_event():
+    index = VoteIndex()
+    index.written_size = None
+    with pytest.raises(TypeError):
+        index.add(events(logs_of(ROUNDS), "written", 1)[0])
 
 
 # --- majority ---
