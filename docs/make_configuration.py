@@ -12,11 +12,13 @@ from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
+import typer
+
 from node_runtime.errors import ConfigError
 from node_runtime.protocol.config import TUNABLES, LoadConfig, NodeConfig, Tunables, format_variable
 from node_runtime.supervisor.bounded_log import LOG_BYTES, read_log_limit
 from votesync_cli.cluster.project.spec import BASE_IMAGE_VARIABLE, DEFAULT_BASE_IMAGE, OPTIONS, ClusterSpec, flag_of
-from votesync_cli.commands.app import load_command
+from votesync_cli.commands.app import app, load_command
 from votesync_cli.errors import UsageError
 
 PAGE = Path(__file__).parent / "reference" / "configuration.md"
@@ -79,7 +81,7 @@ CLIENT_VARIABLES = {
     "WATCH_RATE": ("", "without `RATE`, the rate until `votesync wait`"),
     "TIMEOUT": ("`0`", "seconds until it gives up; 0 is never"),
     "ANSWER_TIMEOUT": ("`3`", "seconds until it leaves a node that does not answer"),
-    "CLIENTS": ("`1`", "how many clients [begin together](limits.md#the-start-of-the-clients)"),
+    "CLIENTS": ("`1`", "how many clients begin a batch together"),
     "SHARED_DIR": ("`/shared`", "its history is in `history` there"),
     "LOGS": ("`json`", "as `--logs`"),
     "NODE_PROTOCOL": ("`json`", "as `--node-protocol`"),
@@ -97,6 +99,13 @@ TEMPLATE = """\
 `generate` takes the same settings. `MS` is a number of milliseconds.
 
 {options}
+
+## Options of every command
+
+Projects with different names are isolated from each other. `--engine local` runs processes, and `swarm` runs on
+[several hosts](../guides/hosts.md).
+
+{global_options}
 
 ## Variables of the commands
 
@@ -124,7 +133,8 @@ get longer timeouts.
 
 ## Variables of a client
 
-These are for the clients of the compose file.
+These are for the clients of the compose file. They stop waiting for the missing ones of `CLIENTS` when no further client has
+come for six seconds, or after a quarter of `TIMEOUT`. On a swarm they do not wait.
 
 {client}
 """
@@ -167,13 +177,19 @@ def _describe_option(option: Any) -> list[str]:
     meaning, _, default = option.help.removesuffix(".").partition("; default: ")
     flags = ", ".join(f"`{flag}`" for flag in (*sorted(option.opts, key=len), *option.secondary_opts))
     values = " or ".join(getattr(option.type, "choices", ()))
-    if option.metavar:
+    if option.metavar and option.metavar.startswith("["):
+        values = option.metavar.strip("[]").replace("|", " or ")
+    elif option.metavar:
         flags += f" {option.metavar}"
     if option.name in OPTIONS and option.metavar in {"N", "R", "MS", "PORT"}:
         values = _find_option_range(option.name)
     if option.is_flag and not default:
         default = "off"
     return [flags, default, values, meaning]
+
+
+def _format_options(options: Iterable[Any]) -> str:
+    return _format_table("option, default, values, meaning", map(_describe_option, options))
 
 
 def _describe_tunables() -> Iterable[list[str]]:
@@ -198,8 +214,10 @@ def _format_variables(variables: Mapping[str, tuple[str, str]], read: Reader) ->
 def render_page() -> str:
     """Return the whole page as it should be."""
     commands = [[_quote_names(names), *description] for names, description in COMMAND_VARIABLES.items()]
+    global_options = [option for option in typer.main.get_command(app).params if option.name != "version"]
     return TEMPLATE.format(
-        options=_format_table("option, default, values, meaning", map(_describe_option, load_command("up").params)),
+        global_options=_format_options(global_options),
+        options=_format_options(load_command("up").params),
         commands=_format_table("variable, default, meaning", commands),
         tunables=_format_table("variable, default, values, meaning", _describe_tunables()),
         node=_format_variables(NODE_VARIABLES, read_node),

@@ -1,13 +1,11 @@
 """Draw the pictures of the README from real runs of real clusters.
 
     make pictures
-    python docs/make_pictures.py start      only start.svg, which needs Docker
-    python docs/make_pictures.py your-node  only your-node.png: an example node in `votesync live`
-    python docs/make_pictures.py live       only live.png
+    python docs/make_pictures.py tail       only tail.svg; the same for start, top, live and your-node
+    python docs/make_pictures.py local      only timeline.svg and report.png
 
-It runs `votesync` on a pseudo-terminal in a directory of its own and draws what came out, unaltered: `tail.svg` is the
-terminal, `timeline.svg` the rounds around the leader's death, `report.png` the top of the report of a short lecture.
-`live.png` and `top.svg` are further runs, in `votesync live` and `votesync top`. `start.svg` is the three commands on Docker.
+It runs `votesync` in a directory of its own and draws what came out, unaltered. `timeline.svg` has the rounds around the
+leader's death, and `report.png` is the top of the report of a short lecture.
 """
 
 from __future__ import annotations
@@ -29,6 +27,7 @@ import termios
 import threading
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from playwright.sync_api import Page, sync_playwright
@@ -44,8 +43,12 @@ from votesync_cli.views.top.watch import ClusterControls
 HERE = Path(__file__).resolve().parent
 IMAGES = HERE / "images"
 VOTESYNC = [sys.executable, "-m", "votesync_cli"]
-WIDTH, HEIGHT = 112, 200
-START_WIDTH = 100
+WIDTH, HEIGHT = 90, 200
+LINES = {
+    "ana": ("Good morning", "paid 12.50", "Welcome back"),
+    "ben": ("Who is first?", "ordered tea", "paid 3.20"),
+    "eva": ("I am", "booked a room", "Good night"),
+}
 THEME = TerminalTheme(
     (24, 26, 32),
     (212, 215, 221),
@@ -75,11 +78,10 @@ THEME = TerminalTheme(
 class Screen:
     """What one command writes to a terminal of its own."""
 
-    def __init__(self, *words: str, width: int = WIDTH, with_stderr: bool = False) -> None:
+    def __init__(self, *words: str) -> None:
         main, terminal = pty.openpty()
-        fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("HHHH", HEIGHT, width, 0, 0))
-        stderr = terminal if with_stderr else subprocess.DEVNULL
-        self._process = subprocess.Popen([*VOTESYNC, *words], stdin=terminal, stdout=terminal, stderr=stderr)
+        fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("HHHH", HEIGHT, WIDTH, 0, 0))
+        self._process = subprocess.Popen([*VOTESYNC, *words], stdin=terminal, stdout=terminal, stderr=subprocess.DEVNULL)
         os.close(terminal)
         self._written = bytearray()
         self._main = main
@@ -109,27 +111,72 @@ def main() -> None:
     """Draw all pictures, or only the one that is named."""
     os.environ |= {"TERM": "xterm-256color", "PYTHONPATH": str(HERE.parent), "TTY_INTERACTIVE": "0"}
     os.environ.pop("NO_COLOR", None)
-    drawings = {"start": draw_start, "your-node": draw_example_node, "live": draw_live_page, "local": draw_local_runs}
+    drawings = {
+        "start": draw_start,
+        "tail": draw_tail,
+        "top": draw_top,
+        "your-node": draw_example_node,
+        "live": draw_live_page,
+        "local": draw_local_runs,
+    }
     for name in sys.argv[1:] or drawings:
         drawings[name]()
 
 
-def draw_start() -> None:
-    """Draw `up`, `tail` and `verify` on Docker."""
-    console = Console(record=True, width=START_WIDTH, file=io.StringIO())
+@contextlib.contextmanager
+def draw_terminal(name: str, title: str) -> Iterator[Console]:
+    """Start five nodes without clients, and yield a terminal that is then saved as a picture."""
+    console = Console(record=True, width=WIDTH, file=io.StringIO())
     with tempfile.TemporaryDirectory() as place, contextlib.chdir(place):
-        os.environ["COMPOSE_PROJECT_NAME"] = "firstrun"
+        os.environ["COMPOSE_PROJECT_NAME"] = "votesync"
         try:
-            started = Screen("up", "--nodes", "5", width=START_WIDTH, with_stderr=True).text()
-            if "on the docker engine" not in started:
-                sys.exit(f"The first picture needs Docker:\n{started}")
-            show(console, "votesync up --nodes 5", started.partition("Next:")[0] + "…")
-            time.sleep(3)
-            show(console, "votesync tail -n 2 --no-follow", Screen("tail", "-n", "2", "--no-follow", width=START_WIDTH).text())
-            show(console, "votesync verify", Screen("verify", width=START_WIDTH).text())
+            quietly("up", "--engine", "local", "--nodes", "5", "--clients", "0", "--round-window", "3000")
+            yield console
         finally:
             quietly("down")
-    save("start", console.export_svg(title="votesync on Docker", theme=THEME))
+    save(name, console.export_svg(title=title, theme=THEME))
+
+
+def send_round(number: int) -> None:
+    """Let three clients send a line at once, each to another node."""
+    with ThreadPoolExecutor() as pool:
+        sends = [
+            pool.submit(quietly, "send", "--session", session, "--node", str(2 * index), texts[number])
+            for index, (session, texts) in enumerate(LINES.items())
+        ]
+    for send in sends:
+        send.result()
+
+
+def draw_start() -> None:
+    """Draw `tail` for two rounds."""
+    with draw_terminal("start", "five nodes vote") as console:
+        send_round(0)
+        send_round(1)
+        words = "tail", "--event", "round", "--no-follow"
+        show(console, f"votesync {' '.join(words)}", Screen(*words).text())
+
+
+def draw_tail() -> None:
+    """Draw `tail` for a round before the leader is killed, one without it, and one after it is back."""
+    with draw_terminal("tail", "five nodes vote; the leader is killed") as console:
+        leader = find_leader()
+        send_round(0)
+        tail = Screen("tail", "-n", "1")
+        time.sleep(3)
+        quietly("kill", leader)
+        send_round(1)
+        quietly("start", leader)
+        send_round(2)
+        time.sleep(1)
+        show(
+            console, f"votesync tail -n 1    # meanwhile: votesync kill {leader}; votesync start {leader}", tail.text(stop=True)
+        )
+
+
+def find_leader() -> str:
+    """Return the id of the node that leads."""
+    return next(str(row["node"]) for row in rows("status") if row["role"] == "leader")
 
 
 def show(console: Console, command: str, written: str) -> None:
@@ -139,21 +186,26 @@ def show(console: Console, command: str, written: str) -> None:
 
 
 def draw_local_runs() -> None:
-    """Run a cluster of local processes, draw it, take it down."""
-    with tempfile.TemporaryDirectory() as place:
-        os.chdir(place)
+    """Record two runs of local processes, and draw the timeline of one and the report of the other."""
+    with tempfile.TemporaryDirectory() as place, contextlib.chdir(place):
         os.environ["COMPOSE_PROJECT_NAME"] = "votesync"
-        console = Console(record=True, width=WIDTH, file=io.StringIO())
         try:
-            session(console)
-            quietly("down")
+            record_failover()
             diagram()
             give_lecture()
             draw_report(Path(place))
+        finally:
+            quietly("down")
+
+
+def draw_top() -> None:
+    """Draw `top` for a cluster of local processes."""
+    with tempfile.TemporaryDirectory() as place, contextlib.chdir(place):
+        os.environ["COMPOSE_PROJECT_NAME"] = "votesync"
+        try:
             asyncio.run(top())
         finally:
             quietly("down")
-    save("tail", console.export_svg(title="five nodes vote; the leader is killed", theme=THEME))
 
 
 def save(name: str, svg: str) -> None:
@@ -165,7 +217,7 @@ def save(name: str, svg: str) -> None:
 
 async def top() -> None:
     """`votesync top`, in which a key has just killed the leader."""
-    quietly("up", "--fresh", "--engine", "local", "--nodes", "5", "--messages", "100000", "--rate", "4")
+    quietly("up", "--engine", "local", "--nodes", "5", "--messages", "100000", "--rate", "4")
     global_options = GlobalOptions()
     with open_project(global_options) as (engine, project):
         app = TopApp(ClusterControls(global_options, engine, project, 0.5))
@@ -182,21 +234,17 @@ async def top() -> None:
             save("top", app.export_screenshot(title="votesync top"))
 
 
-def session(console: Console) -> None:
-    """What the picture shows."""
-    text = Screen("up", "--engine", "local", "--nodes", "5").text()
-    show(console, "votesync up --nodes 5", text.split("\n")[0])
-    leader = next(row["node"] for row in rows("status") if row["role"] == "leader")
-    tail = Screen("tail", "-n", "1")
+def record_failover() -> None:
+    """Record a run in which the leader is killed and comes back."""
+    quietly("up", "--engine", "local", "--nodes", "5")
+    leader = find_leader()
     time.sleep(1.5)
-    quietly("kill", str(leader))
+    quietly("kill", leader)
     time.sleep(2)
-    quietly("start", str(leader))
+    quietly("start", leader)
     time.sleep(2)
-    written = tail.text(stop=True)
-    show(console, f"votesync tail -n 1    # meanwhile, elsewhere: votesync kill {leader}; votesync start {leader}", written)
     quietly("wait")
-    show(console, "votesync verify", Screen("verify").text())
+    quietly("down")
 
 
 def diagram() -> None:

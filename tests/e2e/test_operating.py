@@ -132,7 +132,7 @@ def test_routine_work_succeeds_twice(operator, tmp_path):
     assert len(list(tmp_path.glob("backup-*"))) == 2
     files = tmp_path.glob(f"{operator.name}*/shared_data/output*.txt")
     assert set(writer.acknowledged) <= set().union(*map(read_messages, files))
-    assert BLOCKS.keys() - operator.used == {"With TLS", "Without the keys"}  # below, and in tests/hosts/test_backup.py
+    assert BLOCKS.keys() - operator.used == {"With TLS"}  # below
 
     operator.cli("down")
     with pytest.raises(votesync.NoClusterError):
