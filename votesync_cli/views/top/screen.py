@@ -33,7 +33,7 @@ from votesync_cli.views.tui.application import Application
 from votesync_cli.views.tui.reading import DiagramScreen, Keys, Lines, ResultScreen
 
 # Columns of the table of nodes and their widths. On narrow terminals, the last ones are left out.
-NODE_COLUMNS = {"node": 5, "role": 14, "term": 5, "round": 7, "written": 9, "no link": 9, "lag": 5, "vote": 12}
+NODE_COLUMNS = {"node": 5, "role": 14, "no link": 9, "term": 5, "round": 7, "written": 9, "lag": 5, "vote": 12}
 STATE_COLUMNS = {"node": 5, "state": 14}  # for nodes that report no details
 NUMBER_COLUMNS = frozenset({"term", "round", "written", "lag"})
 TIMELINE_ROUNDS = 20
