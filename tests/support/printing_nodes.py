@@ -51,7 +51,7 @@ class Nodes(MemoryEngine):
     def remove_all(self):
         """Do what `down` does."""
         observed = self.observe(self.project)
-        for node in range(len(observed)):
+        for node in range(len(self.project.nodes)):
             self.end(node, 143)
         recorder.finish_run(self, self.project, observed)
         self.services.clear()

@@ -14,11 +14,13 @@ from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.same_entry import is_same_entry
 from votesync_cli.cluster.project.services import BUILT_IN, NodeKind
 from votesync_cli.notes import Note
+from votesync_cli.result import plural
 from votesync_cli.sections.reader import PrintedSections
 from votesync_cli.verify.findings import EarlierBlockQuery, RuleResult, Violations, locate_block
 from votesync_cli.verify.history import Histories
-from votesync_cli.verify.promises import RULES
-from votesync_cli.verify.reader import BlockBatch, FileEnd, Malformed, read_blocks
+from votesync_cli.verify.mistakes import MAX_BLOCKS, MAY_BE_MISSING, SentMessages, describe_missing, find_mixed_blocks
+from votesync_cli.verify.promises import JOURNALS, RULES
+from votesync_cli.verify.reader import NO_TRAILING_SPACE, BlockBatch, FileEnd, Malformed, read_blocks
 from votesync_cli.verify.rules_copies import check_copies
 from votesync_cli.verify.rules_file import RESTART_HINT, STOP_HINT, FramingChecker, RoundOrderChecker, SessionOrderChecker
 from votesync_cli.verify.rules_history import HistoryChecker
@@ -47,6 +49,13 @@ class Evidence:
     node_kind: NodeKind = BUILT_IN
     sections: PrintedSections | None = None  # what custom nodes have printed about their critical sections
     unfinished_hint: str = ""  # why they would have left the last round unfinished, if that is known
+    is_bare: bool = False  # no project, run, vote log or journal says whose nodes have written the file
+    session_noun: str = "session"  # the user's word for it
+
+    @property
+    def may_be_custom(self) -> bool:
+        """Whether a program of the user's may have written the file, so that nothing can be promised about it."""
+        return self.is_bare or not self.node_kind.is_built_in
 
 
 def check(
@@ -80,12 +89,15 @@ class _Checker:
         self._evidence = evidence
         self._framing = FramingChecker()
         self._order = RoundOrderChecker()
-        self._sessions = SessionOrderChecker()
+        self._sessions = SessionOrderChecker(evidence.session_noun)
         self._histories = None
         if evidence.histories:
-            self._histories = HistoryChecker(evidence.histories, allows_any_node=not evidence.node_kind.is_built_in)
+            is_custom = not evidence.node_kind.is_built_in
+            self._histories = HistoryChecker(evidence.histories, allows_any_node=is_custom, noun=evidence.session_noun)
         self._votes = VotesChecker(evidence.votes) if evidence.votes else None
         self._notes = list(evidence.notes)
+        self._allows_no_space = evidence.node_kind.is_hand_written or (evidence.is_bare and not evidence.histories)
+        self._missing_spaces = 0
 
     def run(
         self, size: int | None, progress: Callable[[int], None] | None, observers: Sequence[Callable[[BlockBatch], None]]
@@ -98,6 +110,7 @@ class _Checker:
         if extra_bytes and self._evidence.recorded_size is not None:
             unchecked_bytes = extra_bytes
             self._check_framing_after(end)
+        self._explain_framing()
         verdicts = self._make_verdicts(self._finish_rules(end, is_growing=extra_bytes > 0))
         if self._framing.has_zeros and self._evidence.journals and self._evidence.is_project:
             remedy = f"{format_command('up')} restores it from the journals"
@@ -128,12 +141,35 @@ class _Checker:
                 for consume in consumers:
                     consume(item)
             elif isinstance(item, Malformed):
-                self._framing.add_malformed(item)
-                if self._histories:
+                if self._add_malformed(item) and self._histories:
                     self._histories.add_unreadable(item.all_lines or item.text)
             else:
                 end = item
         return end
+
+    def _add_malformed(self, malformed: Malformed) -> bool:
+        """Return whether a line is a violation. The space after `Container 1` cannot be seen in the assignment."""
+        if malformed.reason == NO_TRAILING_SPACE and self._allows_no_space:
+            self._missing_spaces += 1
+            return False
+        self._framing.add_malformed(malformed)
+        return True
+
+    def _explain_framing(self) -> None:
+        """Say which spaces were not required, and whether lines are malformed because nodes wrote at the same time."""
+        if self._missing_spaces:
+            lines = plural(self._missing_spaces, "`Container` line")
+            self._notes.append(Note(f"The space at the end is missing in {lines}. Only `grade` requires it."))
+        if not self._evidence.may_be_custom or not self._file.seekable():
+            return
+        if mixed := find_mixed_blocks(self._file, self._framing.lone_headers):
+            violations = self._framing.findings
+            if violations.places[0].line == mixed.places[0].line:
+                violations.description = mixed.what
+                violations.places = mixed.places
+                violations.hint = mixed.hint
+            else:
+                self._notes.append(Note(f"{mixed.what}. {mixed.hint}", quote=mixed.quote.lines))
 
     def _check_framing_after(self, end: FileEnd) -> None:
         """Look for malformed lines in the part of a recorded file that is newer than the evidence."""
@@ -144,22 +180,23 @@ class _Checker:
         else:
             self._file.seek(end.size)
             skipped_lines = end.torn_line - 1
+        start = self._file.tell()
         for item in read_blocks(self._file):
             if isinstance(item, Malformed) and item.line + skipped_lines >= end.torn_line:
-                self._framing.add_malformed(replace(item, line=item.line + skipped_lines))
+                self._add_malformed(replace(item, line=item.line + skipped_lines, offset=item.offset + start))
 
     def _finish_rules(self, end: FileEnd, *, is_growing: bool) -> list[RuleResult]:
         """Return the results of all rules for which there is evidence."""
         evidence = self._evidence
         results = [self._framing.finish(), self._order.finish()]
         recorded_size = evidence.recorded_size or 0
-        hint = RESTART_HINT if evidence.node_kind.is_built_in else evidence.unfinished_hint or STOP_HINT
+        hint = (evidence.unfinished_hint or STOP_HINT) if evidence.may_be_custom else RESTART_HINT
         results.append(self._framing.check_end(end, is_growing=is_growing, recorded_size=recorded_size, hint=hint))
         if histories := self._histories:
             results += histories.finish()
             if histories.reworded:
                 self._framing.reject_free_form()
-        results.append(self._finish_session_order())
+        results.append(self._finish_session_order(end.size))
         results += self._finish_rules_of_nodes()
         is_none_lost = any(each.rule == "no-loss" and each.coverage.is_complete and not each.findings.count for each in results)
         if evidence.sections is not None and not is_none_lost and not is_growing:  # the logs were read after `end.size`
@@ -175,24 +212,41 @@ class _Checker:
             results.append(check_copies(evidence.copies, evidence.copy_sizes, synced_sizes, is_final=is_final, hint=hint))
         return results
 
-    def _finish_session_order(self) -> RuleResult:
-        """Return the result of `session-order`. For nodes of the user's, a note on a gap takes the place of its remark."""
+    def _finish_session_order(self, size: int) -> RuleResult:
+        """Return the result of `session-order`. For nodes of the user's, notes take the place of its remark."""
         recorded: Collection[bytes] = ()
         if histories := self._histories:
             recorded = histories.recorded_sessions()
             result = self._sessions.finish(histories.swaps, recorded, histories.disputed_sessions())
         else:
             result = self._sessions.finish(Violations(), recorded)
-        gap = self._sessions.describe_gap(recorded, self._framing.blocks)
-        if not gap or self._evidence.node_kind.is_built_in:
-            return result
-        self._note_possible_loss(gap)
-        return result._replace(remark="")
+        note_count = len(self._notes)
+        if self._evidence.may_be_custom:
+            self._note_numbers(recorded, size)
+        return result._replace(remark="") if len(self._notes) > note_count else result
+
+    def _note_numbers(self, recorded: Collection[bytes], size: int) -> None:
+        """Add notes on the repeated and the missing messages of the sessions that are not `recorded` in a history."""
+        sessions = self._sessions
+        missing = {}
+        names = sessions.unnumbered.difference(recorded, [b""])
+        if names and self._framing.blocks <= MAX_BLOCKS and self._file.seekable():
+            messages = SentMessages(self._file, size, names, sessions.skipping)
+            self._notes += messages.describe_repetitions()
+            missing = messages.missing
+        if self._framing.has_unread_messages:
+            return
+        if missing:
+            self._notes.append(describe_missing(missing))
+        elif skip := sessions.describe_skip(recorded):
+            self._note_possible_loss(skip)
+        elif not self._evidence.is_bare:  # that may be an excerpt, such as the one in the assignment
+            self._note_possible_loss(sessions.describe_high_start(recorded, self._framing.blocks))
 
     def _note_possible_loss(self, note: str) -> None:
         """Add a note on messages that may be missing, unless it is empty."""
         if note:
-            self._notes.append(Note(note, problem="messages may be missing"))
+            self._notes.append(Note(note, problem=MAY_BE_MISSING))
 
     def _finish_rules_of_nodes(self) -> list[RuleResult]:
         """Return the results of `majority` and `one-writer`, as far as the nodes have logged votes or printed sections."""
@@ -223,6 +277,8 @@ class _Checker:
         verdicts = {}
         for name, rule in RULES.items():
             custom_needs = "" if self._evidence.node_kind.is_built_in else rule.needs_of_custom_nodes
+            if self._evidence.is_bare and rule.needs == JOURNALS:
+                custom_needs = f"{rule.needs_of_custom_nodes} (--journals DIR)"
             if rule.is_always_listed or any(result.rule == name for result in results):
                 verdicts[name] = Verdict(name, Status.NOT_CHECKED, "", custom_needs or rule.needs)
         for result in results:

@@ -113,19 +113,19 @@ def join_names(items: Sequence[str], limit: int = 3) -> str:
     return text
 
 
-def describe_missing_histories(uncovered: Collection[bytes], disputed: Collection[bytes]) -> str:
+def describe_missing_histories(uncovered: Collection[bytes], disputed: Collection[bytes], noun: str) -> str:
     """Name the histories that would cover the blocks of the `uncovered` sessions, and why they may be missing.
 
-    The `disputed` sessions lack no history: the file contradicts theirs.
+    The `disputed` sessions lack no history: the file contradicts theirs. `noun` is the user's word for a session.
     """
     sessions = {*uncovered} - {*disputed}
     if not sessions:
         return NEEDS_INTACT_FILE if uncovered else "at least one block"
     session_names = join_names([printable_text(name) or "(no name)" for name in sorted(sessions)])
     if len(sessions) == 1:
-        missing = f"the complete history of session {session_names}"
+        missing = f"the complete history of {noun} {session_names}"
     else:
-        missing = f"the complete histories of sessions {session_names}"
+        missing = f"the complete histories of {noun}s {session_names}"
     if all(name.startswith(b"bench-") for name in sessions):
         return f"{missing} (`bench` saves up to 64 MB of history when it ends, and none with --no-history)"
-    return f"{missing} (`send --session` and the text protocol record no history)"
+    return f"{missing} (`send --session` and the text protocol record no history)" if noun == "session" else missing

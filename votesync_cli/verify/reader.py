@@ -21,6 +21,8 @@ from node_runtime.protocol.messages import MAX_MESSAGE, MAX_NODES
 CHUNK_SIZE = 64 * 1024
 MAX_LINE = 64 * 1024
 MAX_DIGITS = 18  # of a time, before the decimal point
+LONE_HEADER = "a `Container` line without its `Mensagem` line"
+NO_TRAILING_SPACE = "the `Container` line lacks its trailing space"
 _QUOTED_BYTES = 200  # of a malformed line
 
 _NATIVE_BLOCK = re.compile(rb"Container (\d++) \nMensagem: client ([\w.:-]++) time: (\d++) - message: (.*+)\n")
@@ -107,6 +109,7 @@ class Malformed:
     reason: str
     count: int = 1
     all_lines: bytes = b""  # if there are several
+    offset: int = 0  # of a `LONE_HEADER`
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,6 +175,7 @@ class _Header(NamedTuple):
     line: int
     node: bytes
     text: bytes
+    offset: int
 
 
 class _Scanner:
@@ -257,15 +261,15 @@ class _Scanner:
             if line.startswith(_BODY_PREFIX):
                 yield from self._take_block(line[len(_BODY_PREFIX) :])
                 return
-            yield Malformed(self.line - 1, self._header.text, "a `Container` line without its `Mensagem` line")
+            yield Malformed(self.line - 1, self._header.text, LONE_HEADER, offset=self._header.offset)
             self._header = None
         header = _HEADER.match(line)
         if header is not None:
             if header[1] not in _NODE_IDS:
                 yield Malformed(self.line, line, f"a node id must be between 0 and {MAX_NODES - 1}")
             elif not line.endswith(b" "):
-                yield Malformed(self.line, line, "the `Container` line lacks its trailing space")
-            self._header = _Header(self.line, header[1], line)
+                yield Malformed(self.line, line, NO_TRAILING_SPACE)
+            self._header = _Header(self.line, header[1], line, self.offset)
         elif line == _SEPARATOR_LINE:
             if not self.round_line:
                 yield Malformed(self.line, line, "a separator without a block before it")
@@ -287,7 +291,7 @@ class _Scanner:
 
     def _take_block(self, body: bytes) -> Iterator[Malformed]:
         assert self._header is not None
-        line, node, _ = self._header
+        line, node, *_ = self._header
         self._header = None
         problem = _describe_invalid_body(body)
         if problem:
@@ -306,7 +310,7 @@ class _Scanner:
     def take_overlong_line(self, start: bytes, size: int) -> Iterator[BlockBatch | Malformed]:
         """Handle a line of `size` bytes, longer than any node writes; only its start was kept."""
         if self._header is not None:
-            yield Malformed(self.line - 1, self._header.text, "a `Container` line without its `Mensagem` line")
+            yield Malformed(self.line - 1, self._header.text, LONE_HEADER, offset=self._header.offset)
             self._header = None
         yield from self._flush()
         yield Malformed(self.line, start[:_QUOTED_BYTES], f"a line of more than {MAX_LINE:,} bytes, which no node writes")

@@ -20,17 +20,18 @@ from votesync_cli.verify.findings import (
     parse_number,
     printable_text,
 )
-from votesync_cli.verify.reader import BlockBatch, FileEnd, Malformed
+from votesync_cli.verify.reader import LONE_HEADER, BlockBatch, FileEnd, Malformed
 from votesync_cli.verify.verdict import Coverage, Place
 from votesync_cli.verify.wording import capitalize
 
 EXPECTED_FORM = """Each message is two lines, the first with a space at its end, and a line of 56 # ends each round:
   Container <node id>
-  Mensagem: client <session> time: <microseconds> - message: <text>
+  Mensagem: client <name> time: <microseconds> - message: <text>
   ########################################################"""
-FREE_FORM = "line {line} lacks `client <session> time: <microseconds> - message: <text>`"
+FREE_FORM = "line {line} lacks `client <name> time: <microseconds> - message: <text>`"
 RESTART_HINT = "If the nodes were stopped while they wrote it, starting them completes the file."
-STOP_HINT = "The nodes may have been stopped while they wrote it."
+STOP_HINT = "Either the nodes were stopped within that round, or their program never ends it with 56 # and a newline."
+_MAX_LONE_HEADERS = 20
 
 
 class FramingChecker:
@@ -44,6 +45,8 @@ class FramingChecker:
         self.first_free_form: Place | None = None
         self.first_message: tuple[bytes, bytes, bytes] | None = None  # its session, time and text
         self.has_zeros = False
+        self.has_unread_messages = False  # malformed lines have messages, which no other rule sees
+        self.lone_headers: list[Malformed] = []  # the first ones
         self._last: BlockBatch | None = None
 
     def feed(self, batch: BlockBatch) -> None:
@@ -67,6 +70,9 @@ class FramingChecker:
     def add_malformed(self, malformed: Malformed) -> None:
         """Record malformed lines as violations."""
         self.has_zeros |= b"\0" in malformed.text
+        self.has_unread_messages |= b"Mensagem" in malformed.text
+        if malformed.reason == LONE_HEADER and len(self.lone_headers) < _MAX_LONE_HEADERS:
+            self.lone_headers.append(malformed)
         place = Place(malformed.line, printable_text(malformed.text))
         self.findings.add(f"line {malformed.line}: {malformed.reason}", place, count=malformed.count, hint=EXPECTED_FORM)
 
@@ -88,7 +94,7 @@ class FramingChecker:
             coverage = Coverage(self.rounds, self.rounds + 1, "round")
             needs = "a file that is no longer being written"
             return RuleResult("complete", "the last round is still being written", findings, coverage, needs)
-        detail = "restarting the cluster may complete the file"
+        detail = "restarting the cluster may complete the file" if hint == RESTART_HINT else ""
         if end.size < recorded_size:
             findings.add(f"the file has {plural(end.size, 'byte')}, but had {recorded_size:,} when the run was recorded")
             detail = ""
@@ -98,9 +104,10 @@ class FramingChecker:
             findings.add(what, Place(end.torn_line, printable_text(end.torn)), hint=hint)
         elif end.open_round_line and self._last:
             last = locate_block(self._last, len(self._last) - 1)
-            findings.add(
-                f"the last round starts at line {end.open_round_line} and has no separator at its end", last, hint=hint
-            )
+            what = f"the last round starts at line {end.open_round_line} and has no separator at its end"
+            if not self.rounds:
+                what = f"the file has {plural(self.blocks, 'message')}, but no separator: a line of 56 # has to end each round"
+            findings.add(what, last, hint=hint)
         else:
             detail = "the last round is complete"
         if not self.blocks:
@@ -195,28 +202,29 @@ class SessionOrderChecker:
     """`session-order`: the blocks of each session are in the order in which its client sent them.
 
     Only a history proves a violation, because a client may send any numbers in any order. Without one, a session is covered
-    if its texts are consecutive integers. Memory: one entry per session.
+    if its texts are consecutive integers. Memory: one entry per session. `noun` is the user's word for a session.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, noun: str) -> None:
+        self._noun = noun
         self._next_number: dict[bytes, int] = {}  # of each session whose texts have been consecutive integers so far
-        self._unnumbered: set[bytes] = set()  # all other sessions
+        self.unnumbered: set[bytes] = set()  # all other sessions
         self._jumps: dict[bytes, str] = {}  # by session: where its numbers stopped being consecutive
         self._first_number: dict[bytes, int] = {}
-        self._skipping: set[bytes] = set()  # those that had begun to count, and whose next number was too high there
+        self.skipping: set[bytes] = set()  # those that had begun to count, and whose next number was too high there
 
     @property
     def session_count(self) -> int:
         """How many sessions there are."""
-        return len(self._next_number) + len(self._unnumbered - {b""})
+        return len(self._next_number) + len(self.unnumbered - {b""})
 
     def feed(self, batch: BlockBatch) -> None:
         """Compare the texts with one counter per session; on a mismatch, check each block."""
         expected = self._next_number
         present = set(batch.sessions)
-        if present <= self._unnumbered:
+        if present <= self.unnumbered:
             return
-        if not batch.is_numeric or not batch.is_uniform or not self._unnumbered.isdisjoint(present):
+        if not batch.is_numeric or not batch.is_uniform or not self.unnumbered.isdisjoint(present):
             self._feed_each_block(batch)
             return
         counters = {session: count(expected[session]) for session in present if session in expected}
@@ -236,7 +244,7 @@ class SessionOrderChecker:
 
     def _feed_each_block(self, batch: BlockBatch) -> None:
         for index, (session, text) in enumerate(zip(batch.sessions, batch.texts, strict=True)):
-            if session in self._unnumbered:
+            if session in self.unnumbered:
                 continue
             number = parse_number(text) if session else None
             expected = self._next_number.pop(session, number)
@@ -244,47 +252,47 @@ class SessionOrderChecker:
                 self._first_number.setdefault(session, number)
                 self._next_number[session] = number + 1
                 continue
-            self._unnumbered.add(session)
+            self.unnumbered.add(session)
             if number is not None and expected is not None:
-                self._jumps[session] = (
-                    f"session {printable_text(session)} goes from {expected - 1} to {number} at line {batch.line_of(index)}"
-                )
+                jump = f"repeats the number {number}" if number == expected - 1 else f"goes from {expected - 1} to {number}"
+                self._jumps[session] = f"{self._noun} {printable_text(session)} {jump} at line {batch.line_of(index)}"
                 first = self._first_number[session]
                 has_counted = first <= 1 or expected - 1 > first  # a single high number may be a random one, or a time
                 if has_counted and number > expected:
-                    self._skipping.add(session)
+                    self.skipping.add(session)
 
-    def describe_gap(self, recorded: Collection[bytes], block_count: int) -> str:
-        """Return a note on numbers that the file lacks, in a session that is not `recorded` in a history; or else "".
-
-        Clients may begin with any number. So a high first one is mentioned only if the file has no second message of any
-        session, which is what remains of a file that is overwritten each time.
-        """
+    def describe_skip(self, recorded: Collection[bytes]) -> str:
+        """Return a sentence on the first number that is too high, in a session that is not `recorded` in a history; or ""."""
         for session, jump in self._jumps.items():
-            if session in self._skipping and session not in recorded:
-                return f"{capitalize(jump)}. If its client counts its messages, those in between are missing or out of order."
+            if session in self.skipping and session not in recorded:
+                return f"{capitalize(jump)}. If the client counts its messages, those in between are missing or out of order."
+        return ""
+
+    def describe_high_start(self, recorded: Collection[bytes], block_count: int) -> str:
+        """Return a sentence if each session has one message, as in a file that is overwritten, and one has a high number."""
         for session, next_number in self._next_number.items():
             if block_count == self.session_count and next_number - 1 > 1 and session not in recorded:
                 return (
-                    f"The only message of session {printable_text(session)} has the number {next_number - 1}. "
-                    "If its client counts from 0 or 1, the earlier ones were overwritten or lost."
+                    f"The only message of {self._noun} {printable_text(session)} has the number {next_number - 1}. "
+                    "If the client counts from 0 or 1, the earlier ones were overwritten or lost."
                 )
         return ""
 
     def finish(self, swaps: Violations, recorded: Collection[bytes], disputed: Collection[bytes] = ()) -> RuleResult:
         """Return the result. `swaps` were found with the histories, which have every block of the `recorded` sessions."""
-        ordered = self._unnumbered.intersection(recorded)
-        uncovered = self._unnumbered - ordered
+        ordered = self.unnumbered.intersection(recorded)
+        uncovered = self.unnumbered - ordered
         parts = []
         if self._next_number:
-            parts.append(f"{plural(len(self._next_number), 'session')} with consecutively numbered messages")
+            parts.append(f"{plural(len(self._next_number), self._noun)} with consecutively numbered messages")
         if ordered and swaps.count:
-            parts.append(f"{plural(len(ordered), 'session')} checked against the histories")
+            parts.append(f"{plural(len(ordered), self._noun)} checked against the histories")
         elif ordered:
-            parts.append(f"{plural(len(ordered), 'session')} in the same order as in the histories")
+            parts.append(f"{plural(len(ordered), self._noun)} in the same order as in the histories")
         jumps = [jump for session, jump in self._jumps.items() if session in uncovered]
         if jumps:
             parts.append(jumps[0])
-        coverage = Coverage(len(self._next_number) + len(ordered), len(self._next_number) + len(self._unnumbered), "session")
-        needs = describe_missing_histories(uncovered, disputed)
+        numbered = len(self._next_number)
+        coverage = Coverage(numbered + len(ordered), numbered + len(self.unnumbered), "session", self._noun)
+        needs = describe_missing_histories(uncovered, disputed, self._noun)
         return RuleResult("session-order", "; ".join(parts), swaps, coverage, needs, remark=next(iter(jumps), ""))

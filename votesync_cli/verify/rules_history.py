@@ -54,12 +54,14 @@ class _Substitute(NamedTuple):
 class HistoryChecker:
     """Checks all four rules in one pass, and finds the `swaps` for `session-order`.
 
-    With `allows_any_node`, a block may name a node that its client did not send the message to.
+    With `allows_any_node`, a block may name a node that its client did not send the message to. `noun` is the user's word
+    for a session.
     """
 
-    def __init__(self, histories: Histories, *, allows_any_node: bool = False) -> None:
+    def __init__(self, histories: Histories, *, allows_any_node: bool = False, noun: str = "session") -> None:
         self._histories = histories
         self._allows_any_node = allows_any_node
+        self._noun = noun
         self._sessions = {name: SessionMatcher(history) for name, history in histories.sessions.items()}
         self._latest: dict[int, _LatestSent] = {}  # by clock
         self._substitutes: dict[tuple[bytes, int], _Substitute] = {}  # by session and index
@@ -145,14 +147,14 @@ class HistoryChecker:
         seq = history.first + match.position
         if match.kind is MatchKind.REPEATED:
             place = locate_block(batch, block)
-            what = f"message {seq} of session {printable_text(name)} in line {place.line} is a duplicate of an earlier one"
+            what = f"message {seq} of {self._noun} {printable_text(name)} in line {place.line} is a duplicate of an earlier one"
             self._duplicates.add(
                 what, place, earlier=EarlierBlockQuery(name, place.line, batch.times[block], batch.texts[block])
             )
         elif match.kind in (MatchKind.RECORDED, MatchKind.SWAPPED):
             if match.kind is MatchKind.SWAPPED:
                 place = locate_block(batch, block)
-                what = f"session {printable_text(name)}: line {place.line} has message {seq} after message {highest}"
+                what = f"{self._noun} {printable_text(name)}: line {place.line} has message {seq} after message {highest}"
                 self.swaps.add(what, place, earlier=EarlierBlockQuery(name, place.line))
             self._check_content(history, match.position, batch, block)
             self._check_time(history, match.position, batch, block)
@@ -215,7 +217,7 @@ class HistoryChecker:
     def _add_invention(self, history: SessionHistory, due: int, place: Place) -> None:
         what = f"no client sent the message in line {place.line}"
         if due >= 0:
-            what += f"; the next message of session {printable_text(history.name)} is number {history.first + due}"
+            what += f"; the next message of {self._noun} {printable_text(history.name)} is number {history.first + due}"
         self._inventions.add(what, place, *self._find_invoke(history, due))
 
     def _find_invoke(self, history: SessionHistory, index: int) -> tuple[Place, ...]:
@@ -241,9 +243,9 @@ class HistoryChecker:
         histories = [session.history for session in self._sessions.values()]
         acked = sum(len(history) - history.acked.count(NEVER) for history in histories) - self._count_late()
         recorded = self._blocks - self._uncovered.total()
-        sessions = plural(len(self._sessions), "session")
+        sessions = plural(len(self._sessions), self._noun)
         coverage = Coverage(recorded, self._blocks, "message")
-        needs = describe_missing_histories(self._uncovered.keys(), self.disputed_sessions())
+        needs = describe_missing_histories(self._uncovered.keys(), self.disputed_sessions(), self._noun)
         needs_for_details = needs if self._uncovered or not self._blocks else _NEEDS_ALL_LINES
         if _have_common_clock(histories):
             real_time_detail = f"{plural(acked, 'acknowledgement')} compared with messages sent later"
@@ -292,8 +294,8 @@ class HistoryChecker:
                 self._add_invention(history, index, substitute.place)
                 self._disputed[history.name] += 1
         if self._losses.count + self.reworded == missing_before and session.blocks < session.count_required_blocks():
-            what = f"message {history.highest_acked} of session {printable_text(history.name)} was acknowledged"
-            self._losses.add(f"{what}, but the file has only {plural(session.blocks, 'message')} of that session")
+            what = f"message {history.highest_acked} of {self._noun} {printable_text(history.name)} was acknowledged"
+            self._losses.add(f"{what}, but the file has only {plural(session.blocks, 'message')} of that {self._noun}")
 
     def _find_unreadable(self, sent: MessageContent, start: int) -> int:
         """Return where the next unreadable line has the time and then the text of a message. -1 means nowhere."""
@@ -311,7 +313,7 @@ class HistoryChecker:
         found = None  # the other message that the file has in its place
         if substitute is not None and substitute.kind is MatchKind.UNKNOWN:
             found = substitute.sent
-        what = f"message {seq} of session {printable_text(history.name)}, {_quote_message(sent, found)}, was acknowledged"
+        what = f"message {seq} of {self._noun} {printable_text(history.name)}, {_quote_message(sent, found)}, was acknowledged"
         lines = self._histories.find_message_lines(history.name, seq, sent)
         if substitute is None:
             self._losses.add(f"{what} but is not in the file", *lines)

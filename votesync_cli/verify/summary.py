@@ -80,8 +80,8 @@ def _describe_passed(rules: Sequence[Row]) -> str:
     without_evidence = []
     for row in unchecked:
         match row.get("coverage"):
-            case {"checked": int(checked), "total": int(count), "unit": str(unit)} if checked:
-                by_coverage[f"{checked:,} of {plural(count, unit)}"].append(row["rule"])
+            case {"checked": int(checked), "total": int(count), "unit": str(unit), **others} if checked:
+                by_coverage[f"{checked:,} of {plural(count, str(others.get('noun', unit)))}"].append(row["rule"])
             case _:
                 without_evidence.append(row["rule"])
     parts = [f"{len(rules) - len(unchecked)} of {plural(len(rules), 'rule')}"]

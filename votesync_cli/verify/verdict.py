@@ -99,11 +99,15 @@ class Counterexample:
 
 @dataclass(frozen=True, slots=True)
 class Coverage:
-    """How much of a run the evidence covers for a rule: `checked` of `total` units, such as "message" or "round"."""
+    """How much of a run the evidence covers for a rule: `checked` of `total` units, such as "message" or "round".
+
+    `noun` is the user's word for the unit, if that is another.
+    """
 
     checked: int
     total: int
     unit: str
+    noun: str = ""
 
     @property
     def is_complete(self) -> bool:
@@ -111,7 +115,7 @@ class Coverage:
         return 0 < self.total <= self.checked
 
     def __str__(self) -> str:
-        return f"{self.checked:,} of {plural(self.total, self.unit)}"
+        return f"{self.checked:,} of {plural(self.total, self.noun or self.unit)}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,6 +172,8 @@ class Verdict:
         optional = pick_attributes(self, "needs", "violations", "damaged", "found_by")
         optional["counterexample"] = self.counterexample and self.counterexample.to_json()
         optional["coverage"] = self.coverage and pick_attributes(self.coverage, "checked", "total", "unit")
+        if self.coverage and self.coverage.noun not in ("", self.coverage.unit):
+            optional["coverage"]["noun"] = self.coverage.noun
         row = {"rule": self.rule, "status": str(self.status), "detail": self.detail}
         return row | {name: value for name, value in optional.items() if value}
 
@@ -323,7 +329,9 @@ class Report:
     @property
     def causes(self) -> tuple[Diagnosis, ...]:
         """Why the file fails: the diagnoses, or without them the first violations of the rules."""
-        return self.diagnoses or diagnose_violations(self.failed)
+        # Without any separator, the whole file is one round. That it is not sorted then follows from the other failures.
+        failed = sorted(self.failed, key=lambda verdict: verdict.rule == "order" and not self.rounds)
+        return self.diagnoses or diagnose_violations(failed)
 
     def counterexamples(self, *, votes: bool = True) -> Iterator[PagePart]:
         """Yield the first violation of each failed rule and the lines that show it, after an empty line.

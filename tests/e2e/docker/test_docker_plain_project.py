@@ -1,7 +1,8 @@
 """Planted mistakes in a project that has none of votesync's conventions.
 
 It keeps no history, prints no ENTER, never flushes, has variables of its own, and mounts shared_data at another path. Its
-programs have the paths and names of their containers in their code, so it runs only on Docker.
+programs have the paths and names of their containers in their code, so it runs only on Docker. A second such project is written
+for the shell. Its services count from 1, and it has no ports.
 """
 
 import re
@@ -18,6 +19,12 @@ from tests.support.waiting import until
 LONG = pytest.mark.long  # each case builds four images, and a file has to rest for 15 seconds before that is mentioned
 TURN = "place = order.index(ME)"
 HAS_STOPPED = "output.txt has not grown for"
+TWICE = "is in the file twice, at lines"
+NO_SEPARATOR = "messages, but no separator", "The clients have finished, so your program never ends that round with 56 #"
+OTHER_NAME = ("There are messages in shared_data/resultado.txt. To check them: votesync verify shared_data/resultado.txt",)
+MEET = '[time.sleep(0.05) for _ in iter(lambda: open(file.name).read().count("Container") < 2, False)]'
+WRITE = 'write "$(cat "$request")"'
+QUICK = "thread of a node", "shell: no lock"
 
 
 class Mistake(NamedTuple):
@@ -29,6 +36,7 @@ class Mistake(NamedTuple):
     said: tuple[str, ...]
     code: int | None = 0  # None: the timestamps decide whether a round is left unfinished
     ends: bool = False
+    more: tuple[str, str] = ("", "")  # a second edit
 
 
 MISTAKES = {
@@ -37,7 +45,7 @@ MISTAKES = {
         "sync.py",
         TURN,
         f"{TURN}; (ME, number) == (1, 2) and os._exit(7)",
-        ("Node 1 has ended with exit code 7.",),
+        ("cluster_sync_2 has ended with exit code 7.",),
         None,
     ),
     "thread of a node": Mistake(
@@ -53,20 +61,60 @@ MISTAKES = {
     "wrong port": Mistake("sync.py", '}", CLUSTER_PORT)', '}", 7001)', (HAS_STOPPED, "no output from cluster_sync_1"), 3),
     "overwritten file": Mistake("sync.py", 'open("a"', 'open("w"', ("has the number 3", "overwritten"), ends=True),
     "lost message": Mistake(
-        "sync.py", "write(message, is_last=", "number == 1 or write(message, is_last=", ("goes from 0 to 2",), ends=True
+        "sync.py",
+        "write(message, is_last=",
+        "number == 1 or write(message, is_last=",
+        ("lacks 2 messages of client",),
+        ends=True,
     ),
     "wrong order": Mistake("sync.py", "range(COUNT))]", "range(COUNT))][::-1]", ("violates order",), 1, ends=True),
     "short separator": Mistake("sync.py", '"#" * 56', '"#" * 40', ("a separator has 56 #",), 1, ends=True),
+    "twice": Mistake("sync.py", "file.write(f", "file.write((1 + (message[-1] == '1')) * f", (TWICE,), ends=True),
+    "no separator": Mistake("sync.py", "if is_last:", "if False:", NO_SEPARATOR, 1, ends=True),
+    "another name": Mistake("sync.py", "output.txt", "resultado.txt", OTHER_NAME, 3, ends=True),
+    "no space": Mistake("sync.py", "{ME} \\n", "{ME}\\n", ("The space at the end is missing in 8",), ends=True),
+    "no lock": Mistake(
+        "sync.py",
+        'file.write(f"Container {ME} \\nMensagem: {message}\\n")',
+        f'print(f"Container {{ME}} ", file=file, flush=True); {MEET}; file.write(f"Mensagem: {{message}}\\n")',
+        ("Containers 0 and 1 wrote at the same time", "no mutual exclusion"),
+        1,
+        ends=True,
+        more=("if place > 0:", "if False:"),
+    ),
+    "shell: no lock": Mistake(
+        "sync.sh",
+        '    echo "Mensagem',
+        '    until [ "$(grep -c Container $FILE)" -ge 2 ]; do sleep 0.05; done\n    echo "Mensagem',
+        ("Containers 1 and 2 wrote at the same time", "no mutual exclusion"),
+        1,
+        ends=True,
+        more=("flock 9 && ", ""),
+    ),
+    "shell: twice": Mistake("sync.sh", WRITE, f"{WRITE} && [ $number = 1 ] && {WRITE}", (TWICE,), ends=True),
+    "shell: three gaps": Mistake(
+        "sync.sh",
+        WRITE,
+        f"case $MEU_ID$number in 21|23|26) ;; *) {WRITE};; esac",
+        ("The file lacks 3 messages of client 2 (1, 3, 6).",),
+        ends=True,
+    ),
+    "shell: no separator": Mistake("sync.sh", 'echo "$SEPARATOR"', "true", NO_SEPARATOR, 1, ends=True),
+    "shell: another name": Mistake("sync.sh", "output.txt", "resultado.txt", OTHER_NAME, 3, ends=True),
+    "shell: no space": Mistake("sync.sh", '$MEU_ID "', '$MEU_ID"', ("The space at the end is missing in 16",), ends=True),
+    "shell: crash": Mistake(
+        "sync.sh", '    rm "', '    [ $MEU_ID$number = 22 ] && exit 7\n    rm "', ("sync2 has ended with exit code 7.",), None
+    ),
     "file elsewhere": Mistake("sync.py", "/app/shared_data/", "/app/", ("mounted at /app/shared_data",), 3, ends=True),
 }
 
 
 @pytest.fixture
-def project(make_cluster, base_image):
+def project(make_cluster, base_image, name):
     cluster = make_cluster("plain")
-    source = ROOT / "tests" / "support" / "plain_project"
+    source = ROOT / "tests" / "support" / ("shell_project" if name.startswith("shell") else "plain_project")
     shutil.copytree(source, cluster.directory, dirs_exist_ok=True, ignore=shutil.ignore_patterns("__pycache__"))
-    (cluster.directory / "Dockerfile").write_text(f"FROM {base_image}\nWORKDIR /app\nCOPY *.py ./\n", "utf-8")
+    (cluster.directory / "Dockerfile").write_text(f"FROM {base_image}\nWORKDIR /app\nCOPY sync.* client.* ./\n", "utf-8")
     yield cluster
     remove_images(cluster)
 
@@ -77,17 +125,17 @@ def run(project, *words, code=0):
     return " ".join((done.stdout + done.stderr).split())
 
 
-@pytest.mark.parametrize("name", [pytest.param(name, marks=() if name == "thread of a node" else LONG) for name in MISTAKES])
+@pytest.mark.parametrize("name", [pytest.param(name, marks=() if name in QUICK else LONG) for name in MISTAKES])
 def test_the_mistake_is_named(project, name):
     mistake = MISTAKES[name]
     program = project.directory / mistake.program
     source = program.read_text("utf-8")
     assert source.count(mistake.old) == 1
-    program.write_text(source.replace(mistake.old, mistake.new), "utf-8")
+    program.write_text(source.replace(mistake.old, mistake.new).replace(*mistake.more), "utf-8")
     started = votesync(project.directory, "up", *UP, code=None, quotes_errors=True, **project.variables)
     if started.returncode:  # the mistake has shown before `up` had ended
         assert not mistake.ends, started.stderr
-        assert re.search(rf"_2 \| {NAME_ERROR}|cluster_sync_2 exited with exit code 7", started.stderr), started.stderr
+        assert re.search(rf"_2 \| {NAME_ERROR}|sync_?2 exited with exit code 7", started.stderr), started.stderr
         return
     if mistake.ends:
         run(project, "wait")
@@ -95,15 +143,17 @@ def test_the_mistake_is_named(project, name):
         until(lambda: mistake.said[0] in run(project, "verify", code=None), "verify names the mistake")
     said = run(project, "verify", code=mistake.code)
     assert [sentence for sentence in mistake.said if sentence not in said] == [], said
-    assert "votesync send" not in said
+    assert not re.search(r"votesync send|send --session|Session|journal|Nodes? \d", said), said
 
 
 @LONG
-def test_without_a_mistake_there_is_no_warning(project):
+@pytest.mark.parametrize(("name", "counts"), [("python", "8 blocks in 4 rounds"), ("shell", "16 blocks in 16 rounds")])
+def test_without_a_mistake_there_is_no_warning(project, name, counts):
     run(project, "up", *UP)
     run(project, "wait")
-    assert "although output.txt has grown. In a container, Python" in run(project, "tail", "--no-follow")
+    if name == "python":
+        assert "although output.txt has grown. In a container, Python" in run(project, "tail", "--no-follow")
     assert "note:" not in run(project, "tail", "--no-follow", "--event", "round")
     notes = project.rows("verify")[-1]["notes"]
     assert [note.split()[:3] for note in notes] == [["Mutual", "exclusion", "was"], ["These", "nodes", "print"]]
-    assert "(8 blocks in 4 rounds)" in run(project, "verify")
+    assert counts in run(project, "verify")

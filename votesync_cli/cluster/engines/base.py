@@ -51,6 +51,7 @@ class ContainerFacts:
     replaced_mounts: tuple[Mount, ...] = ()
     sees_all_mounts: bool = False
     is_from_compose: bool = False
+    is_python_buffered: bool = False  # it runs Python, which holds back what is printed without a flush
 
     @property
     def is_cut_off(self) -> bool:

@@ -18,11 +18,12 @@ class NodeNames:
     """The names of a cluster's nodes. `services` has those that are not called by their numbers."""
 
     services: Mapping[int, str] = field(default_factory=dict)
+    session_noun: str = "session"  # a hand-written project has clients, and knows nothing of sessions
 
     @classmethod
     def of_kind(cls, kind: NodeKind, services: Mapping[int, str]) -> NodeNames:
         """Return the names of nodes of this kind, whose `services` are given by id."""
-        return cls({} if kind.has_peers else services)
+        return cls({} if kind.has_peers else services, "client" if kind.is_hand_written else "session")
 
     @classmethod
     def of_project(cls, project: ComposeProject) -> NodeNames:

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import msgspec
 
-from votesync_cli.cluster.deploy.failures import has_crashed, has_ended
+from votesync_cli.cluster.deploy.failures import has_crashed, has_ended, has_finished
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL
 from votesync_cli.cluster.project.node_source import SourceEdits
 from votesync_cli.cluster.project.recovery import recovery_notes
@@ -175,6 +175,8 @@ def read_for_checker(run_evidence: RunEvidence, *, keep_logs: bool = False) -> E
         recorded_size=recorded.size if recorded and recorded.messages is not None else None,
         is_running=recorded is not None or (isinstance(run_evidence.logs, ClusterLogs) and run_evidence.logs.is_growing),
         unfinished_hint=_explain_unfinished_round(run_evidence),
+        is_bare=run_evidence.is_bare,
+        session_noun=run_evidence.node_names.session_noun,
         is_original=run_evidence.is_original,
         is_project=run_evidence.is_live and not run_evidence.overrides.journals,
         node_kind=run_evidence.node_kind,
@@ -185,6 +187,9 @@ def read_for_checker(run_evidence: RunEvidence, *, keep_logs: bool = False) -> E
 def _explain_unfinished_round(run_evidence: RunEvidence) -> str:
     """Return why the user's nodes would leave the last round unfinished, if their states show that."""
     nodes = [each for each in run_evidence.services if each.role == "node"]
+    clients = [each for each in run_evidence.services if each.role == "client"]
+    if clients and all(map(has_finished, clients)) and not any(node.exit_code for node in nodes):
+        return "The clients have finished, so your program never ends that round with 56 # and a newline, or is stuck before."
     if any(map(has_ended, nodes)):
         return "A node has ended, perhaps within that round."
     if isinstance(run_evidence.logs, ClusterLogs) and run_evidence.logs.is_growing:

@@ -145,6 +145,7 @@ class RunEvidence:
     run: store.Run | None = None
     directory: Path | None = None  # of a recorded run
     is_live: bool = False
+    is_bare: bool = False  # nothing says whose nodes have written the file
     observed_at: float | None = None  # when the evidence was found or recorded, in Unix seconds
     services: Sequence[ServiceState] = ()  # as they were then
     has_recorded_services: bool = False  # `services` come from the record of a run, and not from the engine
@@ -170,6 +171,9 @@ class RunEvidence:
         sizes = {path: file_size(path) for path in files_in(history, "*.jsonl")}
         found = cls(title, file, file_size(file), history, sizes, overrides)
         found._read_node_kind("")
+        if not (overrides.votes or overrides.journals):
+            found.is_bare = True
+            found.node_names = NodeNames(session_noun="client")
         return found
 
     def _read_node_kind(self, stored_name: str, *other_files: Path) -> None:

@@ -96,7 +96,7 @@ def describe_run(
     services = run_evidence.services
     names = run_evidence.node_names
     read_output = cache(run_evidence.read_output)
-    yield from describe_unanswered(unanswered)
+    yield from describe_unanswered(unanswered, names.session_noun)
     are_ours = run_evidence.node_kind.is_built_in
     has_trouble = unanswered or any(each.restarts or (has_ended(each) and not has_finished(each)) for each in services)
     # If histories show that no message waits, a dead thread has done no harm: it may have served a request for `status`.
@@ -141,21 +141,21 @@ def list_stalled(unanswered: Iterable[UnansweredMessage]) -> list[UnansweredMess
     return [each for each in unanswered if not each.is_given_up and (each.seconds or 0) >= STALL_SECONDS]
 
 
-def describe_unanswered(unanswered: Sequence[UnansweredMessage]) -> Iterator[Note]:
-    """Yield a sentence for each session that has any of these messages."""
+def describe_unanswered(unanswered: Sequence[UnansweredMessage], noun: str) -> Iterator[Note]:
+    """Yield a sentence for each session that has any of these messages. `noun` is the user's word for a session."""
     by_session = [list(messages) for _, messages in groupby(unanswered, attrgetter("session"))]
-    yield from (make_run_note(_describe_messages(messages), is_detail=False) for messages in by_session[:MAX_SESSIONS])
+    yield from (make_run_note(_describe_messages(messages, noun), is_detail=False) for messages in by_session[:MAX_SESSIONS])
     if len(by_session) > MAX_SESSIONS:
         yield make_run_note(
-            f"Not shown: the messages of {plural(len(by_session) - MAX_SESSIONS, 'more session')}.", is_detail=False
+            f"Not shown: the messages of {plural(len(by_session) - MAX_SESSIONS, f'more {noun}')}.", is_detail=False
         )
 
 
-def _describe_messages(messages: Sequence[UnansweredMessage]) -> str:
+def _describe_messages(messages: Sequence[UnansweredMessage], noun: str) -> str:
     """Return a sentence on the first unanswered message of a session, which counts the others."""
     first = messages[0]
     session = escape_for_terminal(first.session.decode(errors="backslashreplace"))
-    text = f"Message {first.seq} of session {session}, sent to node {first.node}, "
+    text = f"Message {first.seq} of {noun} {session}, sent to node {first.node}, "
     text += "got no answer" if first.is_given_up else "has had no answer"
     if first.seconds is not None:
         text += f" for {format_duration(round(first.seconds * 1e6))}"

@@ -107,7 +107,7 @@ class RunWatch:
             stalled = list_stalled(find_open_messages(project.shared_dir / HISTORY_DIR, since, now))
         except OSError as error:
             return [make_run_note(f"The file does not grow, and {error.filename} cannot be read: {error.strerror}.")]
-        notes = list(describe_unanswered(stalled))
+        notes = list(describe_unanswered(stalled, self._names.session_noun))
         if project.node_kind.is_built_in:
             return notes
         read_lines = cache(partial(read_output, self._engine, project))

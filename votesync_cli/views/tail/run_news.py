@@ -13,7 +13,7 @@ from votesync_cli.cluster.engines.idle_clients import describe_ended_clients
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.following import read_file_stamp
-from votesync_cli.evidence.reading.stall import BUFFERING_HINT
+from votesync_cli.evidence.reading.stall import BUFFERING_HINT, STALL_SECONDS
 from votesync_cli.evidence.reading.watching import RunWatch
 
 LOOK_SECONDS = 1.0  # between two looks at up to ten services
@@ -29,8 +29,9 @@ class RunNews:
         self._held: list[str] = []
         self._next_look = 0.0
         self._state = ""  # what was last said about the run as a whole
-        self._may_be_blank = shows_lines  # until a node has printed a line, or their silence was explained
-        self._has_grown = False
+        self._may_hide_lines = shows_lines  # until the silence of some nodes was explained
+        self._written_at = 0.0  # when the nodes had last written the file, at the last look
+        self._checked_for = 0.0  # the same, when their silence was last checked
 
     def take_texts(self, is_last: bool, has_waiting_rounds: bool) -> list[str]:
         """Return the texts that are due. With `is_last`, the view ends, so all are.
@@ -50,7 +51,7 @@ class RunNews:
         try:
             observed = self._engine.observe(self._project)
             texts = [str(note) for note in self._watch.take_news(observed, time.time(), is_last=is_last)]
-            if self._may_be_blank:
+            if self._may_hide_lines:
                 texts[:0] = self._explain_silence([each for each in observed if each.role == "node"], is_last=is_last)
             clients = [each for each in observed if each.role == "client"]
             if has_waiting_rounds:
@@ -65,18 +66,34 @@ class RunNews:
         return texts
 
     def _explain_silence(self, nodes: Sequence[ServiceState], *, is_last: bool) -> list[str]:
-        """Return a note if no node has printed anything, once the file has grown or the view ends. Raises: VotesyncError."""
-        if any(self._engine.last_lines(self._project, node.service, 1) for node in nodes):
-            self._may_be_blank = False
-            return []
-        is_due = is_last or self._has_grown  # it had grown at the last look, so the lines have had time to arrive
+        """Return a note if no node has printed anything, or the file has grown while a Python node was silent.
+
+        Raises: VotesyncError.
+        """
         file = self._project.output
+        written_at = self._written_at  # that of the last look, so the lines have had time to arrive
         size, changed_ns = read_file_stamp(file)
-        self._has_grown = size > 0 and changed_ns / 1e9 >= min((node.started_at or 0 for node in nodes), default=math.inf)
-        if not is_due:
+        if size > 0 and changed_ns / 1e9 >= min((node.started_at or 0 for node in nodes), default=math.inf):
+            self._written_at = changed_ns / 1e9
+        if is_last:
+            written_at = self._written_at
+        elif written_at == self._checked_for:
             return []
-        self._may_be_blank = False
-        contrast = f", although {file.name} has grown" if self._has_grown else " so far"
-        is_unbuffered = all(node.environment.get("PYTHONUNBUFFERED") for node in self._project.nodes)
-        hint = f" {BUFFERING_HINT}" if any(node.container for node in nodes) and not is_unbuffered else ""
-        return [f"note: The nodes have printed nothing{contrast}.{hint}"]
+        self._checked_for = written_at
+        contrast = f", although {file.name} has grown" if written_at else " so far"
+        if not any(self._engine.last_lines(self._project, node.service, 1) for node in nodes):
+            is_unbuffered = all(node.environment.get("PYTHONUNBUFFERED") for node in self._project.nodes)
+            hint = f" {BUFFERING_HINT}" if any(node.container for node in nodes) and not is_unbuffered else ""
+            note = f"note: The nodes have printed nothing{contrast}.{hint}"
+        elif silent := [node.service for node in nodes if written_at and self._may_hold_lines_back(node, written_at)]:
+            note = f"note: There are no new lines from {', '.join(silent)}{contrast}. {BUFFERING_HINT}"
+        else:
+            return []
+        self._may_hide_lines = False
+        return [note]
+
+    def _may_hold_lines_back(self, node: ServiceState, written_at: float) -> bool:
+        """Return whether a node runs Python with a buffer, and has printed nothing since a while before the file grew."""
+        if has_ended(node) or not node.container_facts.is_python_buffered:
+            return False
+        return not list(self._engine.logs(self._project, [node.service], follow=False, since=written_at - STALL_SECONDS))

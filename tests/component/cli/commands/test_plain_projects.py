@@ -10,6 +10,7 @@ import pytest
 from tests.support.cli import votesync
 from tests.support.printing_nodes import NODE, ROUNDS, TRACEBACK, open_nodes
 from tests.support.verify_builders import file_of
+from votesync_cli.cluster.engines.base import ContainerFacts, LogLine
 from votesync_cli.cluster.engines.idle_clients import idle_clients_hint, idle_clients_line
 from votesync_cli.evidence.reading.checking import check_file, read_for_checker
 from votesync_cli.evidence.reading.evidence import RunEvidence
@@ -144,18 +145,18 @@ def test_sections_that_are_printed_during_the_check_are_no_surplus(lab):
 @pytest.mark.parametrize(
     ("numbers", "note"),
     [
-        ((1, 2, 4), "Session 0 goes from 2 to 4 at line 7. If its client counts its messages, those in between are missing"),
-        ((5,), "The only message of session 0 has the number 5."),
+        ((1, 2, 4), "The file lacks 1 message of client 0 (3)."),
+        ((5,), "The only message of client 0 has the number 5."),
         ((1,), ""),
         ((100, 101), ""),
-        ((100, 101, 103), "Session 0 goes from 101 to 103"),
+        ((100, 101, 103), "The file lacks 1 message of client 0 (102)."),
         ((31, 39, 7), ""),  # random numbers
         ((0, 1, 0, 1), ""),  # a second start
     ],
 )
 def test_a_gap_in_the_numbers_is_named_and_fails_no_rule(lab, numbers, note):
     write(lab, *numbers)
-    gaps = [each[: len(note)] for each in list_notes(lab) if "If its client counts" in each]
+    gaps = [each[: len(note)] for each in list_notes(lab) if "If the client" in each]
     assert gaps == ([note] if note else [])
 
 
@@ -195,7 +196,7 @@ def test_a_failure_of_another_rule_does_not_hide_a_gap(lab):
     write(lab, 1, 3)
     with lab.project.output.open("ab") as file:
         file.write(b"#" * 56 + b"\n")
-    assert lab.run("verify", code=1).count("goes from 1 to 3") == 1
+    assert lab.run("verify", code=1).count("lacks 1 message of client 0 (2)") == 1
 
 
 @pytest.mark.parametrize("command", ["verify", "file"])
@@ -231,6 +232,25 @@ def test_tail_says_why_it_is_blank(lab, container):
     assert "nothing" not in lab.run("tail", "--no-follow", "--event", "round")
     lab.printed["node1"] = ["ready"]
     assert "nothing" not in lab.run("tail", "--no-follow")
+
+
+@pytest.mark.parametrize(
+    ("is_buffered", "age", "state", "is_named"),
+    [(True, 60, "running", True), (True, 0, "running", False), (False, 60, "running", False), (True, 60, "exited", False)],
+)
+def test_tail_names_a_python_node_that_is_silent_while_the_file_grows(lab, is_buffered, age, state, is_named):
+    change_all(lab, container="0123456789ab", container_facts=ContainerFacts(is_python_buffered=is_buffered))
+    lab.services["node0"] = replace(lab.services["node0"], state=state)
+    lab.project.output.touch()
+    now = time.time()
+    lines = [LogLine("node0", "cannot connect", now - age), LogLine("node1", "my turn", now)]
+    lab.logs = lambda _, names, since, **__: (each for each in lines if each.service in names and each.ts >= (since or 0))
+    assert "PYTHONUNBUFFERED" not in lab.run("tail", "--no-follow")
+    write(lab, 1, 2)
+    os.utime(lab.project.output, (now, now))
+    note = "There are no new lines from node0, although output.txt has grown. In a container, Python holds back"
+    said = lab.run("tail", "--no-follow")
+    assert (note in said, "PYTHONUNBUFFERED" in said) == (is_named, is_named)
 
 
 def test_tail_announces_the_end_of_the_run_once_and_after_its_last_round(lab, monkeypatch):

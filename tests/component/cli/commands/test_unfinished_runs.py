@@ -21,7 +21,7 @@ def nodes(tmp_path, monkeypatch):
 def test_the_waiting_messages_and_the_ended_nodes_are_named(nodes, command):
     nodes.write(ROUNDS[:2], answered=2, age=1000)
     deadlock = nodes.run(command)
-    assert "Message 3 of session 1, sent to node 1, has had no answer for 1" in deadlock
+    assert "Message 3 of client 1, sent to node 1, has had no answer for 1" in deadlock
     assert "Every message" not in deadlock
     assert "ended" not in deadlock
 
@@ -61,7 +61,7 @@ def test_a_run_may_hang_before_its_first_message(nodes, has_file):
     if not has_file:
         nodes.project.output.unlink()
     for said in nodes.run("verify", code=3), nodes.run("report"):
-        assert "Message 1 of session 0, sent to node 0, has had no answer for" in said
+        assert "Message 1 of client 0, sent to node 0, has had no answer for" in said
 
 
 def test_a_recorded_run_has_the_nodes_that_had_ended_before_it_did(nodes):

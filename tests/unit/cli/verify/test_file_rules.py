@@ -74,7 +74,7 @@ def test_order_is_checked_across_chunk_boundaries(tmp_path):
     ("texts", "where"),
     [
         (["1", "2", "4"], "session a goes from 2 to 4 at line 11"),
-        (["1", "2", "2"], "session a goes from 2 to 2 at line 11"),
+        (["1", "2", "2"], "session a repeats the number 2 at line 11"),
         (["21", "23", "22"], "session a goes from 21 to 23 at line 6"),
         (["1", "hello", "2"], ""),
     ],
@@ -89,7 +89,7 @@ def test_texts_without_a_history_need_not_count(tmp_path, texts, where):
 
 def test_a_file_in_another_format_is_shown_the_expected_form(tmp_path):
     text = text_of(report(tmp_path, b"node 1: hello\nnode 2: world\n").page)
-    assert "  Mensagem: client <session> time: <microseconds> - message: <text>\n  " + "#" * 56 in text
+    assert "  Mensagem: client <name> time: <microseconds> - message: <text>\n  " + "#" * 56 in text
 
 
 def test_session_order_treats_a_long_number_as_text(tmp_path):

@@ -10,6 +10,7 @@ import errno
 import ipaddress
 import os
 import posixpath
+import re
 import sys
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
@@ -58,7 +59,16 @@ def read_container_facts(
         replaced_mounts=tuple(mount for mount, is_seen in seen.items() if is_seen is False),
         sees_all_mounts=bool(seen) and all(seen.values()),
         is_from_compose=is_from_compose,
+        is_python_buffered=_is_python_buffered(inspected["Config"]),
     )
+
+
+def _is_python_buffered(config: Mapping[str, Any]) -> bool:
+    """Return whether the command names Python, and neither `-u`, a variable nor a terminal turns its buffer off."""
+    command = " ".join([*(config.get("Entrypoint") or ()), *(config.get("Cmd") or ())])
+    is_turned_off = any(re.search(r"PYTHONUNBUFFERED=.", text) for text in (command, *(config.get("Env") or ())))
+    is_python = re.search(r"\bpython[\d.]*\s|\.py\b", command)
+    return bool(is_python) and not (is_turned_off or config.get("Tty") or re.search(r"\s-[A-Za-z]*u[A-Za-z]*\s", command))
 
 
 def _was_created_for(network: str, network_mode: str | None, connected: Mapping[str, Mapping[str, Any]]) -> bool:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from votesync_cli.cluster.engines.docker.container_facts import resolve_in_root
+from votesync_cli.cluster.engines.docker.container_facts import read_container_facts, resolve_in_root
 
 
 @pytest.mark.parametrize("link", ["/run/lock", "../run/lock", "../../../run/lock", "/again"])
@@ -12,6 +12,23 @@ def test_a_link_never_leads_out_of_the_root(tmp_path, link):
     (tmp_path / "again").symlink_to("/run/lock")
     (tmp_path / "var/lock").symlink_to(link)
     assert resolve_in_root(str(tmp_path), "/var/lock/lab") == f"{tmp_path}/run/lock/lab"
+
+
+@pytest.mark.parametrize(
+    ("config", "is_buffered"),
+    [
+        ({"Cmd": ["python3", "node.py"]}, True),
+        ({"Entrypoint": ["sh", "-c"], "Cmd": ["sleep 1; python -m node"]}, True),
+        ({"Cmd": ["./node.py"], "Env": ["PYTHONUNBUFFERED="]}, True),
+        ({"Cmd": ["python3", "-u", "node.py"]}, False),
+        ({"Cmd": ["python3", "node.py"], "Env": ["PYTHONUNBUFFERED=1"]}, False),
+        ({"Cmd": ["python3", "node.py"], "Tty": True}, False),
+        ({"Cmd": ["java", "Node"], "Entrypoint": None, "Env": None}, False),
+    ],
+)
+def test_python_is_buffered_unless_that_is_turned_off(config, is_buffered):
+    facts = read_container_facts({"Config": config, "Image": "sha256:1"}, replicas=1, network="n", network_ids=(), mounts=())
+    assert facts.is_python_buffered == is_buffered
 
 
 def test_a_loop_of_links_is_an_error(tmp_path):

@@ -1,0 +1,141 @@
+"""What `verify` says about the mistakes that a file alone shows, in a project without conventions and for `verify FILE`."""
+
+import re
+import shlex
+from dataclasses import replace
+
+import pytest
+
+from tests.support.printing_nodes import open_nodes
+
+NODE = "  sync{0}: {{image: a, volumes: [./shared_data:/dados], environment: {{MEU_ID: {0}}}}}\n"
+COMPOSE = "services:\n" + NODE.format(1) + NODE.format(2) + "  cli: {image: a, x-votesync: {role: client}}\n"
+END = "#" * 56 + "\n"
+CAUSES = "Either there is no mutual exclusion, or a node releases the lock before it has flushed or closed the file."
+OUR_WORDS = r"[Ss]ession(?!-order)|send --|(?<!--)journal|completes? the file|[Nn]ode \d"
+
+
+def header(node):
+    return f"Container {node} \n"
+
+
+def body(client, text, time=None):
+    return f"Mensagem: client {client} time: {time or 100000 + text} - message: {text}\n"
+
+
+def rounds(*numbers, client=1, time=None):
+    return "".join(header(client) + body(client, number, time) + END for number in numbers)
+
+
+MIXED = header(1) + header(2) + body(1, 1) + body(2, 1) + END
+MISTAKES = {
+    "no lock": (
+        rounds(0) + MIXED + rounds(2),
+        1,
+        "Containers 1 and 2 wrote at the same time, so line 4 is out of place (the first of 2).",
+    ),
+    "its lines": (MIXED, 1, f"1 | Container 1 2 | Container 2 3 | {body(1, 1).strip()} 4 | {body(2, 1).strip()} {CAUSES}"),
+    "each with a separator": (header(2) + header(1) + body(1, 0) + END + body(2, 0) + END, 1, "Containers 1 and 2 wrote at"),
+    "three at once": (header(3) + MIXED.replace(END, body(3, 1) + END), 1, "Containers 1, 2 and 3 wrote at the same time"),
+    "two threads": (MIXED.replace("Container 2", "Container 1"), 1, "Container 1 wrote two messages at the same time"),
+    "after another mistake": ("\n" + MIXED, 1, "Containers 1 and 2 wrote at the same time"),
+    "without spaces": (MIXED.replace(" \n", "\n"), 1, "Containers 1 and 2 wrote at the same time"),
+    "a lone header": (header(2) + rounds(0, 1), 1, "Line 1: a `Container` line without its `Mensagem` line."),
+    "twice": (rounds(0, 1, 1, 2), 0, "A message of client 1 is in the file twice, at lines 4 and 7."),
+    "both lines": (rounds(0, 1, 2, 1), 0, f"5 | {body(1, 1).strip()} 10 | Container 1 11 | {body(1, 1).strip()}"),
+    "all twice": (rounds(0, 0, 1, 1, 2, 2), 0, "twice, at lines 1 and 4 (the first of 3 repetitions)."),
+    "a text twice": (rounds("hi", "hi", time=1_700_000_000_000_001), 0, "is in the file twice, at lines 1 and 4."),
+    "a retry": (rounds(0, 1) + rounds(1, time=7), 0, "Client 1 repeats the number 1 at line 7."),
+    "three gaps": (rounds(0, 1, 3, 4, 6, 10), 0, "The file lacks 5 messages of client 1 (2, 5, 7 to 9)."),
+    "two clients": (rounds(0, 2) + rounds(1, 3, client=2), 0, "lacks 2 messages of client 1 (1), client 2 (2)."),
+    "a gap after a repetition": (rounds(0, 1, 1, 2, 4), 0, "The file lacks 1 message of client 1 (3)."),
+    "out of order": (rounds(0, 2, 1, 3), 0, "Client 1 goes from 0 to 2 at line 4. If the client counts its messages, those"),
+    "no separator": (rounds(1, 0, 2).replace(END, ""), 1, "The file has 3 messages, but no separator: a line of 56 # has"),
+    "no last separator": (rounds(0, 1).removesuffix(END), 1, "with 56 # and a newline"),
+}
+CORRECT = {
+    "counting": rounds(0, 1, 2) + rounds(1, 2, client=2),
+    "started twice, with a logical clock": rounds(0, 1, 2, 0, 1, 2),
+    "the same text within a second": rounds("hi", "hi", "hi", time=1_700_000_000),
+    "the same number within a second": rounds(7, 7, 7, time=1_700_000_000),
+    "random numbers": rounds(31, 39, 7, 39, 8, time=1_700_000_000),
+}
+
+
+@pytest.fixture
+def lab(tmp_path, monkeypatch):
+    """A project whose client has finished."""
+    (tmp_path / "compose.yml").write_text(COMPOSE, "utf-8")
+    (tmp_path / "shared_data").mkdir()
+    lab = open_nodes(tmp_path, monkeypatch)
+    lab.create(lab.project, lab.project.clients[0])
+    lab.services["cli"] = replace(lab.services["cli"], state="exited", exit_code=0)
+    return lab
+
+
+@pytest.fixture(params=["shared_data/output.txt", "copy.txt"])
+def verify(request, lab):
+    def verify(text, *options, code=0):
+        (lab.project.directory / request.param).write_bytes(text.encode())
+        return lab.run("verify", request.param, *options, code=code)
+
+    return verify
+
+
+@pytest.mark.parametrize("name", MISTAKES)
+def test_the_mistake_is_named_in_the_words_of_the_student(verify, name):
+    text, code, sentence = MISTAKES[name]
+    said = verify(text, code=code)
+    assert sentence in said
+    assert not re.search(OUR_WORDS, said)
+
+
+@pytest.mark.parametrize("name", CORRECT)
+def test_a_correct_file_gets_no_warning(verify, name):
+    assert not re.search("twice,|lacks|missing|same time", verify(CORRECT[name]))
+
+
+def test_a_message_in_mixed_lines_is_not_called_missing(verify):
+    assert "lacks" not in verify(rounds(0) + rounds(0, client=2) + MIXED + rounds(2) + rounds(2, client=2), code=1)
+
+
+def test_json_keeps_the_unit_of_the_coverage(verify):
+    text = rounds(0, 2) + rounds(0, 1, client=2)
+    assert "session-order checked for only 1 of 2 clients" in verify(text)
+    assert '"unit": "session"' in verify(text, "--json")
+
+
+def test_a_missing_separator_comes_first_and_nobody_is_told_to_wait(lab):
+    lab.project.output.write_bytes(rounds(1, 0, 2).replace(END, "").encode())
+    said = lab.run("verify", code=1)
+    assert "The clients have finished, so your program never ends that round with 56 #" in said
+    assert "not finished" not in said
+    assert said.index("but no separator") < said.index("has a smaller time")
+    lab.services["cli"] = replace(lab.services["cli"], state="running", exit_code=None)
+    assert "The nodes are still running, and have not finished that round." in lab.run("verify", code=1)
+
+
+def test_the_invisible_space_is_not_required_also_after_down(lab):
+    lab.project.output.write_bytes(rounds(0, 1).replace(" \n", "\n").encode())
+    running = lab.run("verify")
+    lab.remove_all()
+    for said in running, lab.run("verify", "--run", "latest"):
+        assert "The space at the end is missing in 2 `Container` lines." in said
+
+
+@pytest.mark.parametrize("options", [(), ("--node", "./node")])
+def test_the_built_in_node_and_graded_ones_need_it(lab, options):
+    (lab.project.directory / "compose.yml").unlink()
+    lab.run("generate", "--nodes", "2", *options)
+    lab.services.clear()
+    lab.project.output.write_bytes(rounds(0, 1).replace(" \n", "\n").encode())
+    assert "lacks its trailing space" in lab.run("verify", code=1)
+
+
+def test_a_file_with_another_name_is_named_with_a_command_that_works(lab):
+    lab.project.output.with_name("node.log").write_bytes(b"Container 1 has started\n")
+    assert "node.log" not in lab.run("verify", code=3)
+    lab.project.output.with_name("o resultado.txt").write_bytes(rounds(0, 1).encode())
+    sentence, _, command = lab.run("verify", code=3).partition(" To check them: votesync ")
+    assert sentence.endswith("There are messages in shared_data/o resultado.txt.")
+    assert "(2 blocks in 2 rounds)" in lab.run(*shlex.split(command))

@@ -1,0 +1,112 @@
+"""Names the mistakes of a user's program that its file alone shows: mixed, repeated and missing messages.
+
+These functions read the file again, and only if the first pass has seen a sign of the mistake. They change no verdict.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from itertools import pairwise
+from typing import BinaryIO
+
+from node_runtime.protocol.formatting import format_list
+from votesync_cli.notes import Note
+from votesync_cli.result import plural
+from votesync_cli.verify.findings import join_names, locate_block, parse_number, printable_text
+from votesync_cli.verify.reader import CHUNK_SIZE, BlockBatch, Malformed, read_blocks
+from votesync_cli.verify.verdict import Counterexample, Place
+
+MAX_BLOCKS = 100_000  # the messages of a larger file are not kept in memory
+MAY_BE_MISSING = "messages may be missing"
+_MAX_QUOTED_LINES = 10
+_MICROSECOND_DIGITS = 16  # of a Unix time
+# Several `Container` lines in a row and, soon after them, a `Mensagem` line that follows no `Container` line.
+_MIXED_BLOCKS = re.compile(
+    rb"((?:Container \d+ ?\r?\n){2,}+)(?:(?:Container |Mensagem: |#).*\n){0,40}?(?:Mensagem: |#).*\nMensagem: .*"
+)
+_MIXED_HINT = "Either there is no mutual exclusion, or a node releases the lock before it has flushed or closed the file."
+
+
+def find_mixed_blocks(file: BinaryIO, lone_headers: Iterable[Malformed]) -> Counterexample | None:
+    """Return the first lines that several nodes wrote at once. `lone_headers` are `Container` lines without their message."""
+    for header in lone_headers:
+        file.seek(header.offset)
+        if match := _MIXED_BLOCKS.match(file.read(CHUNK_SIZE)):
+            nodes = sorted(set(map(int, re.findall(rb"\d{1,9}", match[1]))))
+            subject = f"Containers {format_list(nodes)} wrote" if nodes[1:] else f"Container {nodes[0]} wrote two messages"
+            text = "\n".join(map(printable_text, match[0].splitlines()[:_MAX_QUOTED_LINES]))
+            what = f"{subject} at the same time, so line {header.line} is out of place"
+            return Counterexample(what, (Place(header.line, text),), hint=_MIXED_HINT)
+    return None
+
+
+class SentMessages:
+    """The messages of the clients `names`, as the first `size` bytes of a file have them.
+
+    The clients in `counting` are known to number their messages. Any other is taken to do so if most of its numbers follow
+    each other. `missing` has, for each of them that lacks some, the ranges of numbers between its lowest and its highest.
+    """
+
+    def __init__(self, file: BinaryIO, size: int, names: Collection[bytes], counting: Collection[bytes]) -> None:
+        self._blocks = defaultdict[bytes, list[tuple[BlockBatch, int]]](list)
+        file.seek(0)
+        for batch in read_blocks(file, size):
+            if isinstance(batch, BlockBatch):
+                for index, name in enumerate(batch.sessions):
+                    if name in names:
+                        self._blocks[name].append((batch, index))
+        self.missing: dict[bytes, list[range]] = {}
+        self._counting = set(counting)
+        for name, blocks in self._blocks.items():
+            parsed = (parse_number(batch.texts[index]) for batch, index in blocks)
+            numbers = [number for number in parsed if number is not None]
+            steps = [later - earlier for earlier, later in pairwise(numbers) if later != earlier]
+            if len(numbers) == len(blocks) and 2 * steps.count(1) > len(steps):
+                self._counting.add(name)
+            gaps = [range(low + 1, high) for low, high in pairwise(sorted(set(numbers))) if high - low > 1]
+            if gaps and name in self._counting:
+                self.missing[name] = gaps
+
+    def describe_repetitions(self) -> Iterator[Note]:
+        """Yield a note if a block repeats the client, the time and the text of an earlier one."""
+        pairs = [pair for name in self._blocks for pair in self._find_repetitions(name)]
+        if pairs:
+            name, first, second = min(pairs, key=lambda pair: pair[2].line)
+            lines = f"lines {first.line} and {second.line}"
+            more = f" (the first of {len(pairs):,} repetitions)" if pairs[1:] else ""
+            yield Note(
+                f"A message of client {printable_text(name)} is in the file twice, at {lines}{more}."
+                " If it was sent once, that breaks no-duplicate, which only a history can prove.",
+                quote=Counterexample("", (first, second)).quote.lines,
+                problem="a message is in the file twice",
+            )
+
+    def _find_repetitions(self, name: bytes) -> Iterator[tuple[bytes, Place, Place]]:
+        """Yield both places of each repetition. Only a count or a time in microseconds tells one message from the next."""
+        seen: dict[tuple[bytes, bytes], tuple[BlockBatch, int]] = {}
+        texts = [batch.texts[index] for batch, index in self._blocks[name]]
+        for block, text, previous_text in zip(self._blocks[name], texts, [texts[0], *texts], strict=False):
+            batch, index = block
+            time = batch.times[index]
+            is_exact = len(time) >= _MICROSECOND_DIGITS
+            if not is_exact and text == texts[0] != previous_text:  # it was started again, and so may its clock have been
+                seen.clear()
+            first = seen.setdefault((time, text), block)
+            if first is not block and (is_exact or name in self._counting):
+                yield name, locate_block(*first), locate_block(*block)
+
+
+def describe_missing(missing: Mapping[bytes, Sequence[range]]) -> Note:
+    """Return the note on the numbers that the file lacks, which are given by client."""
+    count = sum(gap.stop - gap.start for gaps in missing.values() for gap in gaps)
+    clauses = []
+    for name, gaps in missing.items():
+        numbers = [str(gap.start) if gap.start == gap[-1] else f"{gap.start} to {gap[-1]}" for gap in gaps]
+        clauses.append(f"client {printable_text(name)} ({join_names(numbers, 8)})")
+    return Note(
+        f"The file lacks {plural(count, 'message')} of {join_names(clauses, 5)}."
+        " If the clients count their messages, that breaks no-loss, which only a history can prove.",
+        problem=MAY_BE_MISSING,
+    )
