@@ -8,6 +8,7 @@ import os
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from enum import Enum
 from pathlib import Path
 from typing import Any
 
@@ -29,11 +30,13 @@ from votesync_cli.cluster.engines.docker.images.build_context import (
     find_shared_name,
     image_name,
 )
+from votesync_cli.cluster.engines.existing import ExistingServices, find_existing_services
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.file import Authorship, authorship, read_text, render
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, FILE_NAMES, ComposeSources
 from votesync_cli.cluster.project.first_members import load_project
 from votesync_cli.cluster.project.journals import find_marked_cluster, initial_member_count, is_compacted
+from votesync_cli.cluster.project.node_kinds import names_custom_node
 from votesync_cli.cluster.project.old_images import describe_different_images
 from votesync_cli.cluster.project.project_files import (
     invoking_user,
@@ -54,6 +57,7 @@ from votesync_cli.errors import ComposeFileError, EnvironmentFault, UsageError
 from votesync_cli.evidence.runs import store
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations import lost_settings
+from votesync_cli.operations.lost_settings import LostFile
 from votesync_cli.operations.rendering import render_project
 from votesync_cli.operations.standalone import warn_if_clone_cannot_start
 from votesync_cli.progress import print_progress
@@ -63,6 +67,8 @@ _USER = re.compile(r'^  user: "(\d+):(\d+)"$', re.MULTILINE)
 
 # Giving one of these options turns off the stored setting that conflicts with it.
 _CONFLICTS = {"tls": "insecure", "insecure": "tls", "node": "copies", "node_image": "copies"}
+# Remote hosts share no directory, and their ports must be reachable from other machines.
+_REMOTE_OPTIONS = {"copies": True, "listen": "0.0.0.0"}
 NOT_OURS = {"edited": "was edited since votesync wrote it", "foreign": "was not written by votesync"}
 
 
@@ -101,6 +107,48 @@ class ComposeDraft:
         return next(path for path in paths if not os.path.lexists(path))
 
 
+class Origin(Enum):
+    """Where the settings come from that the options do not give."""
+
+    SAME_OPTIONS = "the user's file, which `generate` keeps if it has the same options"
+    USERS_FILE = "the file that the user wrote or edited, which stays as it is"
+    DEFAULTS = "the defaults"
+    EDITED_COPY = "the run's copy of an edited file that is lost"
+    SERVICES = "the services whose file is lost"
+    UNKNOWN = "a lost file that cannot be generated again"
+    STORED = "the existing file, or the defaults without one"
+
+
+@dataclass(frozen=True, slots=True)
+class DraftFacts:
+    """What was asked for, and what was found of the project."""
+
+    options: Mapping[str, Any]
+    requested: Mapping[str, Any]  # the options, and those that the engine or a standalone project implies
+    old_text: str | None
+    stored: Mapping[str, Any]  # the settings in that text
+    force: bool = False
+    from_defaults: bool = False
+    fresh: bool = False
+    lost: LostFile = field(default_factory=LostFile)
+    edited_copy: str | None = None  # the text of the lost file, unless `force` asks for a generated one
+
+    @property
+    def author(self) -> Authorship | None:
+        """Who wrote the existing file."""
+        return None if self.old_text is None else authorship(self.old_text)
+
+    @property
+    def is_protected(self) -> bool:
+        """Whether the existing file must not be replaced."""
+        return self.author in NOT_OURS and not self.force
+
+    @property
+    def is_pinned(self) -> bool:
+        """Whether other settings go into a file beside the existing one."""
+        return bool(self.stored.get("pinned"))
+
+
 def draft_compose_file(
     global_options: GlobalOptions, options: Mapping[str, Any], *, force: bool, from_defaults: bool = False, fresh: bool = False
 ) -> ComposeDraft:
@@ -112,101 +160,125 @@ def draft_compose_file(
 
     Raises: UsageError if that would change a file that the user wrote or edited; ComposeFileError.
     """
-    requested = dict(options)
-    if selection.find_capabilities(global_options.engine).has_remote_files:
-        # Remote hosts share no directory, and their ports must be reachable from other machines.
-        requested = {"copies": True, "listen": "0.0.0.0", **options}
+    facts = _gather_facts(global_options, options, force=force, from_defaults=from_defaults, fresh=fresh)
+    return _make_draft(global_options, facts)
+
+
+def _gather_facts(
+    global_options: GlobalOptions, options: Mapping[str, Any], *, force: bool, from_defaults: bool, fresh: bool
+) -> DraftFacts:
+    """Read the file. Look for what is left of a cluster only if that file is missing or not the cluster's."""
+    is_remote = selection.find_capabilities(global_options.engine).has_remote_files
+    requested = {**_REMOTE_OPTIONS, **options} if is_remote else dict(options)
     sources = compose_sources(global_options)
     old_text, stored = _read_existing(sources.main, force=force, from_defaults=from_defaults)
-    author = authorship(old_text) if old_text is not None else None
-    if author == "foreign" and from_defaults and not force:
-        _keep_file_without_peers(global_options)
-    is_protected = author in NOT_OURS and not force
-    if old_text is not None and is_protected and not from_defaults:
-        project = _read_unchanged(global_options, old_text, stored, requested, fresh=fresh)
-        return ComposeDraft(old_text, project, old_text, author)
     if from_defaults and stored.get("standalone"):  # otherwise the user's source would silently stop running
         requested["standalone"] = True
+    facts = DraftFacts(options, requested, old_text, stored, force=force, from_defaults=from_defaults, fresh=fresh)
+    if facts.is_protected:
+        return facts
     empty = make_empty_project(global_options)
-    is_pinned = bool(stored.get("pinned"))
-    is_fallback = is_pinned and _yields_to_default_file(global_options, sources)
-    is_lost = not fresh and (lost_settings.has_run_from_other_file(empty) if is_fallback else not stored)
-    lost = lost_settings.find_lost_file(empty, global_options.engine, requested) if is_lost and not from_defaults else None
-    if lost and not force and (draft := _restore_edited_file(global_options, lost, requested, is_pinned=is_pinned)):
-        return draft
-    continued = lost.settings if lost is not None else {}
-    settings = {} if from_defaults else continued or stored
-    spec = _build_spec(global_options, settings, requested, _service_user(global_options, None if from_defaults else old_text))
-    spec = _fit_to_data(global_options, spec, settings, continued or stored, fresh=fresh)
-    if old_text is not None and is_protected:
-        is_repeated = all(_is_stored(name, value, stored) for name, value in requested.items())
-        if author != "edited" or not is_repeated or _find_reset_settings(stored, spec, requested):
-            raise _refuse_to_replace(_format_flags(options.keys() & OPTIONS), sources.main, old_text)
-        project = _read_unchanged(global_options, old_text, stored, options, fresh=fresh)
-        print_progress(f"note: Kept your edits in {sources.main.name}, which was generated with the same options.")
-        return ComposeDraft(old_text, project, old_text, author)
-    text, project = render_project(global_options, sources, spec, fresh=fresh)
-    if is_pinned and text != old_text:
-        sources = _choose_file_beside(global_options, sources)
-        text, project = render_project(global_options, sources, replace(spec, pinned=False), fresh=fresh)
-    _comment_on_new_text(project, spec, requested, is_first=old_text is None, has_changed=text != old_text)
-    reset = _find_reset_settings(stored, spec, requested) if from_defaults else {}
-    notice = ""
-    if lost is not None and continued:
-        notice = lost_settings.describe_continued_settings(lost, spec, requested)
-    elif is_lost:
-        notice = lost_settings.describe_reset_settings(empty, spec, requested)
-    return ComposeDraft(text, project, old_text, author if project.file.exists() else None, reset, notice)
+    is_fallback = facts.is_pinned and _yields_to_default_file(global_options, sources)
+    if fresh or not (lost_settings.has_run_from_other_file(empty) if is_fallback else not stored):
+        return facts
+    existing = ExistingServices() if from_defaults else find_existing_services(empty, global_options.engine)
+    lost = lost_settings.find_lost_file(empty, existing, is_node_given=names_custom_node(requested))
+    return replace(facts, lost=lost, edited_copy=None if force else lost.edited_text)
 
 
-def _restore_edited_file(
-    global_options: GlobalOptions, lost: lost_settings.LostFile, requested: Mapping[str, Any], *, is_pinned: bool
-) -> ComposeDraft | None:
-    """Return the copy of an edited file that is lost, if it describes the services that exist.
+def choose_origin(facts: DraftFacts) -> Origin:
+    """Return where the settings come from. The first case that applies wins. Nothing here reads or changes anything."""
+    cases = (
+        (facts.is_protected and facts.from_defaults, Origin.SAME_OPTIONS),
+        (facts.is_protected, Origin.USERS_FILE),
+        (facts.from_defaults, Origin.DEFAULTS),
+        (facts.edited_copy and not facts.is_pinned, Origin.EDITED_COPY),
+        (facts.lost.settings, Origin.SERVICES),
+        (facts.lost.services and not facts.force, Origin.UNKNOWN),
+    )
+    return next((origin for applies, origin in cases if applies), Origin.STORED)
 
-    None if the file has to be generated: there is no such copy, or the options need another file.
 
-    Raises: UsageError if no generated file describes the services either.
-    """
-    sources = compose_sources(global_options)
-    text = lost.edited_text
-    if text is not None and not is_pinned:
-        with contextlib.suppress(_ReplacementRefused, ComposeFileError):  # the copy may need a file that is gone too
-            if lost.is_described_by(load_project(sources, global_options.project, text)):
-                project = _read_unchanged(global_options, text, lost.settings, requested, fresh=False)
-                notice = "note: The compose file of the cluster was lost, so the copy in its run is used, which has your edits."
-                return ComposeDraft(text, project, None, None, notice=notice)
-    if not lost.settings:
-        raise lost.refuse(sources.directory / DEFAULT_FILE if is_pinned else sources.main)
+def _make_draft(global_options: GlobalOptions, facts: DraftFacts) -> ComposeDraft:
+    match choose_origin(facts):
+        case Origin.SAME_OPTIONS:
+            return _keep_for_same_options(global_options, facts)
+        case Origin.USERS_FILE:
+            return _keep_users_file(global_options, facts, facts.requested)
+        case Origin.DEFAULTS:
+            return _render_draft(global_options, facts, {})
+        case Origin.EDITED_COPY:
+            return _restore_edited_copy(global_options, facts) or _make_draft(global_options, replace(facts, edited_copy=None))
+        case Origin.SERVICES:
+            return _render_draft(global_options, facts, facts.lost.settings)
+        case Origin.UNKNOWN:
+            path = compose_file_path(global_options)
+            raise facts.lost.refuse(path.with_name(DEFAULT_FILE) if facts.is_pinned else path)
+        case Origin.STORED:
+            return _render_draft(global_options, facts, facts.stored)
+
+
+def _keep_for_same_options(global_options: GlobalOptions, facts: DraftFacts) -> ComposeDraft:
+    """Return an edited file as it is, if it was generated with exactly these options. Raises: UsageError otherwise."""
+    path = compose_file_path(global_options)
+    if facts.author == "foreign":
+        _keep_file_without_peers(global_options)
+    reset = _find_reset_settings(facts.stored, _make_spec(global_options, facts, {}), facts.requested)
+    is_repeated = all(_is_stored(name, value, facts.stored) for name, value in facts.requested.items())
+    if facts.author != "edited" or not is_repeated or reset:
+        raise _refuse_to_replace(_format_flags(facts.options.keys() & OPTIONS), path, facts.old_text or "")
+    draft = _keep_users_file(global_options, facts, facts.options)
+    print_progress(f"note: Kept your edits in {path.name}, which was generated with the same options.")
+    return draft
+
+
+def _keep_users_file(global_options: GlobalOptions, facts: DraftFacts, requested: Mapping[str, Any]) -> ComposeDraft:
+    text = facts.old_text or ""
+    project = _read_unchanged(global_options, text, facts.stored, requested, fresh=facts.fresh)
+    return ComposeDraft(text, project, text, facts.author)
+
+
+def _restore_edited_copy(global_options: GlobalOptions, facts: DraftFacts) -> ComposeDraft | None:
+    """Return the copy of a lost file, or None if it does not describe the services or the options need another file."""
+    text = facts.edited_copy or ""
+    with contextlib.suppress(_ReplacementRefused, ComposeFileError):  # the copy may need a file that is gone too
+        if facts.lost.is_described_by(load_project(compose_sources(global_options), global_options.project, text)):
+            project = _read_unchanged(global_options, text, facts.lost.settings, facts.requested, fresh=False)
+            notice = "note: The compose file of the cluster was lost, so the copy in its run is used, which has your edits."
+            return ComposeDraft(text, project, None, None, notice=notice)
     return None
 
 
-def _fit_to_data(
-    global_options: GlobalOptions, spec: ClusterSpec, settings: Mapping[str, Any], stored: Mapping[str, Any], *, fresh: bool
-) -> ClusterSpec:
-    """Return the spec with the name, the generation and the initial members of the cluster whose data is in the project.
+def _render_draft(global_options: GlobalOptions, facts: DraftFacts, settings: Mapping[str, Any]) -> ComposeDraft:
+    """Return a generated file with the options merged into these `settings`, and print the notes and warnings for it."""
+    sources = compose_sources(global_options)
+    spec = _make_spec(global_options, facts, settings)
+    text, project = render_project(global_options, sources, spec, fresh=facts.fresh)
+    if facts.is_pinned and text != facts.old_text:
+        sources = _choose_file_beside(global_options, sources)
+        text, project = render_project(global_options, sources, replace(spec, pinned=False), fresh=facts.fresh)
+    _print_notes(project)
+    _warn_of_overridden_options(project, spec, facts.requested)
+    if facts.old_text is None and (warning := describe_different_images(project)):
+        print_progress(warning)
+    if spec.first not in (None, spec.nodes) and text != facts.old_text:
+        warn_if_clone_cannot_start(project)
+    reset = _find_reset_settings(facts.stored, spec, facts.requested) if facts.from_defaults else {}
+    author = facts.author if project.file.exists() else None
+    return ComposeDraft(text, project, facts.old_text, author, reset, facts.lost.describe_settings(spec, facts.requested))
 
-    `settings` are those that the spec was made from, and `stored` those of the existing file.
-    """
+
+def _make_spec(global_options: GlobalOptions, facts: DraftFacts, settings: Mapping[str, Any]) -> ClusterSpec:
+    """Merge the options into `settings`, with the name, the generation and the initial members of the project's data."""
+    user = _service_user(global_options, None if facts.from_defaults else facts.old_text)
+    spec = _build_spec(global_options, settings, facts.requested, user)
     directory = compose_file_path(global_options).parent
     generation = max(spec.generation, recorded_generation(directory / STATE_DIR_NAME))
-    if fresh:
+    if facts.fresh:
         return replace(spec, first=None, generation=generation)
     name = None if "cluster" in settings else _find_cluster_name(directory)
-    cluster = name if isinstance(name, str) else spec.cluster
-    return replace(spec, cluster=cluster, first=_initial_node_count(global_options, stored, spec), generation=generation)
-
-
-def _comment_on_new_text(
-    project: ComposeProject, spec: ClusterSpec, requested: Mapping[str, Any], *, is_first: bool, has_changed: bool
-) -> None:
-    """Print the notes and warnings for a rendered file. `is_first` is True if the project had none."""
-    _print_notes(project)
-    _warn_of_overridden_options(project, spec, requested)
-    if is_first and (warning := describe_different_images(project)):
-        print_progress(warning)
-    if spec.first not in (None, spec.nodes) and has_changed:
-        warn_if_clone_cannot_start(project)
+    first = _initial_node_count(global_options, facts.lost.settings or facts.stored, spec)
+    return replace(spec, cluster=name if isinstance(name, str) else spec.cluster, first=first, generation=generation)
 
 
 def _read_unchanged(

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -11,13 +12,13 @@ from node_runtime.errors import ConfigError
 from node_runtime.protocol.config import TUNABLES, read_tunable
 from votesync_cli.advice import format_command, format_retry
 from votesync_cli.cluster.engines.base import Creation, ServiceState
-from votesync_cli.cluster.engines.existing import ExistingServices, describe_other_containers, find_existing_services
+from votesync_cli.cluster.engines.existing import ExistingServices, describe_other_containers
 from votesync_cli.cluster.project import journals
 from votesync_cli.cluster.project.compose.file import authorship, read_text
 from votesync_cli.cluster.project.node_kinds import names_custom_node, names_runtime
 from votesync_cli.cluster.project.node_source import PACKAGE
 from votesync_cli.cluster.project.project_files import relative_to_cwd
-from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.project.services import ComposeProject, Role
 from votesync_cli.cluster.project.spec import (
     CLIENT_VARIABLES,
     LOOPBACK,
@@ -35,14 +36,14 @@ from votesync_cli.result import plural
 
 @dataclass(frozen=True, slots=True)
 class LostFile:
-    """What is known of the compose file from which the existing `services` were created.
+    """What is left of a cluster whose compose file is gone. The defaults say that nothing is."""
 
-    `settings` are empty if no generated file describes them. `copy` is the file as their run has recorded it.
-    """
-
-    services: Sequence[ServiceState]
-    settings: Mapping[str, Any] = field(default_factory=dict)
-    copy: Path | None = None
+    members: int = 0  # how many nodes the journals are for
+    last_settings: Mapping[str, Any] = field(default_factory=dict)  # with which the last run began
+    last_clients: int = 0
+    services: Sequence[ServiceState] = ()
+    settings: Mapping[str, Any] = field(default_factory=dict)  # of the services; empty if no generated file describes them
+    copy: Path | None = None  # the file, as their run has recorded it
 
     @property
     def edited_text(self) -> str | None:
@@ -55,6 +56,13 @@ class LostFile:
         hashes = {each.name: each.config_hash for each in project.services}
         return hashes == {each.service: each.config_hash for each in self.services}
 
+    def describe_settings(self, spec: ClusterSpec, requested: Collection[str]) -> str:
+        """Return what becomes of the cluster's settings in a new file for `spec`, or "" if there is nothing to say."""
+        if self.settings:
+            return _describe_continued_settings(self, spec, requested)
+        changes = "; ".join(_list_reset_settings(self, spec, requested)) if self.members else ""
+        return changes and f"warning: The compose file of the existing data is gone, so the defaults apply: {changes}."
+
     def refuse(self, path: Path) -> UsageError:
         """Return the error for an `up` that would replace the user's services with generated ones."""
         copy = "" if self.copy is None else f" (their run has a copy: {relative_to_cwd(self.copy)})"
@@ -65,26 +73,38 @@ class LostFile:
         )
 
 
-def find_lost_file(project: ComposeProject, engine: str | None, requested: Mapping[str, Any]) -> LostFile | None:
-    """Return what the services of a project say about their file, or None if there are none. `requested` has the options.
+def find_lost_file(project: ComposeProject, existing: ExistingServices, *, is_node_given: bool) -> LostFile:
+    """Return what the data and the services say about their file. With `is_node_given`, an option names the nodes' program.
 
     Raises: VotesyncError.
     """
-    existing = find_existing_services(project, engine)
+    lost = LostFile(journals.count_present_members(project), services=existing.services)
+    if runs := store.project_runs(project) or store.all_runs(project.state_dir / store.RUNS):  # the directory may be renamed
+        lost = replace(lost, last_settings=read_run_settings(runs[-1]), last_clients=_count_last_clients(runs[-1]))
     if not existing.services:
         if existing.other_containers:
             print_progress(f"warning: {describe_other_containers(project.name, existing.other_containers)}")
-        return None
+        return lost
     run = store.current_run(project)
     recorded = read_run_settings(run)
     copy = run.path / store.COMPOSE if run is not None and (run.path / store.COMPOSE).is_file() else None
+    if not _can_be_generated(existing, copy, is_node_known=is_node_given or names_custom_node(recorded)):
+        return replace(lost, copy=copy)
+    settings = _count_services(recorded, existing.services, lost.members)
+    return replace(lost, copy=copy, settings=_update_settings(settings, existing, project))
+
+
+def _can_be_generated(existing: ExistingServices, copy: Path | None, *, is_node_known: bool) -> bool:
+    """Return whether a generated file can describe the services, whose run may have a `copy` of their file."""
     nodes = [each for each in existing.services if each.role == "node"]
-    commands = [existing.creations[node.service].command for node in nodes if node.service in existing.creations]
-    has_known_program = all(map(names_runtime, commands)) or names_custom_node(recorded) or names_custom_node(requested)
+    has_known_program = is_node_known or all(names_runtime(each.command) for _, each in _list_creations(existing, "node"))
     has_generated_names = all(node.service == node_service_name(node.id) for node in nodes)
-    if not (has_known_program and has_generated_names) or (copy is not None and authorship(read_text(copy)) == "foreign"):
-        return LostFile(existing.services, copy=copy)
-    return LostFile(existing.services, _update_settings(recorded, existing, project), copy)
+    return has_known_program and has_generated_names and (copy is None or authorship(read_text(copy)) != "foreign")
+
+
+def _list_creations(existing: ExistingServices, role: Role) -> list[tuple[int, Creation]]:
+    known = [each for each in existing.services if each.service in existing.creations]
+    return [(each.id, existing.creations[each.service]) for each in known if each.role == role]
 
 
 def has_run_from_other_file(project: ComposeProject) -> bool:
@@ -102,28 +122,28 @@ def read_run_settings(run: store.Run | None) -> Mapping[str, Any]:
     return settings if isinstance(settings, dict) else {}
 
 
-def _update_settings(recorded: Mapping[str, Any], existing: ExistingServices, project: ComposeProject) -> dict[str, Any]:
-    """Return the settings of a run with what the services show. A run goes on when nodes are added or clients change."""
-    by_role = {role: [each for each in existing.services if each.role == role] for role in ("node", "client")}
+def _count_services(recorded: Mapping[str, Any], services: Sequence[ServiceState], members: int) -> dict[str, Any]:
+    """Return the settings of a run with the present numbers of nodes and clients. A run goes on when these change."""
     settings = {name: value for name, value in recorded.items() if name != "pinned"}
-    members = max([journals.count_present_members(project), *(node.id + 1 for node in by_role["node"])])
-    settings["nodes"] = members or settings.get("nodes", SETTINGS["nodes"].default)
-    clients = max((client.id + 1 for client in by_role["client"]), default=0)
+    nodes = max([members, *(each.id + 1 for each in services if each.role == "node")])
+    clients = max((each.id + 1 for each in services if each.role == "client"), default=0)
+    settings["nodes"] = nodes or settings.get("nodes", SETTINGS["nodes"].default)
     settings["clients"] = None if clients == settings["nodes"] and settings.get("clients") is None else clients
-    creations = {
-        role: [(each.id, existing.creations[each.service]) for each in services if each.service in existing.creations]
-        for role, services in by_role.items()
-    }
-    try:
-        built_in = [(node, creation) for node, creation in creations["node"] if names_runtime(creation.command)]
+    return settings
+
+
+def _update_settings(settings: dict[str, Any], existing: ExistingServices, project: ComposeProject) -> dict[str, Any]:
+    """Return the settings of a run with what the services were created with."""
+    nodes = _list_creations(existing, "node")
+    with contextlib.suppress(ConfigError, ValueError):  # a variable of an edited file, with which its service cannot run
         if not names_custom_node(settings):
+            built_in = [(node, creation) for node, creation in nodes if names_runtime(creation.command)]
             settings |= _select_common([_read_node_settings(*each, settings) for each in built_in])
-        is_standalone = any("VOTESYNC_STANDALONE" in creation.environment for _, creation in creations["node"])
+        is_standalone = any("VOTESYNC_STANDALONE" in creation.environment for _, creation in nodes)
         if is_standalone and (project.directory / PACKAGE).is_dir():  # the variable is the image's, which may be another's
             settings["standalone"] = True
-        return settings | _select_common([_read_client_settings(creation) for _, creation in creations["client"]])
-    except (ConfigError, ValueError):  # a variable of an edited file, with which its service could not run either
-        return settings
+        settings |= _select_common([_read_client_settings(creation) for _, creation in _list_creations(existing, "client")])
+    return settings
 
 
 def _select_common(rows: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
@@ -160,7 +180,7 @@ def _read_client_settings(creation: Creation) -> dict[str, Any]:
     return settings
 
 
-def describe_continued_settings(lost: LostFile, spec: ClusterSpec, requested: Collection[str]) -> str:
+def _describe_continued_settings(lost: LostFile, spec: ClusterSpec, requested: Collection[str]) -> str:
     """Return the note for a file that is written again for the services that exist."""
     names = [name for name in OPTIONS if name in ("nodes", "clients") or getattr(spec, name) != OPTIONS[name].default]
     flags = _format_settings({name: getattr(spec, name) for name in names if name not in requested})
@@ -172,34 +192,25 @@ def describe_continued_settings(lost: LostFile, spec: ClusterSpec, requested: Co
     return note
 
 
-def describe_reset_settings(project: ComposeProject, spec: ClusterSpec, requested: Collection[str]) -> str:
-    """Return the warning for data that is about to be continued without its compose file, or "" if nothing changes."""
-    members = journals.count_present_members(project)
-    if not members:
-        return ""
-    runs = store.project_runs(project) or store.all_runs(project.state_dir / store.RUNS)  # the directory may be renamed
-    recorded = dict(read_run_settings(runs[-1] if runs else None))
-    changes = []
+def _list_reset_settings(lost: LostFile, spec: ClusterSpec, requested: Collection[str]) -> list[str]:
+    """Return what changes, although no option asks for it, if the data is continued with the defaults."""
+    recorded = lost.last_settings
     was_exposed = not str(recorded.get("listen") or LOOPBACK).startswith("127.")
     was_secured = recorded.get("tls") or (was_exposed and not recorded.get("insecure"))
-    if not spec.is_secured and "tls" not in requested and "insecure" not in requested:
-        if was_secured:
-            changes.append("TLS is turned off")
-        elif not recorded:
-            changes.append("there is no TLS (no run has recorded whether there was)")
-    if members != spec.nodes and "nodes" not in requested:
-        changes.append(f"the cluster goes from {members} to {plural(spec.nodes, 'node')}")
-    clients = _count_last_clients(runs[-1]) if runs else 0
-    if spec.client_count > clients and "clients" not in requested:
-        changes.append(f"{plural(spec.client_count, 'client')} will write test messages into the file")
-    if recorded.get("standalone") and not spec.standalone:
-        changes.append("the nodes no longer run the project's own source")
+    lacks_tls = not spec.is_secured and {"tls", "insecure"}.isdisjoint(requested)
+    is_resized = lost.members != spec.nodes and "nodes" not in requested
+    adds_clients = spec.client_count > lost.last_clients and "clients" not in requested
     others = [name for name in OPTIONS if name in recorded and name not in {"tls", "nodes", "clients", *requested}]
-    if flags := _format_settings({name: recorded[name] for name in others if recorded[name] != getattr(spec, name)}):
-        changes.append(f"these settings end: {flags}")
-    if not changes:
-        return ""
-    return f"warning: The compose file of the existing data is gone, so the defaults apply: {'; '.join(changes)}."
+    ended = _format_settings({name: recorded[name] for name in others if recorded[name] != getattr(spec, name)})
+    cases = (
+        (lacks_tls and was_secured, "TLS is turned off"),
+        (lacks_tls and not recorded, "there is no TLS (no run has recorded whether there was)"),
+        (is_resized, f"the cluster goes from {lost.members} to {plural(spec.nodes, 'node')}"),
+        (adds_clients, f"{plural(spec.client_count, 'client')} will write test messages into the file"),
+        (recorded.get("standalone") and not spec.standalone, "the nodes no longer run the project's own source"),
+        (ended, f"these settings end: {ended}"),
+    )
+    return [change for applies, change in cases if applies]
 
 
 def _count_last_clients(run: store.Run) -> int:
