@@ -316,7 +316,7 @@ def test_a_file_without_peers_starts_after_its_dependency_and_keeps_its_files(pr
     assert "up -d --no-deps --force-recreate side" in again.stderr
     assert "client has ended with exit code 0" in again.stdout
     assert "--force-recreate side" in project.cli("restart", "a").stderr
-    for refused in "send hello", "up --nodes 3", "generate":
+    for refused in "send hello", "up --nodes 3", "up --force", "generate":
         project.cli(*refused.split(), code=2)
     assert "Taken as the nodes: a, b." in project.cli("down", "--volumes").stderr
     assert (containers("lab"), list_running(project)) == (["lab-side-1", "lab-store-1"], ["lab-side-1"])

@@ -161,6 +161,9 @@ def draft_compose_file(
     Raises: UsageError if that would change a file that the user wrote or edited; ComposeFileError.
     """
     facts = _gather_facts(global_options, options, force=force, from_defaults=from_defaults, fresh=fresh)
+    if facts.author == "foreign" and facts.lost.services:  # generated nodes would wait for these as their members
+        down = format_command("down", global_options.project_flags)
+        _keep_file_without_peers(global_options, f"Their containers still exist: remove them with {down} first.")
     return _make_draft(global_options, facts)
 
 
@@ -222,7 +225,8 @@ def _keep_for_same_options(global_options: GlobalOptions, facts: DraftFacts) -> 
     """Return an edited file as it is, if it was generated with exactly these options. Raises: UsageError otherwise."""
     path = compose_file_path(global_options)
     if facts.author == "foreign":
-        _keep_file_without_peers(global_options)
+        up = format_command("up", global_options.project_flags)
+        _keep_file_without_peers(global_options, f"To start them, run {up}. Or use another directory.")
     reset = _find_reset_settings(facts.stored, _make_spec(global_options, facts, {}), facts.requested)
     is_repeated = all(_is_stored(name, value, facts.stored) for name, value in facts.requested.items())
     if facts.author != "edited" or not is_repeated or reset:
@@ -317,16 +321,15 @@ def _read_unchanged(
     return project
 
 
-def _keep_file_without_peers(global_options: GlobalOptions) -> None:
-    """Refuse to replace a file whose nodes are assumed, without advising `--force`."""
+def _keep_file_without_peers(global_options: GlobalOptions, hint: str) -> None:
+    """Refuse to replace a file whose nodes are assumed."""
     try:
         project = read_project(global_options)
     except UsageError:  # `--force` is the way to replace a damaged file
         return
     if project.has_assumed_roles:
         raise UsageError(
-            f"{project.file.name} runs nodes of your own, so votesync does not replace it with a generated file.",
-            f"To start them, run {format_command('up', global_options.project_flags)}. Or use another directory.",
+            f"{project.file.name} runs nodes of your own, so votesync does not replace it with a generated file.", hint
         )
 
 
