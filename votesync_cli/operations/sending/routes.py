@@ -180,19 +180,22 @@ class ProjectRoute:
         wait_for_client_ports(self._engine, self._project)
         if self._engine.capabilities.has_remote_files and not self._has_tunnels(nodes):
             return CommandRoute(self._engine, self._project, self._choose_nodes, self._job)
-        job = replace(self._job, timeout_hint=f"is a majority of the nodes running? See {format_command('status')}")
-        if self._project.node_protocol != "json" and not self._project.node_kind.is_built_in:
-            speaks_text = self._project.node_protocol == "text"
-            self._watch = ProtocolWatch(self._read_last_lines, len(nodes), speaks_text=speaks_text)
-            doubt = "your nodes may speak a protocol of their own, or be waiting for one that has ended"
-            job = replace(job, timeout_hint=f"{doubt}; see {format_command('ps')}")
-        elif not self._project.node_kind.is_built_in:
-            job = replace(job, timeout_hint=f"your nodes may be waiting for one that has ended; see {format_command('ps')}")
-        if not self._project.node_kind.is_built_in and job.is_new:
-            # Fix the sequence numbers. Otherwise a custom node that reports a wrong last number for the session would make the
-            # sender renumber its messages.
-            job = replace(job, first=1, is_new=False)
+        if self._project.node_kind.is_built_in:
+            job = replace(self._job, timeout_hint=f"is a majority of the nodes running? See {format_command('status')}")
+        else:
+            job = self._prepare_for_custom_nodes(len(nodes))
         return Sender(job, self._locate_nodes(nodes), self._find_again)
+
+    def _prepare_for_custom_nodes(self, count: int) -> SendJob:
+        """Return the job for nodes of the user's, and begin to watch them unless they are known to speak JSON."""
+        doubt = "your nodes may be waiting for one that has ended"
+        if self._project.node_protocol != "json":
+            speaks_text = self._project.node_protocol == "text"
+            self._watch = ProtocolWatch(self._read_last_lines, count, speaks_text=speaks_text)
+            doubt = "your nodes may speak a protocol of their own, or be waiting for one that has ended"
+        job = replace(self._job, timeout_hint=f"{doubt}; see {format_command('ps')}")
+        # Fix the sequence numbers. Otherwise a wrong last number from a node would make the sender renumber its messages.
+        return replace(job, first=1, is_new=False) if job.is_new else job
 
     def _has_tunnels(self, nodes: Sequence[Service]) -> bool:
         try:
