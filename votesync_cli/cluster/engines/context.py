@@ -14,8 +14,8 @@ from votesync_cli.cluster.engines.base import Engine, ServiceState, no_such_serv
 from votesync_cli.cluster.engines.existing import describe_other_containers, find_existing_services
 from votesync_cli.cluster.engines.log_files import lines_from_chunks
 from votesync_cli.cluster.project.compose import file as files
+from votesync_cli.cluster.project.compose.missing_nodes import NoNodeService
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, ComposeSources, find_sources
-from votesync_cli.cluster.project.compose.validation import NoNodeService
 from votesync_cli.cluster.project.first_members import load_project
 from votesync_cli.cluster.project.ownership import require_own_state
 from votesync_cli.cluster.project.project_files import MEMBERS_FILE

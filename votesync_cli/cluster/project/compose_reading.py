@@ -10,8 +10,8 @@ from pathlib import Path
 
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.file import authorship, load, load_flattened, read_project_name, read_text
+from votesync_cli.cluster.project.compose.missing_nodes import NoNodeService
 from votesync_cli.cluster.project.compose.sources import ComposeSources
-from votesync_cli.cluster.project.compose.validation import NoNodeService
 from votesync_cli.cluster.project.node_source import PACKAGE
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import ComposeFileError, VotesyncError

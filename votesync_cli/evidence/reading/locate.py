@@ -13,8 +13,8 @@ from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.context import compose_sources
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.file import authorship, read_project_name, read_text
+from votesync_cli.cluster.project.compose.missing_nodes import NoNodeService
 from votesync_cli.cluster.project.compose.sources import FILE_NAMES, ComposeSources, find_sources
-from votesync_cli.cluster.project.compose.validation import NoNodeService
 from votesync_cli.cluster.project.first_members import load_project
 from votesync_cli.cluster.project.node_source import PACKAGE
 from votesync_cli.cluster.project.project_files import relative_to_cwd

@@ -1,7 +1,8 @@
 """Finds the nodes and clients of a hand-written file in which no service has ID and PEERS, as the assignment describes it.
 
-The services that can write to the project's `shared_data` are the nodes. The other services that the project builds are the
-clients, except those that a node depends on. A `role` under a service's `x-votesync` takes precedence.
+The services that can write to the project's `shared_data` are the nodes, except for jobs that have to complete before the nodes
+start. The other services that the project builds are the clients, except those that a node depends on. A `role` under a
+service's `x-votesync` takes precedence.
 """
 
 from __future__ import annotations
@@ -16,11 +17,6 @@ from votesync_cli.cluster.project.compose.parser import count_containers, is_id,
 from votesync_cli.cluster.project.services import Service
 from votesync_cli.errors import ComposeFileError
 
-NODE_RULE = (
-    f"A node has ID and PEERS in its environment. Without those, two or more services that can write to ./{SHARED_DIR_NAME}"
-    " are the nodes. They have to mount that directory, not a file in it. A mount of the whole project counts only if"
-    f" ./{SHARED_DIR_NAME} exists, so create it if it is missing."
-)
 WRITING_CLIENT_HINT = (
     f"A service that can write to ./{SHARED_DIR_NAME} counts as a node. If one of these is a client,"
     " add `x-votesync: {role: client}` to it."
@@ -46,8 +42,14 @@ def assume_roles(
     nodes = [services[name] for name in names if roles[name] == "node" or name in writers]
     if len(nodes) < 2 and "node" not in roles.values():
         return {}
+    depends_on = {name: _list_needed(source, service) for name, service in services.items()}
+    while jobs := _find_first_jobs(nodes, services, depends_on).intersection(writers):
+        remaining = [node for node in nodes if node.name not in jobs]
+        if len(remaining) < 2 and "node" not in roles.values():  # they are the nodes, and another service checks their file
+            break
+        nodes = remaining
     assumed = {node.name: replace(node, role="node", id=number) for node, number in zip(nodes, _number(nodes), strict=True)}
-    needed = list_dependencies(assumed, {name: _list_needed(source, service) for name, service in services.items()})
+    needed = list_dependencies(assumed, depends_on)
     for service in undeclared:
         if service.name not in (*assumed, *needed) and source.merge_service(service.name, {"build": True}).get("build"):
             assumed[service.name] = service
@@ -65,6 +67,17 @@ def _find_writers(services: Sequence[Service], shared_dir: Path) -> list[str]:
     direct = {name: mount for name, mount in mounts.items() if mount.is_of(shared_dir)}
     candidates = mounts if not direct and shared_dir.is_dir() else direct
     return [name for name, mount in candidates.items() if not mount.read_only]
+
+
+def _find_first_jobs(
+    nodes: Sequence[Service], services: Mapping[str, Service], depends_on: Mapping[str, Iterable[str]]
+) -> set[str]:
+    """Return those of the `nodes` that have to complete before another one starts, and that wait for no such job themselves."""
+    names = [node.name for node in nodes]
+    waiting = [services[name] for name in (*names, *list_dependencies(names, depends_on))]
+    conditions = [item for service in waiting for item in service.depends_on.items()]
+    jobs = {name for name in names if (name, "service_completed_successfully") in conditions}
+    return {name for name in jobs if jobs.isdisjoint(list_dependencies([name], depends_on))}
 
 
 def _list_needed(source: ComposeDocument, service: Service) -> list[str]:

@@ -22,13 +22,13 @@ from votesync_cli.cluster.project.compose.document import ComposeDocument, advis
 from votesync_cli.cluster.project.compose.hand_written import find_start_obstacle, mark_custom_nodes
 from votesync_cli.cluster.project.compose.ignored_keys import has_ignored_keys, notes_on_service
 from votesync_cli.cluster.project.compose.images import mark_images
+from votesync_cli.cluster.project.compose.missing_nodes import explain_inactive_nodes, explain_missing_nodes
 from votesync_cli.cluster.project.compose.parser import collect_error, count_containers, is_active, is_node, read_service
 from votesync_cli.cluster.project.compose.regeneration import advise_on_invalid_line
 from votesync_cli.cluster.project.compose.sources import UTF16_BOMS, ComposeSources, normalize_newlines, read_bytes
 from votesync_cli.cluster.project.compose.validation import (
     check_nodes,
     check_services,
-    explain_missing_nodes,
     find_hand_written_problems,
     unknown_variables,
 )
@@ -295,7 +295,12 @@ def _build_project(
     if obstacles and kind.has_admin_socket:
         raise obstacles[0]
     if not any(service.role == "node" for service in services):
-        raise explain_missing_nodes(source, others, inactive, inactive_nodes)
+        if inactive_nodes:
+            error = explain_inactive_nodes(source, inactive_nodes)
+        else:
+            error = explain_missing_nodes(source, active, sources.directory, environment)
+        error.other_services, error.inactive_services, error.inactive_nodes = others, inactive, tuple(inactive_nodes)
+        raise error
     start_obstacle, warnings = _check_project(source, name, kind, services, others, obstacles)
     services = [replace(each, has_ignored_keys=bool(obstacles) or has_ignored_keys(source, each)) for each in services]
     limit_notes = []

@@ -13,9 +13,8 @@ from node_runtime.errors import ConfigError
 from node_runtime.file_system import identify_path
 from node_runtime.protocol.config import TUNABLES, Address, LinksConfig, LoadConfig, NodeConfig, format_peers, parse_peers
 from node_runtime.protocol.layout import SHARED_DIR_NAME
-from votesync_cli.cluster.project.compose.assumed_roles import NODE_RULE
 from votesync_cli.cluster.project.compose.document import ComposeDocument
-from votesync_cli.cluster.project.compose.parser import collect_error, count_containers, read_profiles
+from votesync_cli.cluster.project.compose.parser import collect_error, count_containers
 from votesync_cli.cluster.project.compose.peer_names import is_unknown_host
 from votesync_cli.cluster.project.services import Service
 from votesync_cli.cluster.project.spec import CLIENT_VARIABLES
@@ -39,31 +38,6 @@ VARIABLES = {
 
 LinkAddresses = Mapping[tuple[int, int], Address]  # (from, to) -> the address that the link listens on
 T = TypeVar("T", NodeConfig, LoadConfig, LinksConfig)
-
-
-class NoNodeService(ComposeFileError):
-    """The compose file is valid, but none of its active services is a node.
-
-    `other_services` and `inactive_services` are those of `ComposeProject`. The `inactive_nodes` are among the latter.
-    """
-
-    other_services: tuple[str, ...] = ()
-    inactive_services: tuple[str, ...] = ()
-    inactive_nodes: tuple[str, ...] = ()
-
-
-def explain_missing_nodes(
-    source: ComposeDocument, others: Sequence[str], inactive: Sequence[str], inactive_nodes: Sequence[str]
-) -> NoNodeService:
-    """Return the error for a file without an active node."""
-    problem, hint = "the file has no node service.", f"{NODE_RULE} If the cluster is in another file, name that with --file."
-    if inactive_nodes:
-        profiles = dict.fromkeys(read_profiles(source, name)[0] for name in inactive_nodes)
-        problem = f"no profile of the nodes ({', '.join(inactive_nodes)}) is enabled."
-        hint = f"Set COMPOSE_PROFILES={','.join(profiles)} in the environment or in .env."
-    error = NoNodeService(*source.locate(("services",)), problem, hint)
-    error.other_services, error.inactive_services, error.inactive_nodes = tuple(others), tuple(inactive), tuple(inactive_nodes)
-    return error
 
 
 def check_nodes(source: ComposeDocument, services: Sequence[Service]) -> None:

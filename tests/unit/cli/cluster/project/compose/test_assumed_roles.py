@@ -66,16 +66,62 @@ def test_the_number_of_a_node_is_its_id_if_each_has_its_own(tmp_path, ids, numbe
 def test_a_mount_of_the_whole_project_counts_once_the_shared_directory_exists(tmp_path):
     with pytest.raises(ComposeFileError, match="no node service") as caught:
         read(tmp_path, {"a": SOURCE, "b": SOURCE})
-    assert "only if ./shared_data exists, so create it" in caught.value.hint
+    assert "a, b: ./ (which counts only if ./shared_data exists" in caught.value.hint
     (tmp_path / "shared_data").mkdir()
     assert [node.shared_path for node in read(tmp_path, {"a": SOURCE, "b": SOURCE}).nodes] == ["/app/shared_data"] * 2
 
 
-@pytest.mark.parametrize("volume", ["./shared_data:/shared:ro", "./data:/shared", "shared_data:/shared"])
-def test_any_other_project_is_refused_with_the_rule(tmp_path, volume):
+@pytest.mark.parametrize(
+    ("keys", "seen"),
+    [
+        ({"volumes": ["./shared_data:/shared:ro"]}, "./shared_data (read-only)"),
+        ({"volumes": ["./dados:/shared"]}, "./dados"),
+        ({"volumes": ["shared_data:/shared", "/cache"]}, "the named volume shared_data and the anonymous volume"),
+        ({"volumes": [{"type": "volume", "source": "log", "target": "/x"}]}, "the named volume log"),
+        ({"volumes": ["./shared_data/output.txt:/out"]}, "./shared_data/output.txt (only a part of ./shared_data)"),
+        ({}, "no mount"),
+    ],
+)
+def test_a_refusal_says_what_the_services_mount_and_its_example_is_accepted(tmp_path, keys, seen):
+    services = {"peer1": BUILT | keys, "peer2": BUILT | keys, "db": {"image": "db", "volumes": ["./db:/db"]}}
     with pytest.raises(ComposeFileError, match="no node service") as caught:
-        read(tmp_path, {"a": WRITER, "b": {**BUILT, "volumes": [volume]}})
-    assert "two or more services that can write to ./shared_data" in caught.value.hint
+        read(tmp_path, services)
+    lines = caught.value.hint.splitlines()
+    assert lines[1:3] == [f"  peer1, peer2: {seen}", "  db: ./db"]
+    example = yaml.safe_load("\n".join(lines[4:-1]))
+    project = read(tmp_path, {name: service | example.get(name, {}) for name, service in services.items()})
+    assert [node.name for node in project.nodes] == ["peer1", "peer2"]
+
+
+def test_a_refusal_names_replicas_and_declared_roles(tmp_path):
+    with pytest.raises(ComposeFileError, match="no node service") as caught:
+        read(tmp_path, {"peer": {**WRITER, "scale": 3}, "c": declare("client", WRITER)})
+    assert "  peer: 3 replicas, but each node needs a service of its own\n  c: `role: client`" in caught.value.hint
+    assert "role: node" not in caught.value.hint
+
+
+def after(*jobs, service=WRITER):
+    return {**service, "depends_on": {job: {"condition": "service_completed_successfully"} for job in jobs}}
+
+
+@pytest.mark.parametrize(
+    "services",
+    [
+        {"init": WRITER, "b": after("init"), "a": after("init")},
+        {"init": WRITER, "b": after("init"), "a": WRITER},
+        {"init": WRITER, "seed": after("init"), "b": after("seed"), "a": after("seed")},
+        {"init": WRITER, "db": after("init", service=BUILT), "b": {**WRITER, "depends_on": ["db"]}, "a": WRITER},
+        {"b": WRITER, "a": {**WRITER, "depends_on": {"b": {"condition": "service_healthy"}}}},
+    ],
+)
+def test_a_job_that_has_to_complete_before_the_nodes_start_is_neither_node_nor_client(tmp_path, services):
+    project = read(tmp_path, services)
+    assert [(service.name, service.role, service.id) for service in project.services] == [("b", "node", 0), ("a", "node", 1)]
+
+
+def test_nodes_are_no_jobs_because_a_check_of_their_file_waits_for_them(tmp_path):
+    project = read(tmp_path, {"init": WRITER, "b": after("init"), "a": after("init"), "check": after("a", "b")})
+    assert [node.name for node in project.nodes] == ["b", "a", "check"]
 
 
 def test_the_rule_does_not_apply_beside_a_declared_node(tmp_path):
