@@ -14,7 +14,7 @@ from pathlib import Path
 
 from node_runtime.disk.state_file import STATE_NAME, read_initial_members
 from node_runtime.disk.storage import OsStorage, disk_errors
-from node_runtime.errors import SharedFileError
+from node_runtime.errors import JournalError, SharedFileError
 from node_runtime.protocol.config import NodeConfig
 
 _RECORD_PREFIX = "first-members"
@@ -42,6 +42,14 @@ def choose_first_members(config: NodeConfig) -> NodeConfig:
                 " To start over, run `votesync up --fresh`."
             )
     return chosen
+
+
+def list_first_members(data_dir: str) -> frozenset[int]:
+    """Return the first members that a journal names. Empty if it names none or cannot be read, which its node reports."""
+    try:
+        return read_initial_members(OsStorage(), data_dir)
+    except (OSError, JournalError):
+        return frozenset()
 
 
 def _list_choices(old: NodeConfig, new: NodeConfig, marker_dir: Path) -> list[NodeConfig]:

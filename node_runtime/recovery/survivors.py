@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -14,7 +13,7 @@ from node_runtime.disk.data_dir import JOURNAL_DIR, WATERMARK_NAME
 from node_runtime.disk.frames import WATERMARK_BYTES, Frame, FrameReader, JournalOwner, decode_watermark
 from node_runtime.disk.replay import JOURNAL_START, JournalScan, TailState
 from node_runtime.disk.shared_file import find_last_message
-from node_runtime.disk.state_file import STATE_NAME, read_initial_members, read_slot
+from node_runtime.disk.state_file import STATE_NAME, read_slot
 from node_runtime.disk.storage import OsStorage, Storage, open_file
 from node_runtime.errors import JournalError, NewerFormatError
 from node_runtime.protocol.messages import ANY_JOURNAL, Member, Round
@@ -120,15 +119,6 @@ def _apply_frame(undecided: deque[Round], after: int, rounds: Sequence[Round], d
 def local_journal(tag: bytes, node: int, data_dir: str, state_dir: str) -> OldJournal:
     """Return an `OldJournal` on this machine's disk."""
     return OldJournal(LOCAL_DISK, JournalOwner(tag, node), data_dir, state_dir)
-
-
-def count_initial_members(data_dirs: Iterable[str]) -> int:
-    """Return with how many nodes the cluster of these journals on this machine started, or 0 if none of them says so."""
-    members = set[int]()
-    for data_dir in data_dirs:
-        with contextlib.suppress(OSError, JournalError):  # its node reports that
-            members |= read_initial_members(LOCAL_DISK, data_dir)
-    return max(members, default=-1) + 1
 
 
 @dataclass(slots=True)

@@ -24,6 +24,12 @@ with votesync.open(".", session="job", timeout=120) as log:
     for number in range(60):
         log.append(f"paid {number}: Olá, 世界")
 """
+GIVE_UP = """
+import os, time
+while not os.path.exists({!r}):
+    time.sleep(0.05)
+raise SystemExit("This client gives up.")
+"""
 NEWER_REQUESTS = [  # each list on a connection of its own
     [{"op": "hello", "session": "lost", "cluster_id": "0" * 32}],
     [
@@ -297,8 +303,10 @@ def play_failed_client(version):
     """A hand-written project whose clients fail. Its run holds their exit codes and what they have printed."""
     version.enter("failed-client")
     shutil.copytree(version.code / "examples/assignment", version.project, dirs_exist_ok=True)
-    (version.project / "client.py").write_text('raise SystemExit("This client gives up.")\n', "utf-8")
+    signal_file = version.root / "give-up"  # a client that failed at once would fail `up`
+    (version.project / "client.py").write_text(GIVE_UP.format(str(signal_file)), "utf-8")
     version.run("up --engine local --json")
+    signal_file.touch()
     version.run("wait --timeout 90 --json", codes=(1,))
     version.run_each("""
         send one --json

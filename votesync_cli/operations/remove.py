@@ -12,9 +12,10 @@ from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine
 from votesync_cli.cluster.engines.context import open_engine
 from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.project import journals, removal
-from votesync_cli.cluster.project.ownership import require_own_data
+from votesync_cli.cluster.project.ownership import describe_other_cluster, require_own_data
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.state import Intent
+from votesync_cli.errors import CheckFailed
 from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.hard_links import separate_runs
@@ -43,6 +44,8 @@ def remove_project(
 
     Raises: VotesyncError.
     """
+    if conflict := describe_other_cluster(project):
+        raise CheckFailed(*conflict)
     lock = selection.project_lock(project, 10.0) if project.state_dir.is_dir() else contextlib.nullcontext()
     with lock, open_engine(global_options, project) as engine:
         if project.nodes:

@@ -155,6 +155,7 @@ def _survey_other_users(
         file_in_use=str(relative_to_cwd(file_in_use)) if file_in_use else "",
         refusing=refusing,
         other_engine=recorded if is_elsewhere else "",
+        other_cluster=ownership.describe_other_cluster(project),
         other_user=journals.find_other_user(project, {each.service for each in active}),
     )
 

@@ -13,10 +13,10 @@ from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine, ServiceState, no_such_service_error
 from votesync_cli.cluster.engines.existing import describe_other_containers, find_existing_services
 from votesync_cli.cluster.engines.log_files import lines_from_chunks
+from votesync_cli.cluster.engines.other_cluster import load_selected_project
 from votesync_cli.cluster.project.compose import file as files
 from votesync_cli.cluster.project.compose.missing_nodes import NoNodeService
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, ComposeSources, find_sources
-from votesync_cli.cluster.project.first_members import load_project
 from votesync_cli.cluster.project.ownership import require_own_state
 from votesync_cli.cluster.project.project_files import MEMBERS_FILE
 from votesync_cli.cluster.project.services import ComposeProject, Service
@@ -89,7 +89,7 @@ def read_project(global_options: GlobalOptions) -> ComposeProject:
     """
     sources = compose_sources(global_options)
     try:
-        return load_project(sources, global_options.project)
+        return load_selected_project(sources, global_options.project)
     except UsageError as error:
         if not os.path.lexists(sources.main):
             error.hint = _advise_without_file(global_options) or error.hint
@@ -115,14 +115,15 @@ def _advise_without_file(global_options: GlobalOptions) -> str:
 
 def make_empty_project(global_options: GlobalOptions) -> ComposeProject:
     """Return the project without reading its services. That is enough to find its runs, and to ask an engine for it."""
-    file = compose_file_path(global_options)
-    return ComposeProject(name=resolve_project_name(global_options), directory=file.parent, file=file, services=())
+    sources = compose_sources(global_options)
+    name = resolve_project_name(global_options)
+    return ComposeProject(name, sources.directory, sources.main, services=(), overrides=sources.files[1:])
 
 
 def read_project_or_empty(global_options: GlobalOptions) -> ComposeProject:
     """Read the project. If the file is missing or invalid, return one without services, so that `down` still works."""
     try:
-        return load_project(compose_sources(global_options), global_options.project)
+        return load_selected_project(compose_sources(global_options), global_options.project)
     except UsageError as error:
         project = make_empty_project(global_options)
         if isinstance(error, NoNodeService):

@@ -18,6 +18,7 @@ from votesync_cli.cluster.project.project_files import (
     write_file,
 )
 from votesync_cli.cluster.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject, Service
+from votesync_cli.cluster.project.spec import node_service_name
 
 REPLACED = (
     b"replaced\n"  # the content of a node's marker file if a new journal may replace the old (docs/internals/decisions/0005)
@@ -103,8 +104,12 @@ def count_present_members(project: ComposeProject) -> int:
 def record_member_count(project: ComposeProject) -> None:
     """Record how many nodes the journals are for, and with how many the cluster started.
 
+    Nodes with assumed roles have no journals, so a record in their directory is that of another cluster.
+
     Raises: EnvironmentFault.
     """
+    if project.has_assumed_roles:
+        return
     current = len(project.nodes)
     initial = project.settings.get("first")
     if not isinstance(initial, int):
@@ -216,11 +221,18 @@ def _is_locked(directory: Path | None) -> bool:
 
 
 def _read_member_counts(state_dir: Path) -> list[int]:
-    """Return the current and the initial number of nodes, as `record_member_count` wrote them."""
+    """Return the current and the initial number of nodes, as `record_member_count` wrote them.
+
+    A record that the journals contradict counts as lost. 0.12.0 could overwrite it with the size of another file.
+    """
     try:
-        return [int(word) for word in (state_dir / "data" / MEMBERS_FILE).read_text(encoding="ascii").split()]
+        counts = [int(word) for word in (state_dir / "data" / MEMBERS_FILE).read_text(encoding="ascii").split()]
     except (OSError, ValueError):
         return []
+    lists = _read_first_members(state_dir)
+    # A journal that has replaced another one does not list its own node, so it proves nothing alone.
+    is_known = len(lists) > 1 or lists == {node_service_name(0): {0}}
+    return [] if is_known and counts[-1:] != [_count_first_members(lists)] else counts
 
 
 def _read_journals_member_count(state_dir: Path) -> int:
@@ -228,12 +240,19 @@ def _read_journals_member_count(state_dir: Path) -> int:
 
     `up` records that number in a file. If only Compose has started the cluster, that file does not exist.
     """
-    names = _list_journals(state_dir)
-    if not names:
-        return 0
-    from node_runtime.recovery.survivors import count_initial_members  # imported late: most projects have the record
+    return _count_first_members(_read_first_members(state_dir))
 
-    return count_initial_members(str(state_dir / "data" / name) for name in names)
+
+def _read_first_members(state_dir: Path) -> dict[str, frozenset[int]]:
+    """Return the nodes that the cluster started with, by the service of each journal that names them."""
+    from node_runtime.first_members import list_first_members  # imported late: most commands read no journal
+
+    lists = {name: list_first_members(str(state_dir / "data" / name)) for name in _list_journals(state_dir)}
+    return {name: members for name, members in lists.items() if members}
+
+
+def _count_first_members(lists: Mapping[str, frozenset[int]]) -> int:
+    return max(map(max, lists.values()), default=-1) + 1
 
 
 def _list_journals(state_dir: Path) -> set[str]:

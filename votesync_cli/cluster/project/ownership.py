@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from node_runtime.file_system import identify_path, is_same_path
 from node_runtime.protocol.layout import MARKER_DIR, SHARED_DIR_NAME, STATE_DIR_NAME
-from votesync_cli.advice import quote_word
+from votesync_cli.advice import format_command, get_project_flags, quote_word
 from votesync_cli.cluster.project.compose.sources import find_sources
 from votesync_cli.cluster.project.first_members import load_project
 from votesync_cli.cluster.project.journals import is_fresh
@@ -71,6 +71,16 @@ def require_own_data(project: ComposeProject) -> None:
         raise CheckFailed(foreign.explanation, foreign.next_step)
 
 
+def describe_other_cluster(project: ComposeProject) -> tuple[str, str] | None:
+    """Return the problem and its solution, if starting or removing a project would remove the services of another file."""
+    file = project.other_cluster_file
+    if file is None:
+        return None
+    down = format_command("down", replace(get_project_flags(), file=relative_to_cwd(file)))
+    problem = f"The cluster of {file.name} exists in this directory, under the same project name as {project.file.name}."
+    return problem, f"Remove it first with {down}, or use another directory."
+
+
 def require_own_state(project: ComposeProject) -> None:
     """Check that the project's records of its services and runs do not belong to another project.
 
@@ -103,6 +113,12 @@ def record_owner(project: ComposeProject) -> None:
             write_file(record, text)
         except EnvironmentFault as error:
             print_progress(f"warning: A copy of this project might not notice whose data this is. {error.message}")
+
+
+def read_last_used_file(project: ComposeProject) -> Path | None:
+    """Return the compose file with which a project's directory was used last, or None if that is not recorded."""
+    claim = _read_claim(project.state_dir / OWNER_FILE)
+    return None if claim is None else _transfer_path(claim.files[0], claim.directory, project.directory)
 
 
 def list_data_paths(project: ComposeProject) -> list[Path]:
@@ -176,7 +192,7 @@ def _list_owned_paths(project: ComposeProject, claim: _Claim) -> Iterator[Path]:
     """
     other = _load_claim(claim)
     if other is None:
-        paths = [_transfer_path(path, project, claim.directory) for path in list_data_paths(project)]
+        paths = [_transfer_path(path, project.directory, claim.directory) for path in list_data_paths(project)]
         if not os.path.lexists(claim.files[0]):  # Only a compose file can name a path outside of the project's directory.
             paths = [path for path in paths if path.is_relative_to(claim.directory)]
     elif _has_cluster(other) or _is_copy(project, claim.directory):
@@ -270,12 +286,16 @@ def _read_nearest_claim(path: Path) -> _Claim | None:
     If the path has no record, or a damaged one, the record of the nearest directory above it counts.
     """
     resolved = _resolve(path)
-    for record in (_record_of(resolved), *(parent / OWNER_FILE for parent in resolved.parents)):
-        with contextlib.suppress(OSError, ValueError, KeyError, TypeError, AttributeError):
-            stored = json.loads(record.read_bytes())
-            directory = Path(decode_path(stored["directory"]))
-            first, *overrides = [directory / decode_path(file) for file in stored["files"]]
-            return _Claim(directory, (first, *overrides))
+    records = _record_of(resolved), *(parent / OWNER_FILE for parent in resolved.parents)
+    return next(filter(None, map(_read_claim, records)), None)
+
+
+def _read_claim(record: Path) -> _Claim | None:
+    with contextlib.suppress(OSError, ValueError, KeyError, TypeError, AttributeError):
+        stored = json.loads(record.read_bytes())
+        directory = Path(decode_path(stored["directory"]))
+        first, *overrides = [directory / decode_path(file) for file in stored["files"]]
+        return _Claim(directory, (first, *overrides))
     return None
 
 
@@ -300,16 +320,16 @@ def _find_enclosing_project(project: ComposeProject, path: Path) -> list[_Claim]
 
 def _claim_of_copy(project: ComposeProject, directory: Path) -> list[_Claim]:
     """Return the project in another directory, if that directory has a compose file with the same name as `project` has."""
-    main, *overrides = [_transfer_path(file, project, directory) for file in project.files]
+    main, *overrides = [_transfer_path(file, project.directory, directory) for file in project.files]
     return [_Claim(directory, (main, *filter(os.path.isfile, overrides)))] if os.path.isfile(main) else []
 
 
-def _transfer_path(path: Path, project: ComposeProject, directory: Path) -> Path:
-    """Return the path that a copy of the project in `directory` has in place of `path`.
+def _transfer_path(path: Path, original: Path, directory: Path) -> Path:
+    """Return the path that a copy in `directory` of the project in `original` has in place of `path`.
 
     For example, `lab/shared_data` becomes `copy/shared_data`. A path outside of the project stays as it is.
     """
-    return directory / path.relative_to(project.directory) if path.is_relative_to(project.directory) else path
+    return directory / path.relative_to(original) if path.is_relative_to(original) else path
 
 
 def _resolve(path: Path) -> Path:

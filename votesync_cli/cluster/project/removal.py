@@ -392,7 +392,7 @@ def clear_member_count(project: ComposeProject) -> None:
 
     Raises: EnvironmentFault.
     """
-    if project.nodes and all(map(journals.is_fresh, project.nodes)):
+    if project.nodes and not project.has_assumed_roles and all(map(journals.is_fresh, project.nodes)):
         delete_data(project, project.state_dir / "data" / MEMBERS_FILE)
 
 

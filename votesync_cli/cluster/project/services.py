@@ -43,7 +43,7 @@ _NEWER_FIELDS = frozenset(
 # No container has these.
 DERIVED_FIELDS = frozenset(
     {"other_volumes", "runs_votesync", "owns_data_dir", "has_ignored_keys", "has_assumed_role", "found_shared_path"}
-    | {"required_paths"}
+    | {"required_paths", "has_declared_role"}
 )
 
 
@@ -182,6 +182,7 @@ class Service:
     owns_data_dir: bool = True  # False if what it has at DATA_DIR may be more than its own data
     has_ignored_keys: bool = False  # then a container that votesync creates differs from one of Compose
     has_assumed_role: bool = False  # the file has no ID and PEERS, so its variables mean nothing to votesync
+    has_declared_role: bool = False  # in such a file, its `x-votesync` says that it is a node
     found_shared_path: str = ""  # where it has the project's `shared_data`, if SHARED_DIR does not say so
 
     @property
@@ -299,6 +300,7 @@ class ComposeProject:
     overrides_images: bool = False
     is_found: bool = field(default=False, compare=False)  # Compose finds its files from the current directory, without `-f`
     is_partly_read: bool = False  # its services may have more than votesync knows, and no Compose could tell
+    other_cluster_file: Path | None = None  # of a cluster whose services would be taken for those of the assumed roles
     start_obstacle: ComposeFileError | None = field(default=None, compare=False)
     composed_services: Mapping[str, Mapping[str, Any]] | None = field(default=None, compare=False)
 

@@ -79,6 +79,7 @@ class Survey:
 
     # the services
     other_engine: str = ""  # another engine on which they exist
+    other_cluster: tuple[str, str] | None = None  # the problem and its solution, if some are those of another compose file
     other_user: str | None = None  # the project whose nodes have locked the journals; "" if its name is unknown
     file_in_use: str = ""  # a file of the project that nodes of another cluster write
     refusing: tuple[int, ...] = ()  # running nodes that found it so when they started
@@ -196,6 +197,8 @@ def _find_conflicts(survey: Survey, advice: _Advice) -> Iterator[ProjectDiagnosi
     if engine := survey.other_engine:
         step = f"Omit --engine, or run {format_command(f'down --engine {engine}')} first."
         yield ProjectDiagnosis(ProjectState.OTHER_ENGINE, f"Project {survey.name} already exists on the {engine} engine.", step)
+    if survey.other_cluster:
+        yield ProjectDiagnosis(ProjectState.IN_USE, *survey.other_cluster)
     if survey.other_user is not None:
         name = f" ({survey.other_user})" if survey.other_user else ""
         stop = f"Run {format_command(f'down -p {quote_word(survey.other_user)}')}" if survey.other_user else "Stop it"

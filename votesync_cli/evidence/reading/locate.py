@@ -11,11 +11,11 @@ from votesync_cli import system
 from votesync_cli.advice import format_command, format_command_line, format_compose_command, quote_word
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.context import compose_sources
+from votesync_cli.cluster.engines.other_cluster import load_selected_project
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.file import authorship, read_project_name, read_text
 from votesync_cli.cluster.project.compose.missing_nodes import NoNodeService
 from votesync_cli.cluster.project.compose.sources import FILE_NAMES, ComposeSources, find_sources
-from votesync_cli.cluster.project.first_members import load_project
 from votesync_cli.cluster.project.node_source import PACKAGE
 from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.same_entry import is_same_entry
@@ -59,7 +59,7 @@ def find_evidence_source(
     if not needs_votes and not sources.main.exists():
         return StandaloneFile(read_project_name(sources, global_options.project), usual_file)
     try:
-        project = load_project(sources, global_options.project)
+        project = load_selected_project(sources, global_options.project)
     except UsageError as error:
         if needs_votes or not usual_file.is_file() or not _is_unrelated_to_votesync(sources.main):
             raise
@@ -148,7 +148,7 @@ def _reject_mistaken_file(file: Path, sources: ComposeSources, name: str | None)
         command = format_command_line(f"verify {quote_word(str(file / OUTPUT_FILE))}")
         raise EnvironmentFault(problem, f"To check the file in it: {command}")
     try:
-        output = load_project(sources, name).output
+        output = load_selected_project(sources, name).output
     except VotesyncError:  # without a compose file, `verify` looks in the default place
         output = sources.directory / SHARED_DIR_NAME / OUTPUT_FILE
     if output.is_file():
@@ -175,7 +175,7 @@ def find_other_project(global_options: GlobalOptions, file: Path) -> Path | None
 def _project_with(file: Path, sources: ComposeSources, name: str | None) -> ComposeProject | None:
     """Return the project of these files, if there is one and `file` is its shared file or a node's copy of it."""
     try:
-        project = load_project(sources, name)
+        project = load_selected_project(sources, name)
     except VotesyncError:
         return None
     return project if any(is_same_entry(file, path) for path in project.outputs.values()) else None

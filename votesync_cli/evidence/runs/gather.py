@@ -96,6 +96,8 @@ def gather_evidence(engine: Engine, project: ComposeProject, run: Run, stage: Pa
     if history:
         output, size, histories, problems = measure_extent(project, engine, history)
         budget.missing += problems
+    else:
+        budget.missing.append(f"{OUTPUT_FILE}, the histories and the journals: only a usable compose file says where they are")
     reserved = size if size <= budget.bytes else 0
     budget.bytes -= reserved
     if history:

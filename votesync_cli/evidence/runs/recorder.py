@@ -24,10 +24,13 @@ from node_runtime.file_system import remove_tree
 from node_runtime.platform import boot_id
 from votesync_cli.cluster.deploy.plan import Operation
 from votesync_cli.cluster.engines.base import Engine, ServiceState
+from votesync_cli.cluster.engines.other_cluster import load_selected_project
 from votesync_cli.cluster.project import project_files
+from votesync_cli.cluster.project.compose.file import read_text
+from votesync_cli.cluster.project.compose.sources import find_sources
 from votesync_cli.cluster.project.recovery import current_generation
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.errors import CommandFailed
+from votesync_cli.errors import CommandFailed, VotesyncError
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.gather import CopyBudget, copy_logs, gather_evidence
 from votesync_cli.evidence.runs.recorded_services import add_services, recorded_log_path
@@ -249,6 +252,8 @@ def record_run(engine: Engine, project: ComposeProject, *, end: bool = False, bu
     Raises: VotesyncError, OSError.
     """
     run = store.current_run(project) or open_run(project, engine.name, {}, RunStart(store.now()))
+    if not project.nodes:
+        project = _read_recorded_project(project, run)
     with project_files.hold_lock(run.path / store.LOCK, LOCK_WAIT, f"Run {run.name} is being recorded"):
         run = store.read_run(run.path) or run  # another program may have changed it
         for leftover in run.path.glob(f"{store.STAGING_PREFIX}*"):
@@ -271,6 +276,16 @@ def record_run(engine: Engine, project: ComposeProject, *, end: bool = False, bu
     if notice := size_notice(run.path.parent):
         print_progress(f"note: {notice}")
     return run
+
+
+def _read_recorded_project(project: ComposeProject, run: store.Run) -> ComposeProject:
+    """Return what the run's copy of the compose file describes, for a project whose own file is missing or has no node."""
+    files = (project.file,) if project.file.exists() else project.files  # the overrides of another file do not apply
+    try:
+        sources = replace(find_sources(project.file, os.environ), files=files, is_found=True)
+        return load_selected_project(sources, project.name, read_text(run.path / store.COMPOSE))
+    except VotesyncError:  # then the run lists its file as missing
+        return project
 
 
 def _find_previous_recorded_run(project: ComposeProject, run: store.Run) -> store.Run | None:

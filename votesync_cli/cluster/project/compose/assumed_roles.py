@@ -48,7 +48,10 @@ def assume_roles(
         if len(remaining) < 2 and "node" not in roles.values():  # they are the nodes, and another service checks their file
             break
         nodes = remaining
-    assumed = {node.name: replace(node, role="node", id=number) for node, number in zip(nodes, _number(nodes), strict=True)}
+    assumed = {
+        node.name: replace(node, role="node", id=number, has_declared_role=node.name not in writers)
+        for node, number in zip(nodes, _number(nodes), strict=True)
+    }
     needed = list_dependencies(assumed, depends_on)
     for service in undeclared:
         if service.name not in (*assumed, *needed) and source.merge_service(service.name, {"build": True}).get("build"):
