@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import re
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
@@ -17,34 +17,29 @@ from typing import Literal, get_args
 
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.advice import format_command
-from votesync_cli.cluster.project.compose.assumed_roles import assume_roles, describe_assumed_roles
-from votesync_cli.cluster.project.compose.document import ComposeDocument, advise_to_flatten
-from votesync_cli.cluster.project.compose.hand_written import find_start_obstacle, mark_custom_nodes
-from votesync_cli.cluster.project.compose.ignored_keys import has_ignored_keys, notes_on_service
+from votesync_cli.cluster.project.compose.document import ComposeDocument
+from votesync_cli.cluster.project.compose.hand_written import find_start_obstacle
+from votesync_cli.cluster.project.compose.ignored_keys import has_ignored_keys
 from votesync_cli.cluster.project.compose.images import mark_images
-from votesync_cli.cluster.project.compose.missing_nodes import explain_inactive_nodes, explain_missing_nodes
-from votesync_cli.cluster.project.compose.parser import collect_error, count_containers, is_active, is_node, read_service
+from votesync_cli.cluster.project.compose.notes import list_ignored_parts, list_notes
 from votesync_cli.cluster.project.compose.regeneration import advise_on_invalid_line
+from votesync_cli.cluster.project.compose.roles import Roles, assign_roles
 from votesync_cli.cluster.project.compose.sources import UTF16_BOMS, ComposeSources, normalize_newlines, read_bytes
 from votesync_cli.cluster.project.compose.validation import (
     check_nodes,
     check_services,
     find_hand_written_problems,
-    unknown_variables,
 )
 from votesync_cli.cluster.project.compose.variables import UnsetVariable, substitute_variables
-from votesync_cli.cluster.project.node_kinds import decide_node_kind
 from votesync_cli.cluster.project.node_source import hash_files, read_source
 from votesync_cli.cluster.project.old_versions import add_version_guard
 from votesync_cli.cluster.project.services import (
     LOG_DRIVER,
     LOG_OPTIONS,
     ComposeProject,
-    NodeKind,
     Role,
     Service,
     abbreviate_names,
-    describe_other_services,
 )
 from votesync_cli.cluster.project.spec import (
     BASE_IMAGE_VARIABLE,
@@ -66,9 +61,6 @@ _NAME_KEY = re.compile(r"""\bname["']?[ \t]*:""")
 _NAME_LINE = re.compile(r"^name[ \t]*:.*$", re.MULTILINE)
 _SURROGATE_PAIR = re.compile(r"\\u(d[89ab][0-9a-f]{2})\\u(d[c-f][0-9a-f]{2})")
 _TRUE = frozenset({"1", "t", "true", "y", "yes", "on"})
-
-# Top-level keys that have an effect only on the services that name their entries.
-_RESOURCE_KEYS = frozenset({"configs", "models", "networks", "secrets", "volumes"})
 
 _ROLES = get_args(Role)  # in the order in which services start
 
@@ -278,108 +270,41 @@ def _build_project(
     author: Authorship,
     no_nodes: Collection[str] = (),
 ) -> ComposeProject:
-    obstacles = _check_top_level(source)
-    names = source.list_service_names()
-    active = [each for each in names if each in source.data["services"] and is_active(source, each, environment)]
-    inactive = tuple(each for each in names if each not in active)
-    inactive_nodes = [each for each in inactive if is_node(source, each, sources.directory, environment)]
-    may_assume_roles = author == "foreign" and "nodes" not in source.settings and not inactive_nodes
-    by_name = _read_services(source, active, sources.directory, environment, obstacles, may_assume_roles=may_assume_roles)
-    services = [each for each in by_name.values() if each and not (each.role == "node" and each.name in no_nodes)]
-    members = {service.name for service in services}
-    others = tuple(each for each in active if each not in members)
-    kind = decide_node_kind(services, source.settings, sources.directory / STATE_DIR_NAME)
-    users = [each for each in services if kind.is_hand_written or not each.runs_votesync]
-    switched_off = tuple(each for each in users if count_containers(source, each.name) == 0)
-    services = mark_custom_nodes([each for each in services if each not in switched_off], kind, sources.directory)
-    if obstacles and kind.has_admin_socket:
-        raise obstacles[0]
-    if not any(service.role == "node" for service in services):
-        if inactive_nodes:
-            error = explain_inactive_nodes(source, inactive_nodes)
-        else:
-            error = explain_missing_nodes(source, active, sources.directory, environment)
-        error.other_services, error.inactive_services, error.inactive_nodes = others, inactive, tuple(inactive_nodes)
-        raise error
-    start_obstacle, warnings = _check_project(source, name, kind, services, others, obstacles)
-    services = [replace(each, has_ignored_keys=bool(obstacles) or has_ignored_keys(source, each)) for each in services]
-    limit_notes = []
-    if start_obstacle is None:  # otherwise they would bury the reason why votesync cannot start the services
-        limit_notes = [*_notes_on_services(source, services, sources.directory), *_notes_on_file(source, name, others)]
+    roles = assign_roles(source, sources.directory, environment, is_foreign=author == "foreign", no_nodes=no_nodes)
+    start_obstacle, warnings = _check_project(source, name, roles)
+    services = [replace(each, has_ignored_keys=bool(roles.unread) or has_ignored_keys(source, each)) for each in roles.services]
+    # Beside an obstacle, these notes would bury the reason why votesync cannot start the services.
+    ignored = [] if start_obstacle else list_ignored_parts(source, name, sources.directory, services, roles.others)
     services.sort(key=lambda service: (_ROLES.index(service.role), service.id))
-    role_note = describe_assumed_roles(services)
-    dependency_notes = list(_notes_on_dependencies(services, others))
-    start_notes = [*dependency_notes, *limit_notes] if role_note else limit_notes
-    needed = {each for service in services for each in service.depends_on} if role_note else set()  # Compose starts these
-    others_note = describe_other_services([each for each in others if each not in needed])
-    notes = sources.note, role_note, *dependency_notes, *limit_notes, others_note
+    notes, start_notes = list_notes(services, roles.others, ignored)
     return ComposeProject(
         name=name,
         directory=sources.directory,
         file=sources.main,
         services=tuple(services),
         settings=source.settings,
-        notes=tuple(filter(None, notes)),
-        start_notes=tuple(start_notes) if kind.is_hand_written else (),
+        notes=tuple(filter(None, (sources.note, *notes))),
+        start_notes=tuple(start_notes) if roles.kind.is_hand_written else (),
         warnings=tuple(warnings),
         python_image=environment.get(BASE_IMAGE_VARIABLE) or DEFAULT_BASE_IMAGE,
-        other_services=others,
-        inactive_services=inactive,
-        switched_off=switched_off,
+        other_services=roles.others,
+        inactive_services=roles.inactive,
+        switched_off=roles.switched_off,
         overrides=sources.files[1:],
         is_found=sources.is_found,
         converts_windows_paths=environment.get("COMPOSE_CONVERT_WINDOWS_PATHS", "").lower() in _TRUE,
-        node_kind=kind,
+        node_kind=roles.kind,
         start_obstacle=start_obstacle,
     )
 
 
-def _check_top_level(source: ComposeDocument) -> list[ComposeFileError]:
-    """Return the errors for the top-level keys that votesync cannot read. Raises: ComposeFileError without services."""
-    obstacles: list[ComposeFileError] = []
-    with collect_error(obstacles):
-        if "include" in source.data:
-            source.fail(("include",), "votesync does not read `include`.", advise_to_flatten())
-    if not isinstance(source.data.get("services"), dict) or not source.data["services"]:
-        raise obstacles[0] if obstacles else ComposeFileError(*source.locate(("services",)), "the file has no services.", "")
-    return obstacles
-
-
-def _read_services(
-    source: ComposeDocument,
-    names: Sequence[str],
-    directory: Path,
-    environment: Mapping[str, str],
-    obstacles: list[ComposeFileError],
-    *,
-    may_assume_roles: bool,
-) -> dict[str, Service | None]:
-    """Return these services by name, with None for each that is neither a node nor a client."""
-    by_name = {name: read_service(source, name, directory, environment, obstacles) for name in names}
-    others = [name for name in names if by_name[name] is None]
-    if any(service is not None and service.role != "client" for service in by_name.values()):
-        return by_name | {
-            name: read_service(source, name, directory, environment, obstacles, has_nodes=True) for name in others
-        }
-    if may_assume_roles:
-        by_name.update(assume_roles(source, others, directory, environment, obstacles))
-    return by_name
-
-
-def _check_project(
-    source: ComposeDocument,
-    name: str,
-    kind: NodeKind,
-    services: Sequence[Service],
-    others: Sequence[str],
-    unread: Sequence[ComposeFileError],
-) -> tuple[ComposeFileError | None, Sequence[str]]:
+def _check_project(source: ComposeDocument, name: str, roles: Roles) -> tuple[ComposeFileError | None, Sequence[str]]:
     """Raise the first error of a project. For unlinked nodes of the user's, return its `start_obstacle` and its `warnings`."""
-    check_nodes(source, services)
-    if not kind.has_admin_socket:
-        problems = find_hand_written_problems(source, name, services, others)
-        return find_start_obstacle(source, services, problems, unread), problems.warnings
-    check_services(source, services, others)
+    check_nodes(source, roles.services)
+    if not roles.kind.has_admin_socket:
+        problems = find_hand_written_problems(source, name, roles.services, roles.others)
+        return find_start_obstacle(source, roles.services, problems, roles.unread), problems.warnings
+    check_services(source, roles.services, roles.others)
     return None, ()
 
 
@@ -408,52 +333,3 @@ def _disable_faults_if_exposed(project: ComposeProject) -> ComposeProject:
 
 def _without_faults(service: Service) -> Service:
     return replace(service, environment={name: value for name, value in service.environment.items() if name != "FAULTS"})
-
-
-def _notes_on_dependencies(services: Sequence[Service], others: Iterable[str]) -> Iterator[str]:
-    """Yield a note for each of the `others` that a node or a client depends on, whoever creates the containers."""
-    for name in others:
-        if dependent := next((service.name for service in services if name in service.depends_on), None):
-            yield f"{dependent} depends on {name}, which you have to start with Compose: votesync does not wait for {name}."
-
-
-def _notes_on_services(source: ComposeDocument, services: Iterable[Service], directory: Path) -> Iterator[str]:
-    """Yield a note for each part of a service that votesync ignores; one for a line that several services share."""
-    services_by_note: dict[tuple[str, int, str], list[str]] = {}
-    read_own_source = cache(lambda: b"".join(read_source(directory).values()) if source.settings.get("standalone") else b"")
-    for service in services:
-        notes = list(notes_on_service(source, service))
-        unread = [key for key in unknown_variables(service) if not _is_quoted_in(read_own_source(), key)]
-        notes += [(("environment", key), f"the variable {key} has no effect.") for key in unread]
-        for path, note in notes:
-            file, line = source.locate(("services", service.name, *path))
-            services_by_note.setdefault((file, line, note), []).append(service.name)
-    for (file, line, note), names in services_by_note.items():
-        other_count = len(set(names)) - 1
-        more = f" and {other_count} more" if other_count else ""
-        yield f"{file}:{line}: {names[0]}{more}: {note}"
-
-
-def _is_quoted_in(code: bytes, variable: str) -> bool:
-    """Return whether source code has the name of a variable as a string, and so may read it."""
-    return any(f"{quote}{variable}{quote}".encode(errors="replace") in code for quote in "\"'")
-
-
-def _notes_on_file(source: ComposeDocument, name: str, others: Collection[str]) -> Iterator[str]:
-    """Yield a note for each top-level key that votesync ignores, and for each variable that is not set.
-
-    What only the `others` can use gets no note.
-    """
-    default_network = {"default": {"name": f"{name}_default"}}  # as `docker compose config` writes it
-    for key, value in source.data.items():
-        if key in {"services", "version", "name"} or key.startswith("x-"):
-            continue
-        if key == "networks" and value == default_network:
-            continue
-        changes_default_network = key == "networks" and isinstance(value, dict) and "default" in value
-        if others and key in _RESOURCE_KEYS and not changes_default_network:
-            continue
-        file, line = source.locate((key,))
-        yield f"{file}:{line}: votesync ignores `{key}`."
-    for variable, (file, line) in source.find_unset_variables(others).items():
-        yield f"{file}:{line}: the variable {variable} is not set, so it is empty."
