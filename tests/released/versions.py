@@ -30,6 +30,7 @@ COMMITS = {
     "0.9.0": "adc70a9",
     "0.10.0": "4193494",
     "0.11.0": "f3243ea",
+    "0.12.0": "f8e57ff",
 }
 LAST_RELEASE = list(COMMITS)[-1]
 
