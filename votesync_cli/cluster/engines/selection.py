@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 
 from node_runtime import platform
 from votesync_cli.cluster.engines.capabilities import Capabilities
+from votesync_cli.cluster.engines.docker.podman import advise_on_podman
 from votesync_cli.cluster.project.project_files import hold_lock, make_directory, translate_os_errors, write_file
 from votesync_cli.errors import EnvironmentFault, UsageError, VotesyncError, importing
 from votesync_cli.progress import print_progress, report_activity
@@ -89,7 +90,7 @@ def select(name: str, project: ComposeProject) -> Engine:
         if chosen == "swarm":  # without Docker, the project would be another cluster
             with importing():
                 from votesync_cli.cluster.engines.swarm.supervisors import suggest_other_manager
-            error.hint = suggest_other_manager(project, error.hint)
+            error.hint = suggest_other_manager(project, error)
         raise
 
 
@@ -116,6 +117,8 @@ def _select_automatically(project: ComposeProject) -> Engine:
             failure = error
             if not available:
                 reason = f", since {candidate} is not available: {error.message}"
+                if candidate == "docker" and (podman := advise_on_podman()):
+                    reason += f" {podman} Then add --engine docker."
             continue
         if _has_services(engine, project):  # the marker file is gone (`git clean`), but the services still exist
             if available:

@@ -22,7 +22,8 @@ from node_runtime import platform
 from node_runtime.protocol.config import is_loopback
 from votesync_cli.cluster.engines.docker.contexts import DEFAULT_TLS_ADDRESS, Endpoint, find_endpoint, read_tls_variables
 from votesync_cli.cluster.engines.docker.images.registry_auth import tolerate_failing_helpers
-from votesync_cli.cluster.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT, translate_sdk_errors
+from votesync_cli.cluster.engines.docker.podman import advise_on_podman
+from votesync_cli.cluster.engines.docker.sdk_errors import DockerUnusable, translate_sdk_errors
 from votesync_cli.cluster.engines.docker.ssh import connect_over_ssh
 from votesync_cli.errors import EnvironmentFault
 
@@ -61,7 +62,9 @@ def open_api(timeout: float) -> tuple[APIClient, Mapping[str, Any]]:
             info = api.info()
     except EnvironmentFault as error:
         if os.environ.get("DOCKER_HOST"):
-            raise EnvironmentFault(error.message, f"{error.hint} DOCKER_HOST points there.") from None
+            error.hint += " DOCKER_HOST points there."
+        if podman := advise_on_podman():
+            error.hint = f"{podman} If you mean Docker: {error.hint}"
         raise
     tolerate_failing_helpers(api)
     if api.base_url.startswith("http+docker://"):  # a socket, a pipe or ssh
@@ -154,7 +157,7 @@ def _check_config_file() -> None:
     try:
         load_config()
     except (DockerException, ValueError, AttributeError, TypeError) as error:
-        raise EnvironmentFault(
+        raise DockerUnusable(
             f"Docker's configuration {find_config_file()!s} is invalid: {str(error).rstrip('.')}.",
-            f"Fix or remove that file, {WITHOUT_DOCKER_HINT}.",
+            "Fix or remove that file",
         ) from None

@@ -8,17 +8,20 @@ from __future__ import annotations
 
 import json
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
+
+from docker.errors import APIError
 
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, no_such_service_error
 from votesync_cli.cluster.engines.docker import labels
 from votesync_cli.cluster.engines.docker.images.identity import find_image
-from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
+from votesync_cli.cluster.engines.docker.sdk_errors import HAS_DEPENDENTS, translate_sdk_errors
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.jsonlines import parse_json_object
+from votesync_cli.progress import print_progress
 
 Summary = Mapping[str, Any]
 _RECORD_FORMAT = 1
@@ -145,6 +148,29 @@ class ContainerFinder:
         with translate_sdk_errors(f"inspect {labels.labelled_service(summary)}"):
             inspected: Mapping[str, Any] = summary.get("Inspected") or self._api.inspect_container(summary["Id"])
         return inspected
+
+    def remove(
+        self,
+        project: ComposeProject,
+        container: str,
+        remove_dependent: Callable[[ComposeProject, str], None],
+        *,
+        with_volumes: bool,
+    ) -> None:
+        """Remove a container. If Podman refuses that for a `depends_on` of podman-compose, remove our dependents first.
+
+        Raises: what the SDK raises.
+        """
+        try:
+            self._api.remove_container(container, force=True, v=with_volumes)
+        except APIError as error:
+            _, is_tied, dependents = str(error.explanation).partition(HAS_DEPENDENTS)
+            if not is_tied:
+                raise
+            for name in (labels.labelled_service(each) for each in self.list_ours(project) if each["Id"] in dependents):
+                print_progress(f"Removing {name} first, since Podman keeps a container on which another one depends")
+                remove_dependent(project, name)
+            self._api.remove_container(container, force=True, v=with_volumes)
 
     def _is_ours(self, project: ComposeProject, summary: Summary) -> bool:
         """Return whether a container is one of the cluster's, which includes a custom node that the file no longer names."""

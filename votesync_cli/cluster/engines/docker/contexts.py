@@ -14,8 +14,7 @@ from typing import NamedTuple
 from docker.errors import TLSParameterError
 from docker.tls import TLSConfig
 
-from votesync_cli.cluster.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT
-from votesync_cli.errors import EnvironmentFault
+from votesync_cli.cluster.engines.docker.sdk_errors import DockerUnusable
 
 DEFAULT_TLS_ADDRESS = "tcp://localhost:2376"  # where the docker command looks if a variable asks for TLS
 
@@ -48,7 +47,7 @@ def find_endpoint() -> Endpoint:
         problem = f"The Docker context {name} does not exist."
     except (OSError, ValueError, KeyError, TypeError, AttributeError, TLSParameterError) as error:
         problem = f"The Docker context {name} in {directory} cannot be read: {str(error).rstrip('.')}."
-    raise EnvironmentFault(problem, f"{hint}, {WITHOUT_DOCKER_HINT}.")
+    raise DockerUnusable(problem, hint)
 
 
 def find_context_name() -> str:

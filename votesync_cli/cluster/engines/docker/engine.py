@@ -54,7 +54,12 @@ from votesync_cli.cluster.engines.docker.images.provision import (
 from votesync_cli.cluster.engines.docker.images.removal import remove_project_tags, remove_replaced_images
 from votesync_cli.cluster.engines.docker.labels import labelled_service
 from votesync_cli.cluster.engines.docker.logs import ContainerLogs, LogSource, raw_log, read_log
-from votesync_cli.cluster.engines.docker.preflight import check_mounts, describe_arp_shortage, plain_compose_warnings
+from votesync_cli.cluster.engines.docker.preflight import (
+    check_mounts,
+    describe_arp_shortage,
+    plain_compose_warnings,
+    read_image_user,
+)
 from votesync_cli.cluster.engines.docker.sdk_errors import GONE_STATUSES, FreezeFailed, error_from_text, translate_sdk_errors
 from votesync_cli.cluster.engines.docker.tunnel import connect_through_exec
 from votesync_cli.cluster.engines.kept_logs import find_kept_log, may_keep_logs, read_log_file
@@ -153,6 +158,8 @@ class DockerEngine(Engine):
             Engine.check_start(self, project)
         elif refusal is not None:
             raise refusal
+        elif any(labels.COMPOSE_HASH not in each["Labels"] for each in self._containers.select_ours(project, listing.result())):
+            print_progress(f"warning: Compose cannot update another tool's containers. First run {format_command('down')}.")
         for warning in project.warnings:
             print_progress(f"warning: {warning}")
         _check_name_conflict(project, listing.result())
@@ -172,8 +179,15 @@ class DockerEngine(Engine):
             is_refused = compose.refusal is not None
             if is_refused and project.has_assumed_roles:  # the roles were read from a file that has a mistake
                 return compose
-            self._is_starter[compose] = has_composed or not (needs_adaptation(project, self._isolation) or is_refused)
+            is_suited = has_composed or not (needs_adaptation(project, self._isolation) or is_refused)
+            self._is_starter[compose] = is_suited and not self._needs_takeover(project)
         return compose if self._is_starter[compose] else None
+
+    def _needs_takeover(self, project: ComposeProject) -> bool:
+        """Return whether votesync knows all keys, and podman-compose has started the project, whose labels Compose misses."""
+        if any(service.has_ignored_keys for service in project.services):
+            return False
+        return any(labels.NETWORK not in network["Labels"] for network in self._list_networks(project, only_default=True))
 
     def _find_compose_tool(self, project: ComposeProject) -> ComposeTool | None:
         if self._compose_tool is None or self._compose_tool[0] is not project:
@@ -188,7 +202,7 @@ class DockerEngine(Engine):
         self.prepare_images(project)
         if self._shares_kernel and (warning := describe_arp_shortage(project)):
             print_progress(warning)
-        if self.choose_compose(project) is None and not self._list_networks(project, f"{labels.NETWORK}=default"):
+        if self.choose_compose(project) is None and not self._list_networks(project, only_default=True):
             network = {"name": labels.network_name(project), "driver": "bridge", "labels": labels.network_labels(project)}
             with translate_sdk_errors("create the network"):
                 _run_uninterrupted(lambda: self._api.create_network(**network, check_duplicate=True))
@@ -208,14 +222,15 @@ class DockerEngine(Engine):
             _check_name_conflict(project, labelled)
             check_mounts(self._api, project, is_snap=self._isolation.is_snap)
             existing = self._containers.select_ours(project, labelled)
-            if not existing:
-                for line in plain_compose_warnings(project, self._isolation, is_adapted=not is_composed):
-                    print_progress(line)
             compose = self._find_compose_tool(project)  # it also builds for the containers that votesync creates
             if compose is None or compose.refusal is not None:
                 self._prepared_images = project, ensure_images(self._api, project, existing)
             else:
                 self._prepared_images = project, ensure_composed_images(self._api, project, compose, existing)
+            if not existing:
+                user = read_image_user(self._api, project) if self.rootless else ""
+                for line in plain_compose_warnings(project, self._isolation, is_adapted=not is_composed, image_user=user):
+                    print_progress(line)
             if not is_composed:
                 self._compose_hashes = None  # the compose file or an image may have changed
         return self._prepared_images[1]
@@ -292,7 +307,7 @@ class DockerEngine(Engine):
             with translate_sdk_errors(f"remove {name}", ignore=GONE_STATUSES):
                 mounts = self._api.inspect_container(summary["Id"]).get("Mounts") or ()
                 self._kept_volumes[name] = {each["Destination"]: each["Name"] for each in mounts if each["Type"] == "volume"}
-                self._api.remove_container(summary["Id"], force=True)
+                self._containers.remove(project, summary["Id"], self.remove_for_recreation, with_volumes=False)
 
     def remove_replaced_images(self, project: ComposeProject) -> None:
         remove_replaced_images(self._api, project)
@@ -318,8 +333,7 @@ class DockerEngine(Engine):
     def _remove_networks(self, project: ComposeProject, removed_containers: Sequence[str]) -> list[str]:
         """Remove the project's networks that no other container uses, and return their names."""
         removed = []
-        only_default = () if project.node_kind.is_hand_written else (f"{labels.NETWORK}=default",)
-        for network in self._list_networks(project, *only_default):
+        for network in self._list_networks(project, only_default=not project.node_kind.is_hand_written):
             users = {get_container_name(summary) for summary in self._containers.list_on_network(network["Name"])}
             if guests := sorted(users.difference(removed_containers)):
                 print_progress(f"note: The network {network['Name']} was kept, because it is used by {', '.join(guests)}.")
@@ -480,8 +494,9 @@ class DockerEngine(Engine):
         """Yield a container's own hash if Compose would keep it. The hashes that Compose 2 prints leave `env_file` out."""
         compose = self._find_compose_tool(project)
         forecast = None if compose is None else compose.first_forecast
-        if forecast is not None and labelled_service(summary) not in forecast.services:
-            yield summary["Labels"].get(labels.COMPOSE_HASH, "")
+        own_hash = summary["Labels"].get(labels.COMPOSE_HASH)  # Compose does not see a container that has none
+        if own_hash and forecast is not None and labelled_service(summary) not in forecast.services:
+            yield own_hash
 
     def _container_id(self, project: ComposeProject, name: str) -> str:
         return str(self._containers.find(project, name)["Id"])
@@ -498,8 +513,9 @@ class DockerEngine(Engine):
         """Remove a container. Its anonymous volumes go with it only if the compose file is known to be votesync's."""
         is_generated = bool(project.services) and not project.node_kind.is_hand_written
         with translate_sdk_errors(f"remove {service}", ignore=GONE_STATUSES):
-            self._api.remove_container(container, force=True, v=is_generated)
+            self._containers.remove(project, container, self.remove, with_volumes=is_generated)
 
-    def _list_networks(self, project: ComposeProject, *more_labels: str) -> Sequence[Mapping[str, Any]]:
+    def _list_networks(self, project: ComposeProject, *, only_default: bool) -> Sequence[Mapping[str, Any]]:
         with translate_sdk_errors("list the networks"):
-            return list(self._api.networks(filters=labels.compose_filter(project, *more_labels)))
+            networks = self._api.networks(filters=labels.compose_filter(project))
+        return [network for network in networks if not only_default or labels.is_default_network(project, network)]

@@ -74,6 +74,12 @@ def network_labels(project: ComposeProject) -> dict[str, str]:
     return {PROJECT: project.name, NETWORK: "default", VERSION: _COMPOSE}
 
 
+def is_default_network(project: ComposeProject, network: Mapping[str, Any]) -> bool:
+    """Return whether a network with the project's label is its default one. podman-compose gives it no other label."""
+    fallback = "default" if network["Name"] == network_name(project) else None
+    return (network.get("Labels") or {}).get(NETWORK, fallback) == "default"
+
+
 def compose_filter(project: ComposeProject, *more: str) -> dict[str, list[str]]:
     """Return the filter for `GET /containers/json` and similar requests."""
     return {"label": [f"{PROJECT}={project.name}", *more]}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import stat
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -10,6 +11,7 @@ from docker.errors import APIError, ImageNotFound
 
 from votesync_cli.cluster.engines.docker.connection import remote_engine_address
 from votesync_cli.cluster.engines.docker.create import HOST_USER_NAMESPACE, ROOT_USERS, Isolation, engine_path
+from votesync_cli.cluster.engines.docker.images.identity import find_image
 from votesync_cli.cluster.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT, known_error, translate_sdk_errors
 from votesync_cli.cluster.engines.docker.security import NO_NEW_PRIVILEGES, SELINUX_DISABLED, has_security_option
 from votesync_cli.cluster.project.services import ComposeProject
@@ -70,13 +72,28 @@ def describe_arp_shortage(project: ComposeProject, limit_file: Path = _ARP_LIMIT
     )
 
 
-def plain_compose_warnings(project: ComposeProject, isolation: Isolation, *, is_adapted: bool = True) -> Iterator[str]:
+def read_image_user(api: APIClient, project: ComposeProject) -> str:
+    """Return the `USER` of an image, if that is not root, applies to a service, and may be unable to write to its mounts."""
+    for service in project.services:
+        sources = [mount.source for mount in service.volumes if not mount.read_only and mount.source.is_dir()]
+        if not service.user and not all(source.stat().st_mode & stat.S_IWOTH for source in sources):
+            user = ((find_image(api, service.image) or {}).get("Config") or {}).get("User") or ""
+            if user not in ROOT_USERS:
+                return user
+    return ""
+
+
+def plain_compose_warnings(
+    project: ComposeProject, isolation: Isolation, *, is_adapted: bool = True, image_user: str = ""
+) -> Iterator[str]:
     """Yield a warning for each thing in the file that breaks Compose's containers. With `is_adapted`, votesync avoids them."""
     starter = "Plain `docker compose up` could not" if is_adapted else "warning: The services may be unable to"
     prefix = f"{starter} write here: in {project.file.name}, "
     user = next((service.user for service in project.services if service.user not in ROOT_USERS), None)
     if isolation.rootless and user is not None:
         yield f'{prefix}change `user` from {user} to "0:0", which is you in a rootless engine.'
+    elif isolation.rootless and image_user:
+        yield f'{prefix}add `user: "0:0"`, which is you in a rootless engine. Their image has `USER {image_user}`.'
     if isolation.selinux and not all(has_security_option(service, "label") for service in project.services):
         yield f"{prefix}add {SELINUX_DISABLED} to `security_opt`, because of SELinux."
     if isolation.remaps_users and not all(service.userns_mode for service in project.services):

@@ -24,6 +24,7 @@ if not platform.IS_POSIX:
     WITHOUT_DOCKER_HINT = "or use votesync in WSL, where it needs no Docker"
 
 GONE_STATUSES = (404, 409)  # HTTP statuses for a container that does not exist or is being removed
+HAS_DEPENDENTS = "has dependent containers which must be removed before it: "  # Podman's words, followed by their IDs
 _LIBRARIES = frozenset({"docker", "requests", "urllib3"})
 _ERROR_FILE_NOT_FOUND = 2  # error codes of Windows
 _ERROR_ACCESS_DENIED = 5
@@ -50,6 +51,14 @@ _WINDOWS_HINTS = _PlatformHints(
     join_group="net localgroup docker-users %USERNAME% /add, as an administrator",
     restart="in Docker Desktop",
 )
+
+
+class DockerUnusable(EnvironmentFault):
+    """votesync cannot work with this Docker Engine. `remedy` is the part of the hint that says how to correct that."""
+
+    def __init__(self, message: str, remedy: str) -> None:
+        super().__init__(message, f"{remedy}, {WITHOUT_DOCKER_HINT}.")
+        self.remedy = remedy
 
 
 class FreezeFailed(EnvironmentFault):
@@ -88,14 +97,19 @@ _TRANSLATIONS = (
         "`docker system df` shows what takes up the space, `docker system prune` frees some.",
     ),
     _Translation(
-        r'container name "/?(?P<name>[^"]+)" is already in use by container "?(?P<id>[0-9a-f]{12})',
+        r'container name "/?(?P<name>[^"]+)" is already in use by (?:container )?"?(?P<id>[0-9a-f]{12})',
         "The container name {name} is taken by container {id}, which is not part of this project.",
         "Remove it (docker rm -f {id}), or give the project another name (-p NAME).",
     ),
     _Translation(
-        r"network with name (?P<name>\S+) already exists",
+        r"network (?:with )?name (?P<name>\S+) already (?:exists|used)",
         "A network named {name} exists, but it does not belong to this project.",
         "Remove it (docker network rm {name}), or give the project another name (-p NAME).",
+    ),
+    _Translation(
+        HAS_DEPENDENTS + r"(?P<id>[0-9a-f]{12})",
+        "Podman does not remove a container of the cluster, because container {id} depends on it.",
+        "Run `podman-compose down` first, or remove that container (podman rm -f {id}).",
     ),
     _Translation(
         r"swarm does not have a leader",
@@ -141,7 +155,8 @@ _TRANSLATIONS = (
     _Translation(
         r"invalid bind address (?:protocol|format)",
         "DOCKER_HOST is not the address of a Docker Engine.",
-        f"Set it to something like unix:///var/run/docker.sock, or unset it, {WITHOUT_DOCKER_HINT}.",
+        "Set it to something like unix:///var/run/docker.sock, or unset it",
+        DockerUnusable,
     ),
     _Translation(
         r"minimum memory limit allowed is (?P<minimum>\w+)",
@@ -180,9 +195,7 @@ def known_error(text: str, action: str) -> VotesyncError | None:
 def error_from_text(text: str, action: str) -> VotesyncError:
     """Return the error for any error text of the engine. `action` says what failed, such as "start client_1"."""
     reason = " ".join(text.split()).rstrip(".") or "no reason given"
-    unknown = EnvironmentFault(
-        f"Docker could not {action}: {reason}.", f"Check the engine (docker info) and its log, {WITHOUT_DOCKER_HINT}."
-    )
+    unknown = DockerUnusable(f"Docker could not {action}: {reason}.", "Check the engine (docker info) and its log")
     return known_error(text, action) or unknown
 
 
@@ -209,7 +222,8 @@ def translate_sdk_errors(action: str, ignore: Collection[int] = (), address: str
     except Exception as error:
         if not is_sdk_failure(error):
             raise
-        if getattr(error, "status_code", None) not in ignore:
+        is_gone = "no such container" in str(error)  # Podman says so with the status 500 if it has only just been removed
+        if (404 if is_gone else getattr(error, "status_code", None)) not in ignore:
             raise error_from_exception(error, action, address) from None
 
 
@@ -232,18 +246,13 @@ def _connection_error(cause: BaseException, address: str) -> EnvironmentFault | 
     code = getattr(cause, "winerror", None)  # the error of a named pipe is not an OSError
     prefix = f"Cannot connect to the Docker Engine{where}"
     if isinstance(cause, FileNotFoundError) or code == _ERROR_FILE_NOT_FOUND:
-        return EnvironmentFault(
-            f"{prefix}: the {hints.endpoint} does not exist.", f"Start it ({hints.start}), {WITHOUT_DOCKER_HINT}."
-        )
+        return DockerUnusable(f"{prefix}: the {hints.endpoint} does not exist.", f"Start it ({hints.start})")
     if isinstance(cause, PermissionError) or code == _ERROR_ACCESS_DENIED:
-        hint = f"Join its group ({hints.join_group}, then log in again), {WITHOUT_DOCKER_HINT}."
-        return EnvironmentFault(f"{prefix}: permission denied.", hint)
+        return DockerUnusable(f"{prefix}: permission denied.", f"Join its group ({hints.join_group}, then log in again)")
     if isinstance(cause, ConnectionError | EOFError):
-        return EnvironmentFault(f"{prefix}: the connection failed.", f"Start it ({hints.start}), {WITHOUT_DOCKER_HINT}.")
+        return DockerUnusable(f"{prefix}: the connection failed.", f"Start it ({hints.start})")
     if isinstance(cause, TimeoutError) or "Timeout" in type(cause).__name__:
-        return EnvironmentFault(
-            f"The Docker Engine{where} did not respond in time.", f"Restart it ({hints.restart}), {WITHOUT_DOCKER_HINT}."
-        )
+        return DockerUnusable(f"The Docker Engine{where} did not respond in time.", f"Restart it ({hints.restart})")
     return None
 
 

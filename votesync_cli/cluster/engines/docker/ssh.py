@@ -24,7 +24,7 @@ import urllib3
 from docker.api.client import APIClient
 
 from node_runtime import platform
-from votesync_cli.cluster.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT
+from votesync_cli.cluster.engines.docker.sdk_errors import DockerUnusable
 from votesync_cli.errors import EnvironmentFault
 
 BASE_URL = "http+docker://remote"  # the SDK treats only `http+docker://ssh` as a channel of paramiko
@@ -171,9 +171,7 @@ def _tunnel_error(address: str, tunnel: _Tunnel) -> EnvironmentFault:
         hint = "Install Docker on that host"
     else:
         hint = "Check that `docker info` works on that host for that user"
-    return EnvironmentFault(
-        f"Cannot connect to the Docker Engine at {address}: {tunnel.error_message}.", f"{hint}, {WITHOUT_DOCKER_HINT}."
-    )
+    return DockerUnusable(f"Cannot connect to the Docker Engine at {address}: {tunnel.error_message}.", hint)
 
 
 class _Pool(urllib3.HTTPConnectionPool):

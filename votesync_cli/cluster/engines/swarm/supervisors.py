@@ -17,7 +17,7 @@ from typing import Any
 
 from node_runtime import tls
 from votesync_cli.cluster.engines.base import no_such_service_error
-from votesync_cli.cluster.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT
+from votesync_cli.cluster.engines.docker.sdk_errors import DockerUnusable
 from votesync_cli.cluster.engines.polling import query_in_parallel
 from votesync_cli.cluster.engines.swarm.connection import CONNECT_TIMEOUT, SupervisorConnection, connect_supervisor
 from votesync_cli.cluster.engines.swarm.deployed import SwarmService
@@ -37,8 +37,10 @@ def local_directory(project: ComposeProject) -> Path:
     return project.state_dir / "swarm" / project.name
 
 
-def suggest_other_manager(project: ComposeProject, hint: str) -> str:
-    """Change the hint for a manager that does not answer, so that it names one on which a service of the project does."""
+def suggest_other_manager(project: ComposeProject, error: EnvironmentFault) -> str:
+    """Return the hint for a manager that does not answer. It names one on which a service of the project does."""
+    if not isinstance(error, DockerUnusable):
+        return error.hint
     user = "".join(re.findall(r"^ssh://([\w.-]+@)", os.environ.get("DOCKER_HOST", "")))
     address = "HOST"
     for service in _load_services(project):
@@ -46,8 +48,7 @@ def suggest_other_manager(project: ComposeProject, hint: str) -> str:
             with contextlib.suppress(OSError), socket.create_connection((service.address, service.port), CONNECT_TIMEOUT):
                 address = service.address
                 break
-    start, found, _ = hint.partition(WITHOUT_DOCKER_HINT)
-    return f"{start}or use another manager: `export DOCKER_HOST=ssh://{user}{address}`." if found else hint
+    return f"{error.remedy}, or use another manager: `export DOCKER_HOST=ssh://{user}{address}`."
 
 
 class Supervisors:

@@ -17,7 +17,8 @@ from votesync_cli.cluster.engines.docker.connection import remote_engine_address
 from votesync_cli.cluster.engines.docker.create import Isolation, create_request
 from votesync_cli.cluster.engines.docker.engine import DockerEngine
 from votesync_cli.cluster.engines.docker.labels import PROJECT, SERVICE, WORKING_DIR
-from votesync_cli.cluster.engines.docker.preflight import plain_compose_warnings
+from votesync_cli.cluster.engines.docker.podman import advise_on_podman
+from votesync_cli.cluster.engines.docker.preflight import plain_compose_warnings, read_image_user
 from votesync_cli.cluster.engines.docker.sdk_errors import error_from_text
 from votesync_cli.cluster.project.services import Build, ComposeProject, Mount, Port, Service
 from votesync_cli.errors import CommandFailed, EnvironmentFault
@@ -299,3 +300,85 @@ def test_a_new_file_has_the_user_that_can_write_on_this_engine(fake, tmp_path, e
     fake.on("GET", "/info", {"ServerVersion": "4.3.1", **engine})
     votesync(tmp_path, "generate", "--nodes", "1", DOCKER_HOST=fake.host, SUDO_UID="1234", SUDO_GID="1234")
     assert f'user: "{user}"' in (tmp_path / "compose.yml").read_text("utf-8")
+
+
+@pytest.mark.parametrize(
+    ("user", "image_user", "mode", "expected"),
+    [("", "app", 0o755, "app"), ("", "app", 0o777, ""), ("0:0", "app", 0o755, ""), ("", "root", 0o755, "")],
+)
+def test_the_user_of_an_image_is_named_if_it_cannot_write_on_a_rootless_engine(
+    fake, tmp_path, user, image_user, mode, expected
+):
+    fake.on("GET", "/images/img:1/json", {"Id": "sha256:1", "Config": {"User": image_user}})
+    tmp_path.chmod(mode)
+    toy = project(tmp_path, service(user=user, volumes=(Mount(tmp_path, "/shared"),)))
+    found = read_image_user(fake.engine()._api, toy)
+    assert found == expected
+    warnings = plain_compose_warnings(toy, Isolation(rootless=True), is_adapted=False, image_user=found)
+    assert ['add `user: "0:0"`' in line and "`USER app`" in line for line in warnings] == [True] * bool(expected)
+
+
+def test_the_network_of_podman_compose_is_used_and_removed(fake, tmp_path):
+    """It has only the project's label: `assert_cnt_nets` in podman_compose.py."""
+    fake.on("GET", "/networks", [{"Id": "n1", "Name": "toy_default", "Labels": {PROJECT: "toy"}}])
+    fake.on("DELETE", "/networks/n1", {})
+    fake.on("GET", "/images/json", [])
+    engine = fake.engine()
+    engine.prepare(project(tmp_path))
+    assert "POST /networks/create" not in fake.asked
+    assert engine.teardown(project(tmp_path)) == ["toy_default"]
+
+
+@pytest.mark.parametrize("dependent", ["client_1", "monitor"])
+def test_a_container_that_podman_ties_to_another_one_is_removed_after_it_if_that_is_ours(fake, tmp_path, dependent):
+    """podman-compose passes `depends_on` as `--requires`, and then `removeContainer` in libpod/runtime_ctr.go refuses."""
+    ids = {"cluster_sync_1": "a" * 64, dependent: "b" * 64}
+    existing = {
+        container: {"Id": container, "Labels": {PROJECT: "toy", SERVICE: name, "com.docker.compose.container-number": "1"}}
+        for name, container in ids.items()
+    }
+
+    def remove(exchange):
+        container = exchange.path.rpartition("/")[2].partition("?")[0]
+        if container == ids["cluster_sync_1"] and ids[dependent] in existing:
+            exchange.fail(500, f"container a has dependent containers which must be removed before it: {ids[dependent]}")
+        else:
+            exchange.say(existing.pop(container), 204)
+
+    fake.on("GET", "/containers/json", lambda exchange: exchange.say(list(existing.values())))
+    fake.on("GET", "/containers/b+/json", lambda exchange: exchange.fail(500, "no such container"))
+    fake.on("DELETE", "/containers/[ab]+", remove)
+    toy = project(tmp_path, service(), service("client_1", role="client"))
+    if dependent == "monitor":
+        with pytest.raises(EnvironmentFault, match="container bbbbbbbbbbbb depends on it"):
+            fake.engine().remove(toy, "cluster_sync_1")
+    else:
+        fake.engine().remove(toy, "cluster_sync_1")
+    assert len(existing) == (2 if dependent == "monitor" else 0)
+
+
+def test_podman_is_named_if_no_engine_answers(tmp_path):
+    (tmp_path / "podman").mkdir()
+    (tmp_path / "podman/podman.sock").touch()
+    variables = {"DOCKER_HOST": NOWHERE, "XDG_RUNTIME_DIR": str(tmp_path)}
+    export = f"`export DOCKER_HOST=unix://{tmp_path}/podman/podman.sock`"
+    assert export in votesync(tmp_path, "up", "--dry-run", "--engine", "docker", code=4, **variables).stderr
+    assert export in votesync(tmp_path, "doctor", "--json", **variables).stdout
+    automatic = votesync(tmp_path, "up", "--dry-run", **variables)
+    assert export in automatic.stderr
+    assert "on the local engine" in automatic.stdout
+    assert "Podman" not in connect("tcp://127.0.0.1:1", XDG_RUNTIME_DIR=str(tmp_path))
+
+
+def test_the_socket_of_an_installed_podman_has_to_be_started_first(tmp_path, monkeypatch):
+    monkeypatch.delenv("DOCKER_HOST", raising=False)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
+    root_socket = f"{tmp_path}/root.sock"
+    assert advise_on_podman(root_socket) == ""
+    for program in ("podman", "systemctl"):
+        (tmp_path / program).touch(0o755)
+    start, export = re.findall("`(.*?)`", advise_on_podman(root_socket))
+    assert start == ("systemctl start podman.socket" if os.geteuid() == 0 else "systemctl --user start podman.socket")
+    monkeypatch.setenv("DOCKER_HOST", export.removeprefix("export DOCKER_HOST="))
+    assert advise_on_podman(root_socket) == f"To use Podman, run `{start}`."

@@ -13,6 +13,7 @@ from node_runtime import tls
 from tests.support.cli import votesync
 from tests.support.projects import generated
 from votesync_cli.cluster.deploy.plan import effective_operations, plan
+from votesync_cli.cluster.engines.docker.sdk_errors import DockerUnusable
 from votesync_cli.cluster.engines.swarm import labels
 from votesync_cli.cluster.engines.swarm.connection import connect_supervisor
 from votesync_cli.cluster.engines.swarm.deployed import SwarmService
@@ -275,5 +276,5 @@ def test_the_suggested_manager_is_one_that_answers(tmp_path, monkeypatch):
         (local_directory(project) / "services.json").write_text(
             json.dumps([*map(asdict, (worker, silent, answering))]), "utf-8"
         )
-        hint = suggest_other_manager(project, "Start it, or run without Docker: --engine local. DOCKER_HOST points there.")
+        hint = suggest_other_manager(project, DockerUnusable("It is off.", "Start it"))
     assert hint == "Start it, or use another manager: `export DOCKER_HOST=ssh://you@localhost`."
