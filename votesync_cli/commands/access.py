@@ -17,10 +17,10 @@ import typer
 from node_runtime import platform
 from votesync_cli.advice import format_command, format_command_line
 from votesync_cli.cluster.engines import selection
-from votesync_cli.cluster.engines.base import ServiceState
+from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.engines.cluster_id import do_nodes_tell_id, read_cluster_id
 from votesync_cli.cluster.engines.context import in_current_directory, open_project, read_project
-from votesync_cli.cluster.project.project_files import HISTORY_DIR, translate_os_errors
+from votesync_cli.cluster.project.project_files import translate_os_errors
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.state import Intent
 from votesync_cli.errors import CommandFailed
@@ -94,9 +94,14 @@ def access(global_options: GlobalOptions, host: HostOption = None, here: HereOpt
             facts["token"] = authority.token_file.read_text("ascii").strip()
             facts["read_token"] = authority.read_token_file.read_text("ascii").strip()
         _make_stdout_private()
-    if here and not engine.capabilities.has_remote_files:
-        facts |= {"output": str(project.output), "history": str(project.shared_dir / HISTORY_DIR)}
+    if here:
+        facts |= _locate_files(engine, project)
     return CommandResult([FileContent(json.dumps(facts, indent=2))], [facts])
+
+
+def _locate_files(engine: Engine, project: ComposeProject) -> dict[str, str]:
+    output = {} if engine.capabilities.has_remote_files else {"output": str(project.output)}
+    return output | {"history": str(engine.find_history_dir(project))}
 
 
 def _infer_project(global_options: GlobalOptions) -> GlobalOptions:
