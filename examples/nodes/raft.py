@@ -285,7 +285,8 @@ async def append(raft: Raft, session: str, seq: int, time: int, text: str, clien
 async def answer(raft: Raft, request: dict[str, Any], client: asyncio.StreamReader) -> dict[str, Any]:
     session = request.get("session", "")
     if request["op"] == "hello":  # this node may be behind, but the file is not
-        last_seq = OUTPUT.read_bytes().count(f"\nMensagem: client {session} time: ".encode())
+        whole_lines = OUTPUT.read_bytes().rpartition(b"\n")[0]  # a full disk may have cut the last one
+        last_seq = whole_lines.count(f"\nMensagem: client {session} time: ".encode())
         return {"ok": True, "session": session, "last_seq": last_seq}
     if request["op"] != "append":
         return {"ok": False}

@@ -1,6 +1,7 @@
 """docs/guides/your-node.md is correct: its node, changed step by step, gets the grades that the page shows."""
 
 import ast
+import contextlib
 import json
 import os
 import re
@@ -10,6 +11,7 @@ import sys
 
 import pytest
 
+from node_runtime.protocol.blocks import SEPARATOR, native_block
 from tests.e2e.local.tour import ROOT, replay
 from tests.support.ports import free_port
 from tests.support.waiting import LIMIT, until
@@ -52,6 +54,35 @@ def test_the_first_node_refuses_what_it_does_not_know(tmp_path):
             node.kill()
     assert [(answer["ok"], answer.get("last_seq")) for answer in answers] == [(False, None), (True, 0), (True, None), (True, 1)]
     assert "client a time: 7 - message: x" in (tmp_path / "output.txt").read_text("utf-8")
+
+
+def test_the_last_node_completes_a_block_that_is_cut_at_any_byte(tmp_path, monkeypatch):
+    definitions = [node for code in PYTHON.findall(PAGE.read_text("utf-8")) for node in ast.parse(code).body]
+    functions = ast.Module([node for node in definitions if isinstance(node, ast.FunctionDef)], [])
+    output = tmp_path / "output.txt"
+    node = {"os": os, "re": re, "OUTPUT": output}
+    exec(compile(functions, PAGE, "exec"), node)
+    messages = [("a", 1, "#" * 56), ("a", 2, "Olá"), ("b", 3, "x")]
+    first, cut, other = (native_block(1, *message) + SEPARATOR for message in messages)
+    for size in range(len(cut)):
+        output.write_bytes(first + cut[:size])
+        assert node["last_seq"]("a") == 1
+        for sender, message in (
+            ("0", messages[2]),
+            ("0", messages[1]),
+            ("1", messages[1]),
+            ("1", messages[2]),
+            ("1", messages[0]),
+        ):
+            monkeypatch.setenv("ID", sender)
+            with contextlib.suppress(OSError):  # its client gets no answer
+                node["write"](*message)
+        written = output.read_bytes()
+        assert written.startswith(first + cut[:size])
+        assert written.replace(b"Container 0", b"Container 1") in (first + cut + other, first + other + cut)
+        assert (node["last_seq"]("a"), node["last_seq"]("b")) == (2, 1)
+        output.write_bytes(first + cut[: min(size, cut.index(b"\n#"))] + cut)  # as a node does that repairs nothing
+        assert node["last_seq"]("a") == 2
 
 
 @pytest.mark.long

@@ -6,7 +6,7 @@ import re
 import pytest
 
 from tests.support.cli import ROOT
-from votesync_cli.lab.grade.promises import ANSWERED, PROMISES, RECOVERY
+from votesync_cli.lab.grade.promises import PROMISES
 from votesync_cli.lab.grade.scenarios import SCENARIOS, list_scenarios_testing, select_scenarios
 from votesync_cli.lab.grade.setup import GradeSetup
 
@@ -36,8 +36,9 @@ def format_tables():
     for name, scenario in SCENARIOS.items():
         what = scenario.summary + describe_needs(scenario)
         lines.append(f"| `{name}` | {scenario.level} | {what} | {describe_promises(scenario)} |")
-    lines += ["", "Besides [the promises of `verify`](promises.md), there are two about getting answers:", ""]
-    lines += [f"- `{promise}`: {PROMISES[promise]}." for promise in (ANSWERED, RECOVERY)]
+    lines += ["", "| promise | [meaning](promises.md) | lowest level that tests it |", "| --- | --- | --- |"]
+    for promise, meaning in PROMISES.items():
+        lines.append(f"| `{promise}` | {meaning} | {SCENARIOS[list_scenarios_testing(promise)[0]].level} |")
     return "\n".join([*lines, "", ""])
 
 
