@@ -1,8 +1,7 @@
-"""Maekawa: ask a group of nodes instead of all, since any two groups share a member.
+"""Maekawa: ask a group of nodes instead of all. Any two groups share a member, which has one vote and cannot give it to both.
 
-A node writes when its whole group votes for it. Each node has one vote, so the member that two groups share cannot vote for
-both. It votes for the earliest request, by a logical clock, then by id. If an earlier one comes too late, it asks its vote
-back, and gets it from a node that has to wait anyway: otherwise, two nodes could wait for each other for ever.
+A node writes when its whole group votes for it. Each votes for the earliest request, by a logical clock, then by id. If an
+earlier one comes too late, it gets its vote back from a node that has to wait anyway, or else two nodes could wait for ever.
 
 Messages for an entry: 3 (K - 1), a request, a vote and a release; up to twice as many under load. A group has K ≈ √N nodes.
 Does not survive: a dead member of the group, or a message that is lost, repeated or overtaken. Then that group stops.
@@ -13,6 +12,7 @@ import asyncio
 import contextlib
 import json
 import os
+import re
 from itertools import combinations
 from pathlib import Path
 from time import time as now
@@ -109,8 +109,8 @@ async def hear_node(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) 
 
 
 def last_seq(session: str) -> int:
-    """How many messages of a session are in the file, which is the number of its last one."""
-    return OUTPUT.read_bytes().count(f"\nMensagem: client {session} time: ".encode()) if OUTPUT.exists() else 0
+    whole_block = rf"\nMensagem: client {re.escape(session)} time: .*(?=\n#{{56}}\n|\nContainer )"  # not half a line
+    return len(re.findall(whole_block.encode(), OUTPUT.read_bytes())) if OUTPUT.exists() else 0
 
 
 async def append(session: str, seq: int, time: int, text: str) -> None:

@@ -16,6 +16,7 @@ import asyncio
 import contextlib
 import json
 import os
+import re
 from pathlib import Path
 from time import time as now
 
@@ -86,8 +87,8 @@ async def hear_node(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) 
 
 
 def last_seq(session: str) -> int:
-    """How many messages of a session are in the file, which is the number of its last one."""
-    return OUTPUT.read_bytes().count(f"\nMensagem: client {session} time: ".encode()) if OUTPUT.exists() else 0
+    whole_block = rf"\nMensagem: client {re.escape(session)} time: .*(?=\n#{{56}}\n|\nContainer )"  # not half a line
+    return len(re.findall(whole_block.encode(), OUTPUT.read_bytes())) if OUTPUT.exists() else 0
 
 
 async def append(session: str, seq: int, time: int, text: str) -> None:
