@@ -31,6 +31,7 @@ from votesync_cli.cluster.engines.docker.images.build_context import (
     image_name,
 )
 from votesync_cli.cluster.engines.existing import ExistingServices, find_existing_services
+from votesync_cli.cluster.engines.other_cluster import load_selected_project
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.file import Authorship, authorship, read_text, render
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, FILE_NAMES, ComposeSources
@@ -294,7 +295,7 @@ def _read_unchanged(
     """
     sources = compose_sources(global_options)
     try:
-        project = load_project(sources, global_options.project, text, starts_over=fresh)
+        project = load_selected_project(sources, global_options.project, text, starts_over=fresh)
     except ComposeFileError as error:
         if requested and not stored:  # the file describes something else than a cluster
             raise _refuse_to_replace(_format_flags(requested), sources.main, text) from None
