@@ -59,7 +59,7 @@ def down(
     if removed:
         outcome = f"removed {plural(len(removed), 'service')}"
     elif has_removed_data:
-        outcome = "removed the journals" if project.node_kind.is_built_in else "removed the nodes' data"
+        outcome = f"removed the {project.node_kind.data_name}"
     text = f"{project.name}: {outcome}."
     if project.services and project.output.exists():
         text += f" {project.output.relative_to(project.shared_dir.parent)} was kept."

@@ -133,7 +133,7 @@ def _timeout_error(project: ComposeProject, running: Sequence[ServiceState], rea
     names = ", ".join(f"{client.service} ({client.state})" for client in running[:4])
     if len(running) > 4:
         names += " …"
-    command = format_command("status" if project.node_kind.is_built_in else "tail --no-follow")
+    command = format_command(project.node_kind.progress_command)
     return TimedOut("\n".join([f"Timed out waiting for {names}.", *reasons]), f"See {command}, or wait longer with --timeout.")
 
 

@@ -253,7 +253,7 @@ class _Checker:
         results = {result.rule: result for result in self._votes.finish()} if self._votes else {}
         if (printed := self._evidence.sections) is not None:
             by_sections, note = check_sections(printed, self._framing, self._evidence.histories)
-            if by_sections.findings.count and not self._evidence.node_kind.has_peers:
+            if by_sections.findings.count and self._evidence.node_kind.has_assumed_roles:
                 by_sections, note = withdraw_overlaps(by_sections)
             if note and (printed.sections or self._votes is None):  # nodes that log their votes need not print any
                 self._notes.insert(0, note)

@@ -104,8 +104,7 @@ def wait_for_client_ports(engine: Engine, project: ComposeProject) -> None:
 
     Raises: VotesyncError.
     """
-    is_port_unknown = project.node_kind.is_hand_written and not all(map(declares_port, project.nodes))
-    if not is_port_unknown or project.node_protocol or not project.takes_requests:
+    if project.node_protocol or not project.takes_requests or all(map(declares_port, project.nodes)):
         return
     for count, _ in enumerate(poll_for(EXPECTED_PORT_SECONDS, _PORT_POLL_SECONDS)):
         late = [node.service for node in observe_nodes(engine, project) if _may_still_open_port(engine, project, node)]

@@ -7,6 +7,7 @@ The decision is made once, when the project or the run is loaded. Callers ask fo
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
 from itertools import pairwise
 from pathlib import Path
 from typing import Any, get_args
@@ -18,8 +19,8 @@ from votesync_cli.cluster.project.spec import LINKS_SERVICE
 
 LINKED = NodeKind("linked", has_links=True)
 EDITED = NodeKind("edited")
-HAND_WRITTEN = NodeKind("hand-written", is_hand_written=True)
-WITHOUT_PEERS = NodeKind("without-peers", is_hand_written=True, has_peers=False)
+HAND_WRITTEN = NodeKind("hand-written", is_hand_written=True, default_protocol="")
+WITHOUT_PEERS = replace(HAND_WRITTEN, name="without-peers", has_assumed_roles=True)
 _BY_NAME = {kind.name: kind for kind in (BUILT_IN, LINKED, EDITED, HAND_WRITTEN, WITHOUT_PEERS)}
 
 # Files of a recorded run that only nodes of the user's have.

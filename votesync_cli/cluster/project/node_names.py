@@ -23,7 +23,7 @@ class NodeNames:
     @classmethod
     def of_kind(cls, kind: NodeKind, services: Mapping[int, str]) -> NodeNames:
         """Return the names of nodes of this kind, whose `services` are given by id."""
-        return cls({} if kind.has_peers else services, "client" if kind.is_hand_written else "session")
+        return cls(services if kind.has_assumed_roles else {}, "client" if kind.is_hand_written else "session")
 
     @classmethod
     def of_project(cls, project: ComposeProject) -> NodeNames:

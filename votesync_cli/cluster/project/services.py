@@ -60,7 +60,10 @@ class NodeKind:
     is_built_in: bool = False
     has_links: bool = False  # the service `links` carries their messages, and answers for them
     is_hand_written: bool = False  # the user has written both the nodes and their compose file
-    has_peers: bool = True  # without ID and PEERS, nothing says that the nodes follow the node contract
+    has_assumed_roles: bool = False  # without ID and PEERS, nothing says that the nodes follow the node contract
+    default_protocol: str = "json"  # empty if only the compose file can say what they speak to clients
+    data_name: str = "nodes' data"  # what messages call the content of their data directories
+    progress_command: str = "tail --no-follow"  # the command that shows how far they have come
 
     @property
     def has_admin_socket(self) -> bool:
@@ -68,7 +71,7 @@ class NodeKind:
         return self.is_built_in or self.has_links
 
 
-BUILT_IN = NodeKind("built-in", is_built_in=True)
+BUILT_IN = NodeKind("built-in", is_built_in=True, data_name="journals", progress_command="status")
 
 
 @dataclass(frozen=True, slots=True)
@@ -347,12 +350,12 @@ class ComposeProject:
     @property
     def node_protocol(self) -> str:
         """What the nodes speak to clients: json or text. Empty if a hand-written file does not say."""
-        return str(self.settings.get("node_protocol") or ("" if self.node_kind.is_hand_written else "json"))
+        return str(self.settings.get("node_protocol") or self.node_kind.default_protocol)
 
     @property
     def has_assumed_roles(self) -> bool:
         """Whether its nodes were recognized by their mounts. Such a project has agreed to no convention of votesync's."""
-        return any(node.has_assumed_role for node in self.nodes)
+        return self.node_kind.has_assumed_roles
 
     @property
     def takes_requests(self) -> bool:

@@ -362,7 +362,7 @@ class LocalEngine(Engine):
 
 def _record_line_times(project: ComposeProject, state: LocalState, started: ServiceRecord) -> None:
     """Have it recorded when a program of the user's prints, unless the links do that."""
-    if not (project.node_kind.is_built_in or project.node_kind.has_links or names_runtime(started.command)):
+    if not (project.node_kind.has_admin_socket or names_runtime(started.command)):
         restart_time_recorder(_engine_dir(project), state, started.role, started.user)
 
 
