@@ -162,6 +162,7 @@ def test_the_refusal_names_both_files_and_down_removes_only_the_cluster_and_reco
     directory = tmp_path / "lab"
     containers = set_up(used, directory, docker, "source", CLUSTERS[0])
     assert re.findall(r"`(-f \S+)`", votesync(directory, "up", code=2).stderr) == ["-f cluster.yml", "-f docker-compose.yml"]
+    assert "`-f cluster.yml`" in " ".join(votesync(directory, "verify").stdout.split())
     said = votesync(directory, "down").stdout
     assert sorted(each["Name"] for each in containers.by_id.values()) == ["/web", "/worker"]
     assert "Not recorded: output.txt" in said  # no `up` has opened this run, so it has no copy of cluster.yml

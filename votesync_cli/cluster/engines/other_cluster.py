@@ -27,6 +27,10 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import EnvironmentFault, VotesyncError, importing
 
 
+class RolesNotAssumed(NoNodeService):
+    """A file declares no node, and the cluster on record is that of another file."""
+
+
 class OtherCluster(NamedTuple):
     """A cluster that has run in a project's directory from another compose file, which still exists.
 
@@ -43,7 +47,7 @@ def load_selected_project(
 ) -> ComposeProject:
     """Read the project that a command is about, as `load_project` does, unless its roles would be assumed against a record.
 
-    Raises: NoNodeService in that case, and as `load_project`.
+    Raises: RolesNotAssumed in that case, and as `load_project`.
     """
     project = load_project(sources, name, text, starts_over=starts_over)
     if not project.has_assumed_roles:
@@ -115,11 +119,11 @@ def _is_meant_as_cluster(project: ComposeProject) -> bool:
     return any(mount.is_of(project.directory / SHARED_DIR_NAME) for node in project.nodes for mount in node.volumes)
 
 
-def _refuse_to_assume(project: ComposeProject, other_file: Path) -> NoNodeService:
+def _refuse_to_assume(project: ComposeProject, other_file: Path) -> RolesNotAssumed:
     own = quote_word(relative_to_cwd(project.file))
     other = quote_word(relative_to_cwd(other_file))
     nodes = ", ".join(node.name for node in project.nodes)
-    error = NoNodeService(
+    error = RolesNotAssumed(
         project.file.name,
         1,
         f"the file declares no node, and a cluster has run here from {other_file.name}.",

@@ -11,7 +11,7 @@ from votesync_cli import system
 from votesync_cli.advice import format_command, format_command_line, format_compose_command, quote_word
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.context import compose_sources
-from votesync_cli.cluster.engines.other_cluster import load_selected_project
+from votesync_cli.cluster.engines.other_cluster import RolesNotAssumed, load_selected_project
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.file import authorship, read_project_name, read_text
 from votesync_cli.cluster.project.compose.missing_nodes import NoNodeService
@@ -64,7 +64,9 @@ def find_evidence_source(
         if needs_votes or not usual_file.is_file() or not _is_unrelated_to_votesync(sources.main):
             raise
         note = f"No node's output was read. {error.message}"
-        if isinstance(error, NoNodeService) and not error.inactive_nodes:
+        if isinstance(error, RolesNotAssumed):
+            note += f" {error.hint}"
+        elif isinstance(error, NoNodeService) and not error.inactive_nodes:
             note = f"No service of {sources.main.name} has ID and PEERS, so none is a node, and no node's output was read."
         return StandaloneFile(read_project_name(sources, global_options.project), usual_file, (note,))
     if problem := _find_missing_shared_dir(project):
