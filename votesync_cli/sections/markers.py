@@ -1,7 +1,7 @@
 """Finds `ENTER <time>` and `LEAVE <time>` in what nodes of the user's print, and decides which of these markers count.
 
 A marker counts wherever it stands in its line, because threads that print at the same time share lines: `sent REPLYENTER`.
-There are two exceptions, for longer words (docs/reference/node-contract.md):
+There are two exceptions, for longer words:
 
 1. A longer word for ENTER that is not one of a pair has to be followed by a LEAVE most of the time. `TRYENTER`, which
    only announces an ENTER, is not.
