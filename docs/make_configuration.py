@@ -122,8 +122,11 @@ Set a variable that has no option under each node's `environment` in `compose.ov
 ### Tuning
 
 In lower case, these are also keywords of [`Cluster`](../guides/pytest.md). `ELECTION_MAX_MS` has to be more than
-`ELECTION_MIN_MS`, and `HEARTBEAT_MS` at most half of `ELECTION_MIN_MS`. [Large clusters](limits.md#large-clusters)
-get longer timeouts.
+`ELECTION_MIN_MS`, and `HEARTBEAT_MS` at most half of `ELECTION_MIN_MS`.
+
+Above 16 members, the defaults of the election and turn timeouts are multiplied by (members - 8) / 8, and that of the heartbeat
+by the same factor, up to 3. With 64 nodes, an election begins after 2.8 to 5.6 s. With shorter timeouts, two cores cannot
+answer all requests for votes before the next ones arrive. If you change one of these settings, none is multiplied.
 
 {tunables}
 

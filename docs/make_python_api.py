@@ -9,6 +9,7 @@ import ast
 import copy
 import importlib
 import inspect
+import logging
 import re
 import subprocess
 import sys
@@ -130,8 +131,10 @@ def _make_outline(definition: Definition) -> ast.stmt:
     if not is_function:
         is_constructed = definition.function and definition.name not in _MADE_BY_OPEN
         constructor = [_make_stub(definition)] if is_constructed else []
-        outline.bases = []
-        outline.body += [*definition.fields, *constructor, *map(_make_outline, _list_methods(definition))]
+        inherited = dir(logging.Handler) if definition.name == "LogHandler" else []  # Python's own manual has these
+        methods = [method for method in _list_methods(definition) if _get_name(method.statement) not in inherited]
+        outline.bases = outline.bases if inherited else []
+        outline.body += [*definition.fields, *constructor, *map(_make_outline, methods)]
     return outline
 
 
