@@ -17,8 +17,8 @@ from votesync_cli.evidence.votelog.log_index import VoteLogIndex
 from votesync_cli.evidence.votelog.rounds import RoundTrace
 from votesync_cli.evidence.votelog.text import format_duration
 from votesync_cli.evidence.votelog.timing import list_replaced_proposals
+from votesync_cli.evidence.votelog.vote_stats import RoundStats
 from votesync_cli.evidence.votelog.wording import describe_event
-from votesync_cli.views.report.vote_stats import RoundStats
 from votesync_cli.views.timeline.diagram import DiagramScope, Timeline, Violation, draw_timeline
 from votesync_cli.views.timeline.svg import render_svg
 

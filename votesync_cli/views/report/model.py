@@ -13,19 +13,19 @@ from typing import Any, NamedTuple
 from votesync_cli.evidence.votelog.downtimes import Addition, find_additions, find_node_downtimes, list_members
 from votesync_cli.evidence.votelog.events import Leader, Start
 from votesync_cli.evidence.votelog.fault_intervals import find_fault_periods
+from votesync_cli.evidence.votelog.incidents import FaultSpan, Incident, list_incidents
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
+from votesync_cli.evidence.votelog.outages import find_outages
 from votesync_cli.evidence.votelog.recording import ManualAction, Recording, find_downtimes, find_stops
+from votesync_cli.evidence.votelog.vote_stats import VoteStats
 from votesync_cli.verify.promises import RULES
 from votesync_cli.verify.verdict import Report
 from votesync_cli.views.report.clients import ClientStats, ClientSummary, Overtaking
 from votesync_cli.views.report.event_rows import EventRow, event_rows, manual_action_rows
 from votesync_cli.views.report.highlights import Highlight, draw_highlights, find_highlights
-from votesync_cli.views.report.incidents import FaultSpan, Incident, list_incidents
-from votesync_cli.views.report.outages import find_outages
 from votesync_cli.views.report.repairs import RepairPeriod, find_repairs
 from votesync_cli.views.report.scan import RoundScan
 from votesync_cli.views.report.summary import OutageRow, RunFacts, describe_outage, summarize_run
-from votesync_cli.views.report.vote_stats import VoteStats
 from votesync_cli.views.stats import (
     MAX_INTERVALS,
     Bucket,
@@ -189,7 +189,8 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
     additions = find_additions(member_lists, run_end)
     repairs = find_repairs(recording.events)
     origin, end = _find_shown_time(recording, busy, incidents, [*additions, *repairs])
-    outages = find_outages(stats, client_stats, incidents, recording.events, run_end)
+    acks = list(zip(client_stats.acks, client_stats.waits, strict=True))
+    outages = find_outages(stats, acks, incidents, recording.events, run_end)
     end = max([end, *(outage.end for outage in outages)])
     facts = RunFacts(origin, busy, stats, evidence.clients, incidents, member_lists, outages, additions, repairs)
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from votesync_cli.evidence.votelog.incidents import FaultSpan
 from votesync_cli.views.report.chart import RIGHT_MARGIN, Chart, Scale
-from votesync_cli.views.report.incidents import FaultSpan
 from votesync_cli.views.report.model import RunReport
 from votesync_cli.views.report.summary import format_seconds
 from votesync_cli.views.timeline.labels import LABEL_CHAR_WIDTH, LabelledBar, PlacedBar, place_bars

@@ -10,7 +10,9 @@ from functools import partial
 from itertools import accumulate, pairwise
 from typing import NamedTuple, TypeVar
 
+from votesync_cli.evidence.votelog.incidents import FaultSpan
 from votesync_cli.evidence.votelog.text import format_duration
+from votesync_cli.evidence.votelog.vote_stats import LeadershipPeriod
 from votesync_cli.result import plural
 from votesync_cli.views.report.chart import (
     DOT,
@@ -24,11 +26,9 @@ from votesync_cli.views.report.chart import (
     linear_scale,
     row_scale,
 )
-from votesync_cli.views.report.incidents import FaultSpan
 from votesync_cli.views.report.model import RunReport
 from votesync_cli.views.report.overview import make_overview_chart, name_css_class
 from votesync_cli.views.report.tables import format_time
-from votesync_cli.views.report.vote_stats import LeadershipPeriod
 from votesync_cli.views.stats import Distribution
 
 WIDE_WIDTH = 860  # pixels

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 
 from votesync_cli.evidence.votelog.recording import Recording
 from votesync_cli.evidence.votelog.timing import RoundSpan
+from votesync_cli.evidence.votelog.vote_stats import VoteStats, compute_vote_stats
 from votesync_cli.views.report.highlights import Reason, find_failures
-from votesync_cli.views.report.vote_stats import VoteStats, compute_vote_stats
 
 
 @dataclass(slots=True)

@@ -7,14 +7,14 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from votesync_cli.evidence.votelog.downtimes import Addition, MemberList
+from votesync_cli.evidence.votelog.incidents import COMMAND_DELAY_US, Incident, find_causes, list_active
+from votesync_cli.evidence.votelog.outages import MIN_OUTAGE_US, Outage
 from votesync_cli.evidence.votelog.text import format_nodes
+from votesync_cli.evidence.votelog.vote_stats import LeadershipPeriod, VoteStats
 from votesync_cli.result import plural
 from votesync_cli.verify.verdict import Report, Status
 from votesync_cli.views.report.clients import ClientSummary
-from votesync_cli.views.report.incidents import COMMAND_DELAY_US, Incident, find_causes, list_active
-from votesync_cli.views.report.outages import MIN_OUTAGE_US, Outage
 from votesync_cli.views.report.repairs import RepairPeriod
-from votesync_cli.views.report.vote_stats import LeadershipPeriod, VoteStats
 
 MAX_OUTAGES = 3  # with a known cause; shorter ones are only counted
 MAX_UNEXPLAINED_OUTAGES = 1

@@ -7,9 +7,9 @@ from tests.support.run_builders import FakeCluster
 from votesync_cli.evidence.votelog.downtimes import find_node_downtimes
 from votesync_cli.evidence.votelog.events import LogReader
 from votesync_cli.evidence.votelog.fault_intervals import find_fault_periods
+from votesync_cli.evidence.votelog.vote_stats import find_leadership_periods
 from votesync_cli.lab.live.feed import MAX_WAIT, RoundFeed
 from votesync_cli.views.report.event_rows import event_rows
-from votesync_cli.views.report.vote_stats import find_leadership_periods
 
 SECOND = 1_000_000
 REPORTED_AT = 10 * SECOND

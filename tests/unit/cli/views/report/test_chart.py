@@ -9,10 +9,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.support.run_builders import sample_run
+from votesync_cli.evidence.votelog.incidents import FaultSpan
+from votesync_cli.evidence.votelog.vote_stats import LeadershipPeriod
 from votesync_cli.views.report.chart import DOT, Chart, duration_scale, linear_scale, row_scale
-from votesync_cli.views.report.incidents import FaultSpan
 from votesync_cli.views.report.plots import draw_report_plots
-from votesync_cli.views.report.vote_stats import LeadershipPeriod
 
 
 @pytest.mark.parametrize(

@@ -13,15 +13,15 @@ from votesync_cli.commands.report import compute_report
 from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.votelog.downtimes import Downtime
 from votesync_cli.evidence.votelog.fault_intervals import FaultPeriod
+from votesync_cli.evidence.votelog.incidents import list_incidents
 from votesync_cli.evidence.votelog.recording import find_downtimes, parse_manual_actions
+from votesync_cli.evidence.votelog.vote_stats import find_leadership_periods
 from votesync_cli.verify.history import read_histories
 from votesync_cli.views.report import tables
 from votesync_cli.views.report.clients import summarize_clients
 from votesync_cli.views.report.event_rows import manual_action_rows
 from votesync_cli.views.report.highlights import MAX_DRAWN, REASON_KINDS
-from votesync_cli.views.report.incidents import list_incidents
 from votesync_cli.views.report.markdown import code_block, escape_markdown, render_markdown
-from votesync_cli.views.report.vote_stats import find_leadership_periods
 
 
 @pytest.fixture(scope="module")

@@ -8,11 +8,11 @@ from node_runtime.protocol.faults import FaultRule, Injection
 from tests.support.run_builders import FakeCluster
 from votesync_cli.evidence.votelog.downtimes import Downtime, MemberList
 from votesync_cli.evidence.votelog.fault_intervals import FaultPeriod
+from votesync_cli.evidence.votelog.incidents import list_incidents
+from votesync_cli.evidence.votelog.vote_stats import LeadershipPeriod, NodeStats, VoteStats
 from votesync_cli.views.report import tables
-from votesync_cli.views.report.incidents import list_incidents
 from votesync_cli.views.report.plots import draw_report_plots
 from votesync_cli.views.report.summary import RunFacts, summarize_run
-from votesync_cli.views.report.vote_stats import LeadershipPeriod, NodeStats, VoteStats
 
 SECOND = 1_000_000
 ALL_LINKS = ((tuple(range(5)),) * 2,)

@@ -15,7 +15,7 @@ from typing import NamedTuple
 from votesync_cli.evidence.votelog.downtimes import Downtime, MemberList, find_voters
 from votesync_cli.evidence.votelog.fault_intervals import FaultPeriod
 from votesync_cli.evidence.votelog.text import format_nodes
-from votesync_cli.views.report.vote_stats import CONNECTION_LOST, LeadershipPeriod
+from votesync_cli.evidence.votelog.vote_stats import CONNECTION_LOST, LeadershipPeriod
 
 SAME_COMMAND_US = 1_500_000  # nodes that go down and come back within this time of each other are one incident
 COMMAND_DELAY_US = 200_000  # the effect of a command and its recorded time may be this far apart

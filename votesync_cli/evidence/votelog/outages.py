@@ -13,12 +13,12 @@ from typing import NamedTuple
 
 from votesync_cli.evidence.votelog.downtimes import list_members
 from votesync_cli.evidence.votelog.events import Election, Event
-from votesync_cli.views.report.clients import ClientSummary
-from votesync_cli.views.report.incidents import Incident, MajorityLoss, find_causes, find_majority_losses
-from votesync_cli.views.report.vote_stats import RUN_ENDED, LeadershipPeriod, VoteStats
+from votesync_cli.evidence.votelog.incidents import Incident, MajorityLoss, find_causes, find_majority_losses
+from votesync_cli.evidence.votelog.vote_stats import RUN_ENDED, LeadershipPeriod, VoteStats
 
 MIN_OUTAGE_US = 1_000_000
 _Period = tuple[int, int]
+_Ack = tuple[int, int]  # when a message was acknowledged, and how long it had waited by then
 
 
 class Outage(NamedTuple):
@@ -46,17 +46,17 @@ class Outage(NamedTuple):
 
 
 def find_outages(
-    stats: VoteStats, clients: ClientSummary, incidents: Sequence[Incident], events: Sequence[Event], end: int
+    stats: VoteStats, acks: Sequence[_Ack], incidents: Sequence[Incident], events: Sequence[Event], end: int
 ) -> list[Outage]:
     """Return the outages up to `end`, in the order of time."""
-    progress = _list_progress(stats, clients)
+    progress = _list_progress(stats, acks)
     member_lists = list_members(events)
     timeouts = [event for event in events if isinstance(event, Election) and event.forced]
     losses = list(find_majority_losses(incidents, member_lists, end))
     successions = _list_successions(stats.leaderships, end)
     blocked = [(loss.start, loss.end) for loss in losses]
     blocked += [(period.end, next_start) for period, next_start in successions]
-    blocked += _list_long_waits(stats, clients, progress)
+    blocked += _list_long_waits(stats, acks, progress)
     outages = []
     for since, until in _split_at_progress(_merge(blocked, end), progress):
         deposed, next_start = next((pair for pair in successions if _has_ended_in(*pair, since, until, end)), (None, end))
@@ -82,14 +82,13 @@ def _list_successions(leaderships: Sequence[LeadershipPeriod], end: int) -> list
     return [(period, start) for period, start in zip(leaderships, next_starts, strict=False) if period.why != RUN_ENDED]
 
 
-def _list_progress(stats: VoteStats, clients: ClientSummary) -> list[int]:
+def _list_progress(stats: VoteStats, acks: Sequence[_Ack]) -> list[int]:
     """Return when messages were written, in order. Acknowledgements stand in for rounds that the vote logs lack.
 
     If there are vote logs, a late acknowledgement does not count, since its message may have been written long before.
     """
     written = [round_.end for round_ in stats.rounds if round_.is_write_logged and round_.messages]
-    acks = (ack for ack, wait in zip(clients.acks, clients.waits, strict=True) if wait < MIN_OUTAGE_US or not written)
-    return sorted([*written, *acks])
+    return sorted([*written, *(ack for ack, wait in acks if wait < MIN_OUTAGE_US or not written)])
 
 
 def _has_ended_in(period: LeadershipPeriod, next_start: int, since: int, until: int, run_end: int) -> bool:
@@ -97,10 +96,10 @@ def _has_ended_in(period: LeadershipPeriod, next_start: int, since: int, until: 
     return period.end <= until and period.end < run_end and next_start > since
 
 
-def _list_long_waits(stats: VoteStats, clients: ClientSummary, progress: Sequence[int]) -> Iterator[_Period]:
+def _list_long_waits(stats: VoteStats, acks: Sequence[_Ack], progress: Sequence[int]) -> Iterator[_Period]:
     """Yield the times in which a round or a message waited. One that waited while others were written does not count."""
     waits = [(round_.start, round_.end) for round_ in stats.rounds if round_.duration_us >= MIN_OUTAGE_US]
-    waits += [(ack - wait, ack) for ack, wait in zip(clients.acks, clients.waits, strict=True) if wait >= MIN_OUTAGE_US]
+    waits += [(ack - wait, ack) for ack, wait in acks if wait >= MIN_OUTAGE_US]
     for since, until in waits:
         if bisect_right(progress, since + MIN_OUTAGE_US) >= bisect_left(progress, until - MIN_OUTAGE_US):
             yield since, until
