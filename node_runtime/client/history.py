@@ -8,9 +8,10 @@
     {"event":"unknown","session","seq","mono"}   the client ended without an answer, so it may be in the file (invariant 37)
     {"event":"done","session","acked","unknown","failed","complete","mono","ts"}
 
-`mono` is CLOCK_MONOTONIC in whole microseconds, comparable between histories with the same `boot`. An `ok` may follow an
-`unknown` when a stopped client resumes; the later event counts. `begin`, `ok`, `fail` and `done` also have `line`, their own
-line number in the file, from which `verify` knows that no line before them is missing.
+`mono` is CLOCK_MONOTONIC in whole microseconds, comparable between histories with the same `boot`. That of `invoke` is the
+first attempt, which may be long before a node accepts the session. An `ok` may follow an `unknown` when a stopped client
+resumes; the later event counts. `begin`, `ok`, `fail` and `done` also have `line`, their own line number in the file, from
+which `verify` knows that no line before them is missing.
 """
 
 from __future__ import annotations

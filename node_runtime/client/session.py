@@ -54,6 +54,7 @@ class Message:
     round: int | None = None
     offset: int | None = None
     is_refused = False
+    tried_at = 0  # when it began to wait for a node to accept the session, in microseconds; 0 if it did not have to
 
     def __init__(self, text: str, time: int) -> None:
         self.text = text
@@ -208,7 +209,7 @@ class Session:
         for seq, message in enumerate(messages, first):
             if seq > self._invoked:
                 if history is not None:
-                    history.invoke(seq, message.time, message.text, link.node, mono)
+                    history.invoke(seq, message.time, message.text, link.node, message.tried_at or mono)
                 self._invoked = seq
             message.session = self.name
             message.seq = seq
@@ -246,6 +247,9 @@ class Session:
                 self.drop(link, now)
         self.failover.open_due(now)
         self._use_best_link(now)
+        if not self.is_ready:  # these would be sent now. Without a majority, this wait is the whole outage
+            for message in islice(self.pending, self.window):
+                message.tried_at = message.tried_at or int(now * 1e6)
 
     def connected(self, link: Link, now: float) -> bytes:
         """Note that the connection of a link is open, and return its first request."""

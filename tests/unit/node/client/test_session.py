@@ -6,6 +6,7 @@ import random
 import pytest
 
 from node_runtime.client.failover import HOME_PROBE_INTERVAL_S, LATE_S
+from node_runtime.client.history import History
 from node_runtime.client.queries import WrittenQuery
 from node_runtime.client.session import Message, NodeConnected, Session
 from node_runtime.protocol.config import Address
@@ -331,3 +332,18 @@ def test_a_message_counts_as_written_only_if_it_is_the_one_under_its_number(last
     if reply:
         query.receive(link, reply, 0.0)
     assert query.answer is answer
+
+
+def test_the_history_dates_a_message_by_its_first_attempt_even_if_no_node_accepted_the_session(tmp_path):
+    session = new_session()
+    session.history = history = History(tmp_path / "s.jsonl", "s")
+    add(session, "a")
+    session.advance(1.0)
+    add(session, "b")
+    session.advance(2.0)
+    connect(session, 14.0)
+    add(session, "c")
+    sent(session, 14.0)
+    history.close()
+    rows = map(json.loads, (tmp_path / "s.jsonl").read_text().splitlines())
+    assert [(row["text"], row["mono"]) for row in rows] == [("a", 1_000_000), ("b", 2_000_000), ("c", 14_000_000)]
