@@ -5,7 +5,7 @@ from __future__ import annotations
 import bisect
 import json
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from operator import attrgetter
@@ -80,10 +80,13 @@ def _clock_shift(begin: Mapping[str, Any], local_zero: int) -> int:
     return 0
 
 
-def wait_for_recovery(engine: Engine, project: ComposeProject, traffic: ClientTraffic, limit: float) -> list[str]:
+def wait_for_recovery(
+    engine: Engine, project: ComposeProject, traffic: ClientTraffic, limit: float, on_poll: Callable[[], None] = lambda: None
+) -> list[str]:
     """Wait until all nodes are healthy and write again, then stop the clients and wait until the nodes agree.
 
     Return what did not happen within `limit` seconds, as sentences. Each breaks the promise that a minority may fail.
+    `on_poll` is called now and then until the nodes are healthy.
     """
     deadline = time.monotonic() + limit
     statuses = partial(query_node_statuses, engine, project, 2.0)
@@ -92,9 +95,13 @@ def wait_for_recovery(engine: Engine, project: ComposeProject, traffic: ClientTr
         engine.fetch_files(project)
         return project.output.stat().st_size
 
+    def is_healthy() -> bool:
+        on_poll()
+        return not unmet_conditions(statuses())
+
     failures = []
     running = _list_running_clients(engine, project)
-    if not wait_until(lambda: not unmet_conditions(statuses()), limit):
+    if not wait_until(is_healthy, limit):
         missing = ", ".join(map(str, unmet_conditions(statuses())))
         failures.append(
             f"the cluster did not recover within {limit:g} s after the faults were healed: still waiting for {missing}"

@@ -63,7 +63,7 @@ class ChaosResult:
     """The verdict. `violations` make it fail, `inconclusive_reasons` inconclusive. `report` is the output of `verify`.
 
     `summary` is what `verify` says in one sentence, including what it could not check. Without `has_vote_logs`, the counts of
-    leader changes, turns and restarts are not known.
+    leader changes, turns and restarts are not known. `advice` is a last line for a terminal.
     """
 
     seed: int
@@ -77,6 +77,7 @@ class ChaosResult:
     record: Path
     summary: str = ""
     has_vote_logs: bool = True
+    advice: str = ""
 
     @property
     def verdict(self) -> str:
@@ -116,6 +117,7 @@ class ChaosResult:
             *(f"FAIL: {what}" for what in self.violations),
             *(f"INCONCLUSIVE: {what}" for what in self.inconclusive_reasons),
             f"{self.verdict}: seed {self.seed}, recorded in {self.record}.",
+            *filter(None, [self.advice]),
         )
 
     def to_json(self) -> Iterator[dict[str, Any]]:

@@ -18,6 +18,7 @@ from node_runtime.protocol.fault_kinds import FAULT_KINDS
 from node_runtime.protocol.faults import FaultRule
 from votesync_cli.advice import format_command
 from votesync_cli.chaos.inject import add_identity, nodes_with_role, send_to_all_nodes
+from votesync_cli.chaos.news import ChaosNews
 from votesync_cli.chaos.plan import TARGET_ROLES, PlannedFault, fault_requests, select_targets, starts_and_ends
 from votesync_cli.chaos.results import Outcome
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine
@@ -30,6 +31,7 @@ from votesync_cli.evidence.votelog.clocks import measure_zero
 from votesync_cli.progress import print_progress
 
 _CHECK_INTERVAL_S = 3.0  # between two checks for services that have ended
+_POLL_S = 0.1  # between two looks at the effects of the faults
 _UNDO_TIMEOUT_S = 10.0  # how long the end of a run keeps trying to restart nodes
 
 
@@ -54,6 +56,7 @@ class ChaosRun:
     project: ComposeProject
     plan: Sequence[PlannedFault]
     outcome_log: Path
+    news: ChaosNews | None = None  # for a terminal
     outcomes: list[Outcome] = field(default_factory=list)
     unexpected_exits: dict[str, str] = field(default_factory=dict)
     start_errors: dict[str, str] = field(default_factory=dict)
@@ -78,13 +81,20 @@ class ChaosRun:
                 raise Interrupted(message, f"Run {format_command('verify')} to check what it wrote.") from None
             finally:
                 self.undo()
+                self.print_news(is_last=True)
+
+    def print_news(self, *, is_last: bool = False) -> None:
+        """On a terminal, print what the faults have done since the last call."""
+        if self.news is not None:
+            self.news.update(is_last=is_last)
 
     def _inject_all(self) -> None:
         start = checked_at = time.monotonic()
         self._check_services()
         for offset, is_start, fault in starts_and_ends(self.plan):
             while (remaining := start + offset - time.monotonic()) > 0:
-                time.sleep(min(remaining, 0.5))
+                time.sleep(min(remaining, _POLL_S))
+                self.print_news()
                 if remaining > 0.5 and time.monotonic() - checked_at > _CHECK_INTERVAL_S:
                     self._check_services()
                     checked_at = time.monotonic()
@@ -126,7 +136,13 @@ class ChaosRun:
             self._skip(fault, error.message)
             return
         self._active[fault.number] = self._active[fault.number]._replace(title=title)
-        print_progress(f"{fault.at:7.2f} s  {title}, for {fault.lasts:g} s")
+        self._print_fault(fault, self._active[fault.number].begun, f"{title}, for {fault.lasts:g} s")
+
+    def _print_fault(self, fault: PlannedFault, begun: float, text: str) -> None:
+        if self.news is None:
+            print_progress(f"{fault.at:7.2f} s  {text}")
+        else:
+            self.news.held.append((begun, text.replace("no holder", "no writer")))  # JSON and pipes keep the old word
 
     def _choose_targets(self, fault: PlannedFault) -> tuple[Service, ...]:
         """Return the services that a fault affects, without those that this run has already taken down."""
@@ -197,7 +213,7 @@ class ChaosRun:
     def _skip(self, fault: PlannedFault, reason: str) -> None:
         now = self.read_time()
         mono = now_mono()
-        print_progress(f"{fault.at:7.2f} s  {fault.label} skipped: {reason}")
+        self._print_fault(fault, now, f"{fault.label} skipped: {reason}")
         self._record(Outcome(fault.number, fault.text, (), now, now, (mono, mono), reason))
 
     def _record(self, outcome: Outcome) -> None:

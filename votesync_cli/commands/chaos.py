@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import json
 import secrets
+import sys
 from collections.abc import Sequence
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Annotated, Any
@@ -14,9 +15,10 @@ import typer
 
 from node_runtime.protocol.fault_kinds import FAULT_KINDS, LOCAL_KINDS
 from node_runtime.protocol.messages import MAX_NODES
-from votesync_cli.advice import format_command
+from votesync_cli.advice import format_command, format_command_line
 from votesync_cli.chaos import evaluation
 from votesync_cli.chaos.inject import RESPONSE_TIMEOUT_S, allows_faults
+from votesync_cli.chaos.news import ChaosNews
 from votesync_cli.chaos.plan import CHAOS_KINDS, DEFAULT_KINDS, PlannedFault, draw_chaos_plan, schedule_table, without_roles
 from votesync_cli.chaos.results import ChaosResult, find_inconclusive_reasons, timeline_table
 from votesync_cli.chaos.run import ChaosRun
@@ -41,7 +43,7 @@ from votesync_cli.evidence.reading.voting import logs_votes
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.start import start_cluster
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import is_progress_on_terminal, print_progress
 from votesync_cli.result import CommandResult, PagePart, plural
 from votesync_cli.verify.verdict import Report
 
@@ -118,7 +120,12 @@ def chaos(
         statuses = query_node_statuses(engine, project, RESPONSE_TIMEOUT_S)
         if all(node.report.role_name is None for node in statuses):
             steps = without_roles(steps)
-        return _run_chaos(engine, project, steps, seed, for_, drain)
+        if global_options.json or not (sys.stdout.isatty() and is_progress_on_terminal()):
+            return _run_chaos(engine, project, steps, seed, for_, drain, None)
+        news = ChaosNews(global_options, engine, project)
+        with news.follower:
+            result = _run_chaos(engine, project, steps, seed, for_, drain, news)
+    return replace(result, advice=f"To see what each fault did: {format_command_line('report')}")
 
 
 def _parse_kinds(text: str | None) -> tuple[str, ...]:
@@ -162,21 +169,31 @@ def require_all_nodes_running(project: ComposeProject, services: Sequence[Servic
 
 
 def _run_chaos(
-    engine: Engine, project: ComposeProject, steps: Sequence[PlannedFault], seed: int, seconds: float, drain_timeout: float
+    engine: Engine,
+    project: ComposeProject,
+    steps: Sequence[PlannedFault],
+    seed: int,
+    seconds: float,
+    drain_timeout: float,
+    news: ChaosNews | None,
 ) -> ChaosResult:
     """Inject the faults, wait until the healed cluster has written everything, and verify the result."""
+    recorder.ensure_open_run(project, engine.name)
     record = _create_record_dir(project, steps, seed)
     print_progress(f"Seed {seed}: {len(steps)} faults in {seconds:g} s, recorded in {record}.")
-    print_progress(_render_text([schedule_table(steps)]).rstrip())
+    if news is None:
+        print_progress(_render_text([schedule_table(steps)]).rstrip())
     engine.fetch_files(project)
     traffic = evaluation.ClientTraffic.begin(project)
-    run = ChaosRun(engine, project, steps, record / "deeds.jsonl")
+    run = ChaosRun(engine, project, steps, record / "deeds.jsonl", news)
     since = run.read_time()
     run.execute()
     print_progress("All faults are healed. Waiting for the nodes to write everything.")
-    undrained = evaluation.wait_for_recovery(engine, project, traffic, drain_timeout)
+    undrained = evaluation.wait_for_recovery(engine, project, traffic, drain_timeout, run.print_news)
+    run.print_news(is_last=True)
     print_progress(f"The clients are stopped, the nodes keep running. {format_command('up')} restarts the clients.")
     run_evidence = RunEvidence.from_project(project, engine, wait_seconds=RESPONSE_TIMEOUT_S)
+    run_evidence.is_original = not project.has_copies and not engine.capabilities.has_remote_files
     report = _verify(run_evidence)
     logs = evaluation.vote_events(run_evidence.logs.lines_by_node(), since, run.clock_zero)
     violations = list(run.unexpected_exits.values())

@@ -107,6 +107,8 @@ def apply_action(global_options: GlobalOptions, command: str, nodes: Sequence[st
 
         outcomes, errors = query_in_parallel(targets, apply)
         started = [name for name, outcome in outcomes.items() if outcome is not None and outcome.has_changed]
+        if started and not action.starts:
+            recorder.ensure_open_run(project, engine.name)
         warn_of_sidecars(engine, project, [each for each in observed if each.service in set(started) - recreated])
         if action.starts and check:
             for service in find_failed_starts(engine, project, started):

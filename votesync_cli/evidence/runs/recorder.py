@@ -194,6 +194,13 @@ def open_run_afterwards(
 # --- adding to a run ---
 
 
+def ensure_open_run(project: ComposeProject, engine: str) -> None:
+    """Open a run for a cluster that only Compose has started, so that what votesync does to it can be recorded."""
+    with store.warn_on_failure("this is not recorded"):
+        if store.current_run(project) is None:
+            open_run(project, engine, {}, RunStart(store.now()))
+
+
 def record_chaos(project: ComposeProject, record: Path) -> None:
     """Add a record of chaos to the open run."""
     if run := store.current_run(project):
