@@ -25,7 +25,7 @@ from votesync_cli.evidence.votelog.recording import Recording
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.result import CommandResult
 from votesync_cli.verify.unanswered import find_unanswered
-from votesync_cli.views.report.clients import ClientSummary, OrderReader, summarize_clients
+from votesync_cli.views.report.clients import ClientSummary, OrderReader, find_client_clock_zero, summarize_clients
 from votesync_cli.views.report.markdown import render_markdown
 from votesync_cli.views.report.model import ReportEvidence, RunReport, build_report
 from votesync_cli.views.report.page import render_html
@@ -87,6 +87,10 @@ def compute_report(run_evidence: RunEvidence) -> RunReport:
             "Nothing to report: there is no output.txt, no client history and no vote log.",
             f"Start a cluster with {format_command('up')}, or name a recorded run with --run.",
         )
+    has_votes = logs_votes(run_evidence.node_kind, index.list_outline_lines())
+    if not has_votes and (run := run_evidence.run):
+        recording.members = list(run.node_names or range(run.nodes))
+    recording.base = recording.base or find_client_clock_zero(histories, recording.clocks)
     client_stats = summarize_clients(histories, recording.base, recording.clocks) if histories else None
     order = OrderReader(histories, client_stats.sends if client_stats else {})
     file = project_files.relative_to_cwd(run_evidence.file)  # a relative path, since the report is read on other machines
@@ -104,8 +108,9 @@ def compute_report(run_evidence: RunEvidence) -> RunReport:
     violations = locate_violations(scan.round_spans, scan.rounds_by_offset, verdict_rows, run_evidence.file_lines())
     fairness = order.result() if run_evidence.size else None
     actions = run_evidence.manual_actions(recording.clocks, recording.base)
-    has_votes = logs_votes(run_evidence.node_kind, index.list_outline_lines())
-    material = ReportEvidence(index, scan, actions, client_stats, verdict, violations, fairness, has_votes)
+    material = ReportEvidence(
+        index, recording, scan, actions, client_stats, verdict, violations, fairness, has_votes, run_evidence.node_names
+    )
     model = build_report(run_evidence.title, material, tuple(_report_notes(run_evidence, recording, client_stats)))
     stall = verdict.stall if verdict else describe_stall(run_evidence, find_unanswered(histories, run_evidence.observed_at))
     return replace(model, story=(*model.story, *stall))

@@ -128,5 +128,6 @@ def test_a_lecture_takes_at_most_five_screens_and_no_diagram_is_cut_off(open_pag
     page.evaluate("document.querySelectorAll('details').forEach((e) => { e.open = true; })")
     assert page.evaluate("[...document.querySelectorAll('.diagram')].filter((e) => e.scrollWidth > e.clientWidth).length") == 0
     for article in page.locator("article").all():
-        (term,) = re.findall(r"elected for term (\d+)", article.locator("summary").inner_text())
-        assert f"leads term {term}" in str(article.locator("svg").text_content())
+        terms = re.findall(r"elected for term (\d+)", article.locator("summary").inner_text())
+        assert terms
+        assert {*terms} <= {*re.findall(r"leads term (\d+)", article.locator("svg").inner_html())}

@@ -2,10 +2,12 @@
 
 import json
 import re
+import sys
 
 import pytest
 
 from tests.support.cli import votesync
+from tests.support.terminal import Terminal
 
 
 @pytest.mark.parametrize("seconds", [12, pytest.param(120, marks=pytest.mark.long)])
@@ -18,9 +20,41 @@ def test_a_run_passes_and_records_its_faults(make_cluster, seconds):
     actions = [json.loads(line) for line in (record / "deeds.jsonl").read_text().splitlines()]
     assert sorted(action["step"] for action in actions) == [step["number"] for step in planned]
     assert "Seed 11: " in done.stderr
-    assert json.loads((record / "verdict.jsonl").read_text().splitlines()[-1])["verdict"] == "PASS"
+    verdict = json.loads((record / "verdict.jsonl").read_text().splitlines()[-1])
+    assert verdict["verdict"] == "PASS"
+    assert "leads term" not in done.stderr
+    report = json.loads(cluster.cli("report", "--json").stdout)
+    assert len(report["stretches"]) == verdict["faults"]
     assert cluster.cli("fault", "list").stdout == "No active faults.\n"
     assert [cluster.seen(node.name).state for node in cluster.project.nodes] == ["running"] * 5
+
+
+def test_a_terminal_shows_each_fault_once_and_what_it_did(make_cluster):
+    cluster = make_cluster("shown", 3)
+    cluster.up("--messages", "1000000", "--rate", "20", "--faults")
+    command = [
+        sys.executable,
+        "-m",
+        "votesync_cli",
+        "chaos",
+        "--seed",
+        "234",
+        "--for",
+        "6s",
+        "--kinds",
+        "kill,dup,move,reorder",
+    ]
+    with Terminal(command, cluster.directory) as terminal:
+        terminal.wait()
+        lines = terminal.read().splitlines()
+    timed = [match[1] for line in lines if (match := re.fullmatch(r" +\d+\.\d\d s  (.*)", line))]
+    assert timed[0].startswith("kill node 0, node 1, node 2, for ")
+    assert len([text for text in timed if not text.startswith(" ")]) == int(re.search(r"Seed \d+: (\d+)", "".join(lines))[1])
+    started = [index for index, text in enumerate(timed) if " started with " in text]
+    elected = [index for index, text in enumerate(timed) if " leads term " in text]
+    assert started[1] < elected[0]
+    assert "  output.txt has not grown for 1 s" in timed
+    assert lines[-1].startswith("To see what each fault did: votesync report")
 
 
 def test_a_lost_message_fails_the_run_with_a_timeline(make_cluster):

@@ -67,7 +67,7 @@ def read_custom_run(evidence: RunEvidence, index: VoteLogIndex) -> Recording | N
     recorded_nodes = (evidence.run.node_names or range(evidence.run.nodes)) if evidence.run else ()
     members = {*outputs, *recorded_nodes, *(line.node for line in printed)}
     recording.members = sorted(members.union(*((message.source, message.target) for message in messages)))
-    recording.paused = find_downtimes(actions, clock_origin_us, end, ("pause",))
+    recording.paused = find_downtimes(actions, clock_origin_us, end)
     recording.stops = find_stops(actions, clock_origin_us)
     recording.custom = CustomRun(
         rounds=list(parse_file_rounds(evidence.file_lines())),

@@ -395,6 +395,12 @@ class RunEvidence:
                     read_file_lines(*files_in(chaos / name / file)) for file in ("schedule.jsonl", "deeds.jsonl")
                 )
                 actions += parse_chaos_actions(schedule, deeds, base)
+        actions.sort(key=lambda action: action.time_on_axis(base))
+        last_actions = {action.node: action for action in actions}
+        for node in self.services:  # Compose may have started it again, which nobody records
+            last = last_actions.get(node.id) if node.role == "node" else None
+            if last and last.command in ("kill", "stop", "pause") and node.started_at and node.started_at > last.ts:
+                actions.append(ManualAction(round(node.started_at * 1e6) - base, node.started_at, "start", last.target))
         return sorted(actions, key=lambda action: action.time_on_axis(base))
 
     def saved_verdict(self) -> list[dict[str, Any]]:

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from votesync_cli.evidence.votelog.events import Event, Fault, Heal, Members, Start, Stop
 from votesync_cli.evidence.votelog.lost_nodes import LostNodes
-from votesync_cli.evidence.votelog.recording import ManualStop, Recording
+from votesync_cli.evidence.votelog.recording import ManualAction, ManualStop, Recording
 from votesync_cli.evidence.votelog.text import format_duration
 
 RECORDING_DELAY_US = 2_000_000  # a command is recorded when it has finished, which may be this long after its effect
@@ -114,6 +114,16 @@ def find_node_downtimes(recording: Recording, end: int) -> list[Downtime]:
         downtime = Downtime(node, since, until, command, is_open, start is not None, isinstance(silence.last_event, Stop))
         downtimes += _split_at_removal(downtime, removals, end)
     return _drop_repeated_removals(sorted(downtimes, key=lambda downtime: (downtime.start, downtime.node)))
+
+
+def date_action(action: ManualAction, base: int | None, downtimes: Iterable[Downtime]) -> int:
+    """Return when a command took effect. It is recorded once it has finished, so the logs may show its effect earlier."""
+    recorded = action.time_on_axis(base)
+    is_remedy = action.command in ("start", "unpause")
+    own = (each for each in downtimes if each.node == action.node and (is_remedy or each.command == action.command))
+    effects = (each.end if is_remedy else each.start for each in own)
+    nearest = min(effects, key=lambda t: abs(t - recorded), default=recorded)
+    return nearest if 0 < recorded - nearest < RECORDING_DELAY_US else recorded
 
 
 def _find_silences(events: Iterable[Event]) -> Iterator[_Silence]:

@@ -12,8 +12,11 @@ from functools import partial
 from operator import attrgetter
 from typing import NamedTuple
 
-from votesync_cli.evidence.votelog.downtimes import Downtime, MemberList, find_voters
-from votesync_cli.evidence.votelog.fault_intervals import FaultPeriod
+from votesync_cli.cluster.project.node_names import NUMBERED, NodeNames
+from votesync_cli.evidence.votelog.downtimes import Downtime, MemberList, find_node_downtimes, find_voters
+from votesync_cli.evidence.votelog.events import Leader, Start
+from votesync_cli.evidence.votelog.fault_intervals import FaultPeriod, find_fault_periods
+from votesync_cli.evidence.votelog.recording import ChaosFault, ManualAction, Recording, find_downtimes, find_stops
 from votesync_cli.evidence.votelog.text import format_nodes
 from votesync_cli.evidence.votelog.vote_stats import CONNECTION_LOST, LeadershipPeriod
 
@@ -22,7 +25,7 @@ COMMAND_DELAY_US = 200_000  # the effect of a command and its recorded time may 
 
 
 class FaultSpan(NamedTuple):
-    """An incident as the plots and the JSON have it. `kind` is that of a fault, or `down`, `paused` or `removed`."""
+    """An incident as the plots and the JSON have it. `kind` is that of a fault, `client`, `down`, `paused` or `removed`."""
 
     start: int
     end: int
@@ -39,7 +42,10 @@ class FaultSpan(NamedTuple):
 
 
 class Incident(NamedTuple):
-    """A fault with its `period`, or the `downtimes` of nodes that went down and came back together."""
+    """A fault with its `period`, or the `downtimes` of nodes that went down and came back together.
+
+    It has neither if only the record of `chaos` shows it.
+    """
 
     span: FaultSpan
     period: FaultPeriod | None = None
@@ -48,25 +54,92 @@ class Incident(NamedTuple):
     @property
     def is_blocking(self) -> bool:
         """Whether it stops all messages of some links or nodes, from a known time on."""
-        return self.span.kind in ("cut", "partition") or any(downtime.is_dated for downtime in self.downtimes)
+        is_cut = self.period is not None and self.span.kind in ("cut", "partition")
+        return is_cut or any(downtime.is_dated for downtime in self.downtimes)
+
+    @property
+    def ends(self) -> list[int]:
+        """When it ended, for each of its nodes."""
+        return [downtime.end for downtime in self.downtimes] or [self.span.end]
+
+    def cut_to_ended(self, t: int) -> Incident:
+        """Return it with only those of its nodes that were back at a time."""
+        ended = tuple(downtime for downtime in self.downtimes if downtime.end <= t)
+        if not ended:
+            return self
+        nodes = tuple(sorted(downtime.node for downtime in ended))
+        return Incident(self.span._replace(end=max(downtime.end for downtime in ended), nodes=nodes), None, ended)
 
 
-def list_incidents(periods: Iterable[FaultPeriod], downtimes: Sequence[Downtime]) -> list[Incident]:
-    """Return an incident for each fault, and for each group of nodes that went down together, in the order of time."""
+def find_incidents(
+    recording: Recording, actions: Sequence[ManualAction], busy_until: int, names: NodeNames
+) -> tuple[list[Incident], int]:
+    """Return what was broken, and when the run ended.
+
+    Nodes that go down after everything else, without a command, were removed by `votesync down`, which ends the run.
+    """
+    times = [busy_until, *(action.time_on_axis(recording.base) for action in actions)]
+    times += [event.t for event in recording.events[-1:]]
+    end = max(times) + 1  # one more, so that what has just ended does not count as open
+    recording.paused = find_downtimes(actions, recording.base, end)
+    recording.stops = find_stops(actions, recording.base)
+    last_activity = max([busy_until, *(event.t for event in recording.events if isinstance(event, Start | Leader))])
+    downtimes = []
+    run_end = end
+    for downtime in find_node_downtimes(recording, end):
+        if downtime.is_end_of_run and downtime.start > last_activity:
+            run_end = min(run_end, downtime.start)
+        else:
+            downtimes.append(downtime)
+    chaos = list(dict.fromkeys(action.fault for action in actions if action.fault))
+    return list_incidents(find_fault_periods(recording, end=end), downtimes, chaos, names), run_end
+
+
+def list_incidents(
+    periods: Iterable[FaultPeriod], downtimes: Sequence[Downtime], chaos: Sequence[ChaosFault] = (), names: NodeNames = NUMBERED
+) -> list[Incident]:
+    """Return an incident for each fault, and for each group of nodes that went down together, in the order of time.
+
+    Each fault of `chaos` is exactly one incident, even if no log shows it.
+    """
     incidents = []
     for period in periods:
         fault = period.fault
         span = FaultSpan(period.start, period.end, fault.name, period.nodes, fault.groups, period.title, period.ending)
         incidents.append(Incident(span, period))
+    unclaimed = [incident.span for incident in incidents]
+    others = sorted(downtimes, key=attrgetter("start"))
+    for injected in chaos:
+        own = [each for each in others if each.node in injected.targets and _is_part(injected, each.command, each.start)]
+        if own:
+            others = [each for each in others if each not in own]
+            incidents.append(Incident(_span_downtimes(own, downtimes, names), None, tuple(own)))
+        elif logged := next((span for span in unclaimed if _is_part(injected, span.kind, span.start)), None):
+            unclaimed.remove(logged)
+        else:
+            incidents.append(Incident(_span_unlogged_fault(injected)))
     groups: list[list[Downtime]] = []
-    for downtime in sorted(downtimes, key=attrgetter("start")):
+    for downtime in others:
         recent_groups = (group for group in reversed(groups[-8:]) if all(_is_same_command(other, downtime) for other in group))
         if group := next(recent_groups, None):
             group.append(downtime)
         else:
             groups.append([downtime])
-    incidents += [Incident(_span_downtimes(group, downtimes), None, tuple(group)) for group in groups]
+    incidents += [Incident(_span_downtimes(group, downtimes, names), None, tuple(group)) for group in groups]
     return sorted(incidents, key=attrgetter("span"))
+
+
+def _is_part(fault: ChaosFault, kind: str, start: int) -> bool:
+    """Return whether something of this kind, which a log shows from `start` on, is the work of a fault of `chaos`."""
+    return kind == fault.kind and fault.start - COMMAND_DELAY_US <= start < fault.end
+
+
+def _span_unlogged_fault(fault: ChaosFault) -> FaultSpan:
+    if fault.kind == "client":
+        title = f"kill {', '.join(f'client {client}' for client in fault.targets)}"
+        return FaultSpan(fault.start, fault.end, fault.kind, (), (), title, "started")
+    title = f"{fault.kind} on {format_nodes(fault.targets)}, which no node logged"
+    return FaultSpan(fault.start, fault.end, fault.kind, fault.targets, (), title, "healed")
 
 
 def _is_same_command(first: Downtime, other: Downtime) -> bool:
@@ -74,7 +147,7 @@ def _is_same_command(first: Downtime, other: Downtime) -> bool:
     return is_simultaneous and first.node != other.node and (first.verb, first.is_open) == (other.verb, other.is_open)
 
 
-def _span_downtimes(downtimes: Sequence[Downtime], all_downtimes: Sequence[Downtime]) -> FaultSpan:
+def _span_downtimes(downtimes: Sequence[Downtime], all_downtimes: Sequence[Downtime], names: NodeNames) -> FaultSpan:
     first = downtimes[0]
     nodes = tuple(sorted(downtime.node for downtime in downtimes))
     kind = "removed" if first.command == "remove" else first.kind
@@ -83,7 +156,7 @@ def _span_downtimes(downtimes: Sequence[Downtime], all_downtimes: Sequence[Downt
         if later.node == first.node and later is not first and first.start < later.start <= first.end:
             ending = later.verb
     end = max(downtime.end for downtime in downtimes)
-    title = f"{format_nodes(nodes)} {first.verb}"
+    title = f"{names.name(*nodes)} {first.verb}"
     return FaultSpan(first.start, end, kind, nodes, (), title, "open" if first.is_open else ending)
 
 
@@ -105,10 +178,10 @@ def find_causes(
         if incident.downtimes and leadership.node in incident.span.nodes:
             return (incident,)
     voters = find_voters(member_lists, leadership.end)
-    reaches_majority = partial(_reaches_majority, leadership.node, voters)
     blocking = [incident for incident in list_active(incidents, earliest, leadership.end) if incident.is_blocking]
     for last in blocking if voters else ():
         together = _list_active_at(blocking, last.span.start)
+        reaches_majority = partial(_reaches_majority, leadership.node, voters, last.span.start)
         if not reaches_majority(together):
             return _find_sufficient_causes(together, reaches_majority)
     return ()
@@ -142,17 +215,17 @@ class MajorityLoss(NamedTuple):
 def find_majority_losses(incidents: Sequence[Incident], member_lists: Sequence[MemberList], end: int) -> Iterator[MajorityLoss]:
     """Yield the times up to `end` in which cuts and nodes out of service left no majority."""
     blocking = [incident for incident in incidents if incident.is_blocking]
-    times = {t for incident in blocking for t in (incident.span.start, incident.span.end)} | {each.t for each in member_lists}
+    times = {t for incident in blocking for t in (incident.span.start, *incident.ends)} | {each.t for each in member_lists}
     loss = None
     for t in sorted(t for t in times if t < end):
-        leaves_majority = partial(_leaves_majority, find_voters(member_lists, t))
+        leaves_majority = partial(_leaves_majority, find_voters(member_lists, t), t)
         active = _list_active_at(blocking, t)
         has_majority = leaves_majority(active)
         if loss is None and not has_majority:
             causes = _find_sufficient_causes(active, leaves_majority)
             loss = MajorityLoss(t, end, causes, causes)
         elif loss is not None and has_majority:
-            yield loss._replace(end=t, remedies=tuple(incident for incident in blocking if incident.span.end == t))
+            yield loss._replace(end=t, remedies=tuple(each.cut_to_ended(t) for each in blocking if t in each.ends))
             loss = None
         elif loss is not None and not all(cause in active for cause in loss.last_causes):
             loss = loss._replace(last_causes=_find_sufficient_causes(active, leaves_majority))
@@ -172,14 +245,14 @@ def _find_sufficient_causes(
     return tuple(causes)
 
 
-def _leaves_majority(voters: frozenset[int], incidents: Sequence[Incident]) -> bool:
+def _leaves_majority(voters: frozenset[int], t: int, incidents: Sequence[Incident]) -> bool:
     """Return whether any voter reaches a majority in spite of these blocking incidents, or the voters are not known."""
-    return not voters or any(_reaches_majority(node, voters, incidents) for node in voters)
+    return not voters or any(_reaches_majority(node, voters, t, incidents) for node in voters)
 
 
-def _reaches_majority(node: int, voters: frozenset[int], incidents: Sequence[Incident]) -> bool:
-    """Return whether a node runs, and can exchange messages with a majority, in spite of these blocking incidents."""
-    stopped = {stopped for incident in incidents if incident.downtimes for stopped in incident.span.nodes}
+def _reaches_majority(node: int, voters: frozenset[int], t: int, incidents: Sequence[Incident]) -> bool:
+    """Return whether a node runs, and can exchange messages with a majority at `t`, in spite of these blocking incidents."""
+    stopped = {downtime.node for incident in incidents for downtime in incident.downtimes if t < downtime.end}
     cuts = {frozenset(link) for incident in incidents if incident.period for link in incident.period.fault.links}
     reached = [peer for peer in voters - stopped if frozenset((node, peer)) not in cuts]
     return node not in stopped and 2 * len(reached) > len(voters)

@@ -24,6 +24,7 @@ from votesync_cli.evidence.votelog.rounds import RoundTrace, RoundView, assemble
 from votesync_cli.jsonlines import parse_json_lines
 
 MAX_CLOCK_DRIFT_US = 2_000_000  # microseconds by which wall and monotonic clocks of one boot may drift apart
+_CHAOS_COMMANDS = {"kill": "kill", "stop": "stop", "pause": "pause", "client": "kill"}  # for the faults that stop a process
 
 
 @dataclass(slots=True)
@@ -241,17 +242,26 @@ def _int_or_none(value: object) -> int | None:
 # --- manual actions ---
 
 
+class ChaosFault(NamedTuple):
+    """A fault in the record of `chaos`, with times on the axis. `targets` are nodes, or for the kind `client`, clients."""
+
+    kind: str
+    start: int
+    end: int
+    targets: tuple[int, ...]
+
+
 class ManualAction(NamedTuple):
     """A command such as `kill` or `pause` that was run on a service.
 
-    `t` is in microseconds of the monotonic clock, `ts` in Unix seconds.
+    `t` is in microseconds of the monotonic clock, `ts` in Unix seconds. If `chaos` ran it, it is part of a `fault`.
     """
 
     t: int
     ts: float
     command: str
     target: str
-    is_by_chaos: bool = False
+    fault: ChaosFault | None = None
 
     @property
     def node(self) -> int | None:
@@ -279,17 +289,29 @@ def parse_manual_actions(lines: Iterable[bytes], clocks: Clocks | None = None) -
 
 
 def parse_chaos_actions(schedule: Iterable[bytes], deeds: Iterable[bytes], base: int) -> Iterator[ManualAction]:
-    """Yield what `chaos` did to the processes of nodes, from two files of its record. These have only wall-clock times."""
+    """Yield what `chaos` did, from two files of its record. These have only wall-clock times.
+
+    A fault that stops no process is a single action with the command `fault`.
+    """
     kinds = {str(row.get("number")): row.get("kind") for row in parse_json_lines(schedule)}
     for deed in parse_json_lines(deeds):
-        kind = kinds.get(str(deed.get("step")))
-        nodes = deed.get("nodes")
-        if kind not in ("kill", "stop", "pause") or deed.get("skipped") or not isinstance(nodes, list):
-            continue
-        for command, ts in (kind, deed.get("begun")), ("unpause" if kind == "pause" else "start", deed.get("ended")):
-            if isinstance(ts, float) and isfinite(ts):
-                services = (node_service_name(node) for node in nodes if isinstance(node, int))
-                yield from (ManualAction(round(ts * 1e6) - base, ts, command, name, is_by_chaos=True) for name in services)
+        match kinds.get(str(deed.get("step"))), deed:
+            case str(kind), {"begun": float(begun), "ended": float(ended), "nodes": list(ids)} if isfinite(begun + ended):
+                targets = tuple(each for each in ids if isinstance(each, int))
+                fault = ChaosFault(kind, round(begun * 1e6) - base, round(ended * 1e6) - base, targets)
+                if not deed.get("skipped"):
+                    yield from _list_chaos_actions(fault, base)
+
+
+def _list_chaos_actions(fault: ChaosFault, base: int) -> Iterator[ManualAction]:
+    first = _CHAOS_COMMANDS.get(fault.kind)
+    if first is None:
+        yield ManualAction(fault.start, (base + fault.start) / 1e6, "fault", fault.kind, fault)
+        return
+    for command, t in (first, fault.start), ("unpause" if first == "pause" else "start", fault.end):
+        for target in fault.targets:
+            name = f"client {target}" if fault.kind == "client" else node_service_name(target)
+            yield ManualAction(t, (base + t) / 1e6, command, name, fault)
 
 
 def find_stops(actions: Iterable[ManualAction], base: int | None) -> list[ManualStop]:
@@ -312,13 +334,8 @@ def find_stops(actions: Iterable[ManualAction], base: int | None) -> list[Manual
     return stops
 
 
-def find_downtimes(
-    actions: Iterable[ManualAction], base: int | None, end: int, commands: Sequence[str] = ("pause",)
-) -> list[tuple[int, int, int]]:
-    """Return (start, end, node) for each interval in which a node was out of service.
-
-    One of `commands` begins an interval, and any other action on that node ends it. If there is none, it lasts until `end`.
-    """
+def find_downtimes(actions: Iterable[ManualAction], base: int | None, end: int) -> list[tuple[int, int, int]]:
+    """Return (start, end, node) for each pause. Any other action on that node ends it, and otherwise it lasts until `end`."""
     intervals = []
     down_since: dict[int, int] = {}
     for action in actions:
@@ -326,7 +343,7 @@ def find_downtimes(
         node = action.node
         if node is None:
             continue
-        if action.command in commands:
+        if action.command == "pause":
             down_since.setdefault(node, t)
         elif node in down_since:
             intervals.append((down_since.pop(node), t, node))

@@ -19,9 +19,10 @@ from typing import Any, NamedTuple
 from node_runtime.protocol.blocks import render_block
 from votesync_cli.errors import Inconclusive
 from votesync_cli.evidence.votelog.blocks import Block, FileRound
-from votesync_cli.evidence.votelog.downtimes import find_node_downtimes
+from votesync_cli.evidence.votelog.downtimes import find_node_downtimes, list_members
 from votesync_cli.evidence.votelog.events import ClusterEvent, Event, Leader, Timeout
 from votesync_cli.evidence.votelog.fault_intervals import find_fault_periods
+from votesync_cli.evidence.votelog.incidents import find_majority_losses, list_incidents
 from votesync_cli.evidence.votelog.recording import Recording, SentMessage
 from votesync_cli.evidence.votelog.rounds import Proposal, RoundTrace
 from votesync_cli.evidence.votelog.text import format_duration
@@ -176,8 +177,7 @@ def build_explanation(
         faults = tuple(dict.fromkeys(period.title for period in periods if period.start < period.end or start == end))
     steps.sort(key=lambda step: (step.t, STEP_ORDER.index(step.kind)))
 
-    elections_and_stalls = [event for event in recording.events if isinstance(event, Leader | Timeout)]
-    waits = tuple(_list_waits(message, trace, hold, elections_and_stalls))
+    waits = tuple(_list_waits(message, trace, hold, recording))
     why = list(_describe_position(round_number, file_round, message))
     if trace:
         why += _describe_decision(trace, hold, file_round, min((step.t for step in steps), default=0))
@@ -321,22 +321,24 @@ def _list_stages(message: SentMessage | None, trace: RoundTrace | None, hold: Tu
     return [(name, t) for name, t in stages if t is not None]
 
 
-def _list_waits(
-    message: SentMessage | None, trace: RoundTrace | None, hold: TurnHold | None, elections_and_stalls: Sequence[Event]
-) -> Iterator[Wait]:
+def _list_waits(message: SentMessage | None, trace: RoundTrace | None, hold: TurnHold | None, run: Recording) -> Iterator[Wait]:
     """Yield the time between consecutive stages, each with a reason."""
     logged = _list_stages(message, trace, hold)
     # A stage may be logged after a later one. It counts as no later than that, so that the waits add up to the whole time.
     timed = [(name, min(t for _, t in logged[index:])) for index, (name, _) in enumerate(logged)]
+    incidents = list_incidents(find_fault_periods(run), find_node_downtimes(run, sys.maxsize))
+    losses = list(find_majority_losses(incidents, list_members(run.events), sys.maxsize))
     for (before, start), (name, end) in itertools.pairwise(timed):
-        meanwhile = [event for event in elections_and_stalls if start < event.t <= end]
+        lacks_majority = 2 * sum(max(0, min(end, loss.end) - max(start, loss.start)) for loss in losses) > end - start
+        kinds = Timeout if lacks_majority else (Leader, Timeout)  # an election then only ended the wait
+        meanwhile = [event for event in run.events if isinstance(event, kinds) and start < event.t <= end]
         if (before, name) == ("sent", "acked"):
             text = "for its acknowledgement"
         elif name in ("acked", "written") and before != "wrote":  # no log has the stages in between
             text = f"to be {'decided and ' if before == 'proposed' else ''}written{_describe_election(meanwhile)}"
         else:
             text = _describe_wait(name, trace, hold, meanwhile)
-        yield Wait(name, end - start, text)
+        yield Wait(name, end - start, f"{text}, while no node had a majority" if lacks_majority else text)
 
 
 def _describe_election(meanwhile: Sequence[Event]) -> str:

@@ -43,11 +43,11 @@ class Scale(NamedTuple):
         return min(1.0, max(0.0, share))
 
 
-def linear_scale(high: float, max_ticks: int, unit: int = 1) -> Scale:
-    """Return a scale from 0 to `high` with up to `max_ticks` ticks after 0, whose labels are in units of `unit`."""
-    high = max(1, high)
-    step = next(step for step in one_two_five_series() if step * max_ticks >= high)
-    return Scale(0, high, {tick: f"{tick / unit:,.10g}" for tick in range(0, int(high) + 1, step)})
+def linear_scale(high: float, max_ticks: int, unit: int = 1, low: int = 0) -> Scale:
+    """Return a scale from `low` to `high` with up to `max_ticks` ticks after `low`, whose labels are in units of `unit`."""
+    high = max(low + 1, high)
+    step = next(step for step in one_two_five_series() if step * max_ticks >= high - low)
+    return Scale(low, high, {tick: f"{tick / unit:,.13g}" for tick in range(low + -low % step, int(high) + 1, step)})
 
 
 def duration_scale(values: Iterable[int], max_ticks: int) -> Scale:

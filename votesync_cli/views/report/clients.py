@@ -58,13 +58,17 @@ class ClientSummary:
         return min(starts, default=None)
 
 
+def find_client_clock_zero(histories: Histories | None, clocks: Clocks) -> int:
+    """Return the zero of the first clock in the histories, or 0. Without vote logs, the time axis starts there."""
+    sessions = histories.sessions.values() if histories else ()
+    return next((clocks.find_zero(*zero) for history in sessions for _, zero in history.clock_zeros), 0)
+
+
 def summarize_clients(histories: Histories, base: int | None, clocks: Clocks | None = None) -> ClientSummary:
     """Summarize the histories. `base` is the start of the time axis, by default that of the first clock."""
     result = ClientSummary()
     clocks = clocks or Clocks()
-    if base is None:
-        zeros = (zero for history in histories.sessions.values() for _, zero in history.clock_zeros)
-        base = next((clocks.find_zero(*zero) for zero in zeros), 0)
+    base = base or find_client_clock_zero(histories, clocks)
     for name, history in sorted(
         histories.sessions.items(), key=lambda item: session_sort_key(item[0].decode(errors="replace"))
     ):

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
+from votesync_cli.cluster.project.node_names import NodeNames
+from votesync_cli.evidence.votelog.downtimes import Downtime, date_action
 from votesync_cli.evidence.votelog.events import ClusterEvent, Event, Refused, Vote
 from votesync_cli.evidence.votelog.recording import ManualAction
-from votesync_cli.evidence.votelog.wording import (
-    merge_reports,
-)
+from votesync_cli.evidence.votelog.wording import merge_reports
 
 DISRUPTIVE_COMMANDS = frozenset({"kill", "stop", "pause", "restart"})
 MAX_REFUSED_ROWS = 10
@@ -24,16 +24,16 @@ class EventRow(NamedTuple):
     text: str
 
 
-def manual_action_rows(actions: Iterable[ManualAction], base: int | None) -> Iterator[EventRow]:
-    """Yield a row for each manual action, such as `votesync kill`."""
+def manual_action_rows(
+    actions: Iterable[ManualAction], base: int | None, downtimes: Sequence[Downtime], names: NodeNames
+) -> Iterator[EventRow]:
+    """Yield a row for each command that stopped or started a process, such as `votesync kill`."""
     for action in actions:
-        what = action.target if action.node is None else f"node {action.node}"
-        yield EventRow(
-            action.time_on_axis(base),
-            action.command,
-            "bad" if action.command in DISRUPTIVE_COMMANDS else "good",
-            f"{what}, {'by chaos' if action.is_by_chaos else 'manually'}",
-        )
+        if action.command != "fault":  # the nodes log these
+            what = action.target if action.node is None else names.name(action.node)
+            severity = "bad" if action.command in DISRUPTIVE_COMMANDS else "good"
+            text = f"{what}, {'by chaos' if action.fault else 'manually'}"
+            yield EventRow(date_action(action, base, downtimes), action.command, severity, text)
 
 
 def event_rows(logged: Sequence[Event]) -> Iterator[EventRow]:

@@ -16,7 +16,7 @@ from votesync_cli.evidence.votelog.events import ClusterEvent, Event, Follow, Re
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
 from votesync_cli.evidence.votelog.rounds import RoundTrace
 from votesync_cli.evidence.votelog.text import format_duration
-from votesync_cli.evidence.votelog.timing import list_replaced_proposals
+from votesync_cli.evidence.votelog.timing import list_replaced_proposals, proposed_at
 from votesync_cli.evidence.votelog.vote_stats import RoundStats
 from votesync_cli.evidence.votelog.wording import describe_event
 from votesync_cli.views.timeline.diagram import DiagramScope, Timeline, Violation, draw_timeline
@@ -32,10 +32,11 @@ REASON_KINDS = ("violation", "election", "replaced", "stall", "refusal", "slow")
 
 
 class Reason(NamedTuple):
-    """Why some rounds are a highlight. `kind` is one of `REASON_KINDS`."""
+    """Why some rounds are a highlight. `kind` is one of `REASON_KINDS`, and `t` is when it happened."""
 
     kind: str
     text: str
+    t: int
     is_slowest: bool = False
 
 
@@ -56,7 +57,13 @@ class Highlight:
 
     def shift(self, us: int) -> Highlight:
         """Return a copy whose times are later by this much."""
-        return replace(self, start=self.start + us, elections=tuple(t + us for t in self.elections))
+        reasons = tuple(reason._replace(t=reason.t + us) for reason in self.reasons)
+        return replace(self, reasons=reasons, start=self.start + us, elections=tuple(t + us for t in self.elections))
+
+    @property
+    def headlines(self) -> list[Reason]:
+        """The reasons that its heading names: the most important one, and every election."""
+        return [self.reasons[0], *(reason for reason in self.reasons[1:] if reason.kind == "election")]
 
     @property
     def rank(self) -> int:
@@ -114,7 +121,7 @@ def find_highlights(
 
 
 def _make_highlight(rounds: Sequence[RoundStats], round_range: _RoundRange) -> Highlight:
-    reasons = sorted(dict.fromkeys(round_range.reasons), key=lambda reason: REASON_KINDS.index(reason.kind))
+    reasons = sorted(dict.fromkeys(round_range.reasons), key=lambda reason: (REASON_KINDS.index(reason.kind), reason.t))
     numbers = [round_.round for round_ in rounds[round_range.first : round_range.last + 1]]
     last = max(numbers) if round_range.last < len(rounds) else None
     return Highlight(min(numbers), last, tuple(reasons), rounds[round_range.first].start, elections=round_range.elections)
@@ -124,30 +131,35 @@ def _list_reasons(
     rounds: Sequence[RoundStats], failures: Iterable[tuple[int, Reason]], violations: Iterable[Violation]
 ) -> Iterator[tuple[int, Reason]]:
     """Yield each reason that concerns a single round, with the number of that round."""
+    starts = {round_.round: round_.start for round_ in rounds}
     for violation in violations:
-        if violation.round is not None:
-            yield violation.round, Reason("violation", f"verify: violation of {violation.rule}: {violation.text}")
+        if violation.round in starts:
+            text = f"verify: violation of {violation.rule}: {violation.text}"
+            yield violation.round, Reason("violation", text, starts[violation.round])
     yield from failures
     finished = [round_ for round_ in rounds if round_.has_known_end]
     finished.sort(key=lambda round_: -round_.duration_us)
     for rank, round_ in enumerate(finished[:SLOWEST_ROUNDS]):
         which = ("the slowest round", "the second slowest round", "the third slowest round")[rank]
         text = f"{which}: {format_duration(round_.duration_us)} from proposal to end"
-        yield round_.round, Reason("slow", text, is_slowest=rank == 0)
+        yield round_.round, Reason("slow", text, round_.start, is_slowest=rank == 0)
 
 
 def find_failures(trace: RoundTrace) -> Iterator[Reason]:
     """Yield what went wrong in a round: stalled turns, votes against it, and proposals that were replaced."""
     for stall in trace.timeouts:
-        yield Reason("stall", describe_event(stall))
+        yield Reason("stall", describe_event(stall), stall.t)
     regrant = next((grant for grant in trace.grants if grant.attempt), None)
     if regrant is not None and not trace.timeouts:
-        yield Reason("stall", f"node {regrant.node} granted the permission again: {regrant.reason or 'no reason given'}")
+        text = f"node {regrant.node} granted the permission again: {regrant.reason or 'no reason given'}"
+        yield Reason("stall", text, regrant.t)
     for vote in trace.votes:
         if not vote.ok:
-            yield Reason("refusal", f"node {vote.node} voted no: {vote.reason}")
+            yield Reason("refusal", f"node {vote.node} voted no: {vote.reason}", vote.t)
     for proposal in list_replaced_proposals(trace):
-        yield Reason("replaced", f"what node {proposal.leader} proposed in term {proposal.term} was not decided")
+        proposer = "the leader" if proposal.leader is None else f"node {proposal.leader}"
+        text = f"what {proposer} proposed in term {proposal.term} was not decided"
+        yield Reason("replaced", text, proposed_at(proposal) or proposal.first_event.t)
 
 
 def _find_election_ranges(rounds: Sequence[RoundStats], events: Iterable[Event]) -> Iterator[_RoundRange]:
@@ -162,7 +174,7 @@ def _find_election_ranges(rounds: Sequence[RoundStats], events: Iterable[Event])
         after = max(before, bisect_left(starts, win.t))
         while after < len(rounds) and rounds[after].duration_us == 0:  # its end is not logged: include the next one
             after += 1
-        reason = Reason("election", f"node {win.node} was elected for term {win.term}")
+        reason = Reason("election", f"node {win.node} was elected for term {win.term}", win.t)
         yield _RoundRange(before, after, [reason], (elections[win.term].start, win.t))
 
 

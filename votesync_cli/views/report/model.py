@@ -1,6 +1,6 @@
 """The content of a report, computed from the evidence of a run; `page` and `markdown` format it. Does no I/O.
 
-Times are in microseconds after the start of the report. `missing` explains what is missing from its sections.
+Times are in microseconds after the start of the run. `missing` explains what is missing from its sections.
 """
 
 from __future__ import annotations
@@ -10,13 +10,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, fields, is_dataclass, replace
 from typing import Any, NamedTuple
 
-from votesync_cli.evidence.votelog.downtimes import Addition, find_additions, find_node_downtimes, list_members
-from votesync_cli.evidence.votelog.events import Leader, Start
-from votesync_cli.evidence.votelog.fault_intervals import find_fault_periods
-from votesync_cli.evidence.votelog.incidents import FaultSpan, Incident, list_incidents
+from votesync_cli.cluster.project.node_names import NUMBERED, NodeNames
+from votesync_cli.evidence.votelog.downtimes import Addition, find_additions, list_members
+from votesync_cli.evidence.votelog.events import Event, Leader, Start
+from votesync_cli.evidence.votelog.incidents import FaultSpan, Incident, find_incidents
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
 from votesync_cli.evidence.votelog.outages import find_outages
-from votesync_cli.evidence.votelog.recording import ManualAction, Recording, find_downtimes, find_stops
+from votesync_cli.evidence.votelog.recording import ManualAction, Recording
 from votesync_cli.evidence.votelog.vote_stats import VoteStats
 from votesync_cli.verify.promises import RULES
 from votesync_cli.verify.verdict import Report
@@ -39,7 +39,7 @@ from votesync_cli.views.stats import (
 from votesync_cli.views.timeline.diagram import Violation
 
 NOTABLE_KINDS = frozenset({"leader", "election", "fault", "heal", "step_down", "timeout", "start"})
-MAX_BUSY_MULTIPLE = 8  # the report covers at most this multiple of the time with messages and incidents
+MAX_BUSY_MULTIPLE = 8  # the plots cover at most this multiple of the time with messages and incidents
 MARGIN = 0.1  # share of that time that is shown before and after it
 MISSING_NOTES = {  # notes for the sections that lack evidence
     "file": "There is no output.txt: nothing could be verified, and the order of messages is unknown.",
@@ -54,6 +54,7 @@ class ReportEvidence(NamedTuple):
     """The evidence, and what the checker found. Only custom nodes have links."""
 
     votes: VoteLogIndex
+    outline: Recording
     scan: RoundScan
     manual_actions: Sequence[ManualAction]
     clients: ClientSummary | None
@@ -61,6 +62,7 @@ class ReportEvidence(NamedTuple):
     violations: Sequence[Violation]
     order: Overtaking | None
     logs_votes: bool = True
+    names: NodeNames = NUMBERED
 
 
 @dataclass(slots=True)
@@ -107,6 +109,7 @@ class RunReport:
     missing: Mapping[str, str]
     notes: tuple[str, ...]
     has_votes: bool = True  # False for custom nodes that log none; whatever is about votes does not apply to them
+    names: NodeNames = NUMBERED
 
     @property
     def shown_verdict(self) -> Report | None:
@@ -134,7 +137,7 @@ class RunReport:
     def to_json(self) -> Iterator[dict[str, Any]]:
         """Yield the report as one JSON object, without the diagrams."""
         values = _to_json_value(replace(self, verdict=None))
-        del values["moments"], values["verdict"]
+        del values["moments"], values["verdict"], values["names"]
         values["moments"] = [
             _to_json_value(highlight) | {"svg": "", "drawn": bool(highlight.svg)} for highlight in self.highlights
         ]
@@ -177,18 +180,20 @@ def _to_json_value(value: object) -> Any:
 
 def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -> RunReport:
     """Compute the report from the evidence of a run."""
-    recording = evidence.votes.read_outline()
+    recording = evidence.outline
     stats = evidence.scan.stats
     client_stats = evidence.clients or ClientSummary()
     verdict = evidence.verdict
     actions = evidence.manual_actions
-    base = recording.base
-    busy = _find_busy_time(recording, stats, client_stats)
-    incidents, run_end = _find_incidents(recording, actions, busy[1])
+    base = recording.base or 0
+    first_times = [*(event.t for event in recording.events[:1]), *(action.time_on_axis(base) for action in actions)]
+    busy = _find_busy_time(stats, client_stats) or (min(first_times, default=0),) * 2
+    incidents, run_end = find_incidents(recording, actions, busy[1], evidence.names)
     member_lists = list_members(recording.events)
     additions = find_additions(member_lists, run_end)
     repairs = find_repairs(recording.events)
-    origin, end = _find_shown_time(recording, busy, incidents, [*additions, *repairs])
+    start, end = _find_shown_time(recording.events, busy, incidents, [*additions, *repairs])
+    origin = min([start, *first_times])
     acks = list(zip(client_stats.acks, client_stats.waits, strict=True))
     outages = find_outages(stats, acks, incidents, recording.events, run_end)
     end = max([end, *(outage.end for outage in outages)])
@@ -196,8 +201,8 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
 
     highlights = find_highlights(stats.rounds, recording.events, evidence.scan.failures, evidence.violations)
     highlights = draw_highlights(highlights, evidence.votes, evidence.violations)
-    rows = sorted([*event_rows(recording.events), *manual_action_rows(actions, base)], key=lambda row: row.t)
-    fault_spans = [incident.span for incident in incidents]
+    downtimes = [downtime for incident in incidents for downtime in incident.downtimes]
+    rows = [*manual_action_rows(actions, base, downtimes, evidence.names), *event_rows(recording.events)]
     waits = sorted(client_stats.waits)
     sources = {"file": verdict, "histories": evidence.clients, "votes": recording.events or not evidence.logs_votes}
     return RunReport(
@@ -205,10 +210,10 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
         source=verdict.file if verdict else title,
         verdict=verdict,
         story=tuple(summarize_run(facts, verdict)),
-        began=(base + origin) / 1e6 if base is not None else None,
+        began=(base + origin) / 1e6 if base or actions else None,
         policy=_find_writer_policy(recording),
         busy=(busy[0] - origin, busy[1] - origin),
-        curves=_compute_curves(stats, client_stats, origin, end),
+        curves=_compute_curves(stats, client_stats, origin, start, end),
         wait=compute_distribution(waits),
         wait_histogram=log_histogram(waits),
         quorum=compute_distribution(round_.quorum_us for round_ in stats.rounds if round_.quorum_us is not None),
@@ -218,14 +223,15 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
         fairness_index=jain_index([row.mean for row in client_stats.rows if row.mean is not None]),
         order=evidence.order,
         order_source=_name_order_source(evidence),
-        events=[row._replace(t=row.t - origin) for row in rows],
-        fault_spans=[span._replace(start=span.start - origin, end=span.end - origin) for span in fault_spans],
+        events=[row._replace(t=row.t - origin) for row in sorted(rows, key=lambda row: row.t)],
+        fault_spans=[span._replace(start=span.start - origin, end=span.end - origin) for span, *_ in incidents],
         additions=[Addition(node, since - origin, until - origin) for node, since, until in additions],
         outages=[describe_outage(outage, origin) for outage in outages],
         highlights=[highlight.shift(-origin) for highlight in highlights],
         missing={name: note for name, note in MISSING_NOTES.items() if not sources[name]},
         notes=notes,
         has_votes=evidence.logs_votes,
+        names=evidence.names,
         votes=_shift_to_origin(stats, origin),
     )
 
@@ -236,33 +242,12 @@ def _name_order_source(evidence: ReportEvidence) -> str:
     return "the histories" if evidence.clients else "the file"
 
 
-def _find_incidents(recording: Recording, actions: Sequence[ManualAction], busy_until: int) -> tuple[list[Incident], int]:
-    """Return what was broken, and when the run ended.
-
-    Nodes that go down after everything else, without a command, were removed by `votesync down`, which ends the run.
-    """
-    times = [busy_until, *(action.time_on_axis(recording.base) for action in actions)]
-    times += [event.t for event in recording.events[-1:]]
-    end = max(times) + 1  # one more, so that what has just ended does not count as open
-    recording.paused = find_downtimes(actions, recording.base, end)
-    recording.stops = find_stops(actions, recording.base)
-    last_activity = max([busy_until, *(event.t for event in recording.events if isinstance(event, Start | Leader))])
-    downtimes = []
-    run_end = end
-    for downtime in find_node_downtimes(recording, end):
-        if downtime.is_end_of_run and downtime.start > last_activity:
-            run_end = min(run_end, downtime.start)
-        else:
-            downtimes.append(downtime)
-    return list_incidents(find_fault_periods(recording, end=end), downtimes), run_end
-
-
 def _find_writer_policy(recording: Recording) -> str:
     """Return the writer policy that the nodes logged, or an empty string."""
     return next((event.writer for event in recording.events if isinstance(event, Start)), "")
 
 
-def _find_busy_time(recording: Recording, stats: VoteStats, client_stats: ClientSummary) -> tuple[int, int]:
+def _find_busy_time(stats: VoteStats, client_stats: ClientSummary) -> tuple[int, int] | None:
     """Return the time from the first message that was sent or proposed to the last one that was written or acknowledged."""
     starts = []
     ends = []
@@ -273,27 +258,22 @@ def _find_busy_time(recording: Recording, stats: VoteStats, client_stats: Client
         starts.append(client_stats.first_send_time)
     if client_stats.acks:
         ends.append(max(client_stats.acks))
-    if not starts:
-        first_event = recording.events[0].t if recording.events else 0
-        return first_event, first_event
-    return min(starts), max([*starts, *ends])
+    return (min(starts), max([*starts, *ends])) if starts else None
 
 
 def _find_shown_time(
-    recording: Recording, busy: tuple[int, int], incidents: Sequence[Incident], changes: Sequence[Addition | RepairPeriod]
+    events: Sequence[Event], busy: tuple[int, int], incidents: Sequence[Incident], changes: Sequence[Addition | RepairPeriod]
 ) -> tuple[int, int]:
-    """Return the time that the report covers: the whole run, or only its messages and incidents if it was mostly idle."""
-    if not recording.events:
-        return busy
+    """Return the time that the plots cover: the whole run, or only its messages and incidents if it was mostly idle."""
     times = [*busy, *(incident.span.start for incident in incidents), *(change.start for change in changes)]
     times += [incident.span.end for incident in incidents if incident.span.ending != "open"]
     if incidents:
-        times += [event.t for event in recording.events if isinstance(event, Leader) and event.t > incidents[0].span.start]
+        times += [event.t for event in events if isinstance(event, Leader) and event.t > incidents[0].span.start]
     duration = max(times) - min(times)
     margin = int(duration * MARGIN)
-    notable = [event.t for event in recording.events if event.kind in NOTABLE_KINDS]
-    start = min(recording.events[0].t, *times)
-    end = max([*times, max(notable, default=recording.events[-1].t)])
+    notable = [event for event in events if event.kind in NOTABLE_KINDS] or events
+    start = min([*times, *(event.t for event in events[:1])])
+    end = max([*times, *(event.t for event in notable[-1:])])
     if incidents:  # an incident that is open needs room for its band
         end = max(end, min(incidents[-1].span.end, end + margin))
     if end - start <= MAX_BUSY_MULTIPLE * duration or duration == 0:
@@ -301,11 +281,11 @@ def _find_shown_time(
     return max(start, min(times) - margin), min(end, max(times) + margin)
 
 
-def _compute_curves(stats: VoteStats, client_stats: ClientSummary, origin: int, end: int) -> Curves:
+def _compute_curves(stats: VoteStats, client_stats: ClientSummary, origin: int, start: int, end: int) -> Curves:
     # With fewer than about three rounds per interval, the curves would jump between zero and a peak.
     sample_count = len(stats.rounds) or len(client_stats.acks)
-    grid = make_time_grid(origin, end, max(10, min(MAX_INTERVALS, sample_count // 3)))
-    curves = Curves(grid._replace(start=0))
+    grid = make_time_grid(start, end, max(10, min(MAX_INTERVALS, sample_count // 3)))
+    curves = Curves(grid._replace(start=start - origin))
     if client_stats.acks:
         waits = grid.group_values(zip(client_stats.acks, client_stats.waits, strict=True))
         curves.rate_source = "acknowledged, according to the clients' histories"
@@ -321,7 +301,7 @@ def _compute_curves(stats: VoteStats, client_stats: ClientSummary, origin: int, 
 
 
 def _shift_to_origin(stats: VoteStats, origin: int) -> VoteStats:
-    """Return a copy whose times count from the start of the report."""
+    """Return a copy whose times count from the start of the run."""
     shifted = replace(stats)
     shifted.rounds = [round_._replace(start=round_.start - origin, end=round_.end - origin) for round_ in stats.rounds]
     shifted.leaderships = [

@@ -178,7 +178,7 @@ def _describe_client_waits(client_waits: Sequence[tuple[str, Distribution]]) -> 
 
 def _time_scale(model: RunReport, width: int) -> Scale:
     grid = model.curves.grid
-    return linear_scale(grid.start_of(grid.parts), width // 80, 1_000_000)
+    return linear_scale(grid.start_of(grid.parts), width // 80, 1_000_000, grid.start)
 
 
 def _select_visible(model: RunReport, periods: Iterable[_Period]) -> list[_Period]:
@@ -192,7 +192,7 @@ def _make_time_chart(model: RunReport, width: int, y: Scale) -> Chart:
     chart = Chart(width, PLOT_HEIGHT, _time_scale(model, width), y, TIME_LABEL, above=3)
     for outage in model.outages:
         chart.draw_bar("outage", outage.start, outage.end, "")
-    elected = [period for period in _select_visible(model, model.votes.leaderships) if period.start >= 0]
+    elected = [period for period in _select_visible(model, model.votes.leaderships) if period.start >= model.curves.grid.start]
     for period in elected:
         chart.draw_vertical_line("elected", period.start)
     chart.draw_markers("elected", [(period.start, y.high) for period in elected], STAR)
@@ -255,7 +255,7 @@ def make_row_chart(names: Sequence[str], width: int, x: Scale, x_label: str, lef
 
 def _draw_lanes(model: RunReport, width: int) -> Chart:
     lanes = {node.node: index for index, node in enumerate(model.votes.nodes[:MAX_ROWS])}
-    chart = make_row_chart([f"node {node}" for node in lanes], width, _time_scale(model, width), TIME_LABEL)
+    chart = make_row_chart(list(map(model.names.name, lanes)), width, _time_scale(model, width), TIME_LABEL)
     for span in _select_visible(model, model.fault_spans):
         for node in span.nodes:
             if node in lanes:
@@ -265,7 +265,8 @@ def _draw_lanes(model: RunReport, width: int) -> Chart:
         chart.draw_bar(
             "leads", period.start, period.end, f"node {period.node} leads term {period.term}", lanes[period.node], 0.4
         )
-    chart.draw_markers("elected", [(period.start, lanes[period.node]) for period in periods if period.start >= 0], STAR)
+    elected = [period for period in periods if period.start >= model.curves.grid.start]
+    chart.draw_markers("elected", [(period.start, lanes[period.node]) for period in elected], STAR)
     about_leaders = [("leads", "leads", ""), ("elected", "elected", STAR)] if model.has_votes else []
     chart.draw_legend(*about_leaders, ("fault", "fault", ""), ("down or paused", "down", ""))
     return chart

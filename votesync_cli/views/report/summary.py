@@ -24,7 +24,7 @@ _DAMAGED_PARTS = {"file": "the file", "journal": "a journal", "checkpoint": "a c
 
 
 class RunFacts(NamedTuple):
-    """What the summary is about. All times, and `origin`, the start of the report, are on the axis of the logs."""
+    """What the summary is about. All times, and `origin`, the start of the run, are on the axis of the logs."""
 
     origin: int
     busy: tuple[int, int]
@@ -45,7 +45,7 @@ class _Statement(NamedTuple):
 
 
 class OutageRow(NamedTuple):
-    """An outage in words, with times after the start of the report."""
+    """An outage in words, with times after the start of the run."""
 
     start: int
     end: int
@@ -133,7 +133,8 @@ def _describe_causes(outage: Outage, origin: int) -> Iterator[str]:
         yield from _describe_circumstances(outage, origin)
         return
     earlier = _name_active(list_active(outage.active, outage.start, outage.start), origin)
-    if earlier and all(cause.span.start > outage.start + COMMAND_DELAY_US for cause in outage.causes):
+    known_since = [*(loss.start for loss in outage.losses), *(cause.span.start for cause in outage.deposed_by[-1:])]
+    if earlier and min(known_since) > outage.start + COMMAND_DELAY_US:
         yield f"active at first: {earlier}"
     first_causes = outage.losses[0].causes if outage.losses else ()
     if outage.deposed and outage.deposed_by:
@@ -245,12 +246,10 @@ def _describe_consequence(cause: Incident, leader: LeadershipPeriod, origin: int
 
 
 def _count_events(facts: RunFacts) -> str:
-    downtimes = [downtime for incident in facts.incidents for downtime in incident.downtimes]
+    removals = [incident for incident in facts.incidents if incident.span.kind == "removed"]
     counts = {
-        "injected fault": sum(1 for incident in facts.incidents if incident.period),
-        "downtime": sum(1 for downtime in downtimes if downtime.command not in ("pause", "remove")),
-        "pause": sum(1 for downtime in downtimes if downtime.command == "pause"),
-        "removal": sum(1 for downtime in downtimes if downtime.command == "remove"),
+        "fault": len(facts.incidents) - len(removals),
+        "removal": sum(len(incident.downtimes) for incident in removals),
         "election": len(facts.stats.leaderships),
     }
     phrases = [plural(count, noun) for noun, count in counts.items() if count]
@@ -266,7 +265,10 @@ def _describe_start(incident: Incident, origin: int) -> str:
     downtime = incident.downtimes[0]
     if downtime.verb == "down":
         return f"{format_nodes(span.nodes)} went down at {'' if downtime.is_dated else 'some time after '}{when}"
-    return f"{format_nodes(span.nodes)} {'was' if len(span.nodes) == 1 else 'were'} {downtime.verb} at {when}"
+    nodes = span.title.removesuffix(f" {downtime.verb}")
+    if nodes != format_nodes(span.nodes):  # the name of a service must not be capitalized at the start of a sentence
+        nodes = f"{'service' if len(span.nodes) == 1 else 'services'} {nodes}"
+    return f"{nodes} {'was' if len(span.nodes) == 1 else 'were'} {downtime.verb} at {when}"
 
 
 def _describe_end(incident: Incident, origin: int) -> str:

@@ -153,14 +153,11 @@ def _vote_facts(model: RunReport) -> Iterator[Fact]:
 
 
 def _fault_facts(model: RunReport) -> Iterator[Fact]:
-    if not model.votes.nodes:
+    if not model.votes.nodes and not model.fault_spans:
         return
-    faults: Counter[str] = Counter()
-    for span in model.fault_spans:
-        faults[span.kind] += len(span.nodes) if span.is_about_nodes else 1
-    removed = faults.pop("removed", 0)
-    down = faults["down"]
-    paused = faults["paused"]
+    faults = Counter(span.kind for span in model.fault_spans if span.kind != "removed")
+    times = Counter(span.kind for span in model.fault_spans for _ in span.nodes)  # one fault may stop several nodes
+    down, paused, removed = times["down"], times["paused"], times["removed"]
     yield Fact("faults", f"{faults.total():,}", ", ".join(f"{count} {kind}" for kind, count in faults.items()))
     yield Fact("times down", f"{down:,}", "a node was killed or stopped, or crashed")
     yield Fact("times paused", f"{paused:,}" if paused else "", "a node was frozen")
@@ -316,15 +313,16 @@ def events_table(model: RunReport) -> ShortenedTable:
 
 
 def highlights_table(model: RunReport, *, pictures: bool = True) -> ShortenedTable:
-    """Return a table with one row per highlight."""
+    """Return a table with one row for each reason of a highlight."""
     rows = (
         {
-            "at": format_time(highlight.start),
+            "at": format_time(reason.t),
             "rounds": highlight.name,
-            "why": "; ".join(reason.text for reason in highlight.reasons),
+            "why": reason.text,
             "picture": (highlight.undrawn or "drawn") if pictures else "",
         }
         for highlight in model.highlights
+        for reason in sorted(highlight.reasons, key=lambda reason: reason.t)
     )
     return _shorten(_build_table(rows, "rounds", "why", "picture"), MAX_HIGHLIGHT_ROWS)
 

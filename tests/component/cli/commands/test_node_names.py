@@ -2,6 +2,7 @@
 
 import re
 import time
+from dataclasses import replace
 
 import pytest
 
@@ -47,3 +48,14 @@ def test_so_does_a_recorded_run(lab, command):
     said = lab.run(*command.split())
     assert "sync2 has ended with exit code 1." in said
     assert not re.search(r"[Nn]odes? \d", said)
+
+
+def test_the_report_tells_of_a_kill_although_votesync_has_not_started_the_cluster(lab):
+    lab.run("kill", "sync1")
+    said = lab.run("report", "--markdown", "report.md")
+    assert "Service sync1 was killed at" in said
+    assert "| sync1, manually |" in (lab.project.directory / "report.md").read_text("utf-8")
+    assert "lasted until the end" in (lab.project.directory / "report.md").read_text("utf-8")
+    lab.services["sync1"] = replace(lab.services["sync1"], state="running", started_at=time.time() + 1)  # by Compose
+    lab.run("report", "--markdown", "report.md")
+    assert "| sync1 killed | started again |" in (lab.project.directory / "report.md").read_text("utf-8")

@@ -229,6 +229,6 @@ def test_the_kills_and_pauses_of_chaos_are_in_the_report(tmp_path):
         (record / f"{name}.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows), "utf-8")
     report = json.loads(votesync("report", "--run", run.path, "--json").stdout)
     spans = [(span["title"], round((span["end"] - span["start"]) / 1e6)) for span in report["stretches"]]
-    assert spans == [("nodes 0 and 1 paused", 3), ("node 2 killed", 9)]
+    assert spans == [("nodes 0 and 1 paused", 3), ("kill client 0", 1), ("node 2 killed", 9)]
     assert [outage["cause"] for outage in report["outages"]] == ["Nodes 0 and 1 were paused at 4 s, which left no majority."]
     assert "node 2, by chaos" in [row["text"] for row in report["events"]]

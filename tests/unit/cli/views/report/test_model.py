@@ -9,6 +9,7 @@ from node_runtime.protocol.faults import FaultRule, Injection
 from tests.support import snapshots
 from tests.support.run_builders import EPOCH, FakeCluster, sample_run
 from tests.support.verify_builders import write_history
+from votesync_cli.cluster.project.node_names import NUMBERED
 from votesync_cli.commands.report import compute_report
 from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.votelog.downtimes import Downtime
@@ -99,7 +100,10 @@ def test_manual_actions_are_listed_and_a_pause_lasts_until_unpause():
         [1],
     ]
     actions = parse_manual_actions([*(json.dumps(row).encode() for row in rows), b"torn {"])
-    events, paused = manual_action_rows(actions, 1_000_000_000), find_downtimes(actions, 1_000_000_000, 1_100_000_000)
+    events, paused = (
+        manual_action_rows(actions, 1_000_000_000, (), NUMBERED),
+        find_downtimes(actions, 1_000_000_000, 1_100_000_000),
+    )
     assert [(event.t, event.kind) for event in events] == [(500_000, "pause"), (2_000_000, "unpause"), (1_003_000_000, "pause")]
     assert paused == [(500_000, 2_000_000, 2), (1_003_000_000, 1_100_000_000, 0)]
 

@@ -164,10 +164,10 @@ def test_the_longest_outages_come_first_with_their_cause_and_their_end(tmp_path)
     model = maker.report(tmp_path)
     assert model.story[1] == (
         "No progress for 30 s, from 64 s on. Nodes 1 and 2 went down at 64 s, which left no majority. "
-        "It ended after nodes 1 and 2 started again at 94 s."
+        "It ended after node 1 started again at 94 s."
     )
     assert [sentence[:19] for sentence in model.story[2:4]] == ["No progress for 6 s", "No progress for 5 s"]
-    assert model.story[4:6] == ("3 shorter outages took 9 s in all.", "In all, the run had 12 downtimes and 1 election.")
+    assert model.story[4:6] == ("3 shorter outages took 9 s in all.", "In all, the run had 6 faults and 1 election.")
     assert len(tables.outages_table(model).table.rows) == 6
     assert "0.0" in [row[1] for row in tables.over_time_table(model).rows]
 
@@ -271,7 +271,7 @@ def test_many_elections_without_a_known_cause_do_not_displace_a_kill(tmp_path):
         maker.elect(winner)
     maker.kill(2)
     maker.round(0)
-    assert maker.report(tmp_path).story[1:3] == ("Node 2 went down at 12 s.", "In all, the run had 1 downtime and 7 elections.")
+    assert maker.report(tmp_path).story[1:3] == ("Node 2 went down at 12 s.", "In all, the run had 1 fault and 7 elections.")
 
 
 def test_the_repairs_of_each_part_are_one_sentence_and_lie_within_the_chart(tmp_path):
