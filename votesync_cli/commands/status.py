@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from node_runtime.protocol.fault_tracker import list_faults
 from votesync_cli.advice import add_project_flags
-from votesync_cli.cluster.engines.base import NodeStatus
+from votesync_cli.cluster.engines.base import NodeStatus, name_nodes
 from votesync_cli.cluster.project.kept_files import describe_kept_files
 from votesync_cli.cluster.project.state import ORDINARY_STATES, Intent, ProjectState
 from votesync_cli.commands.options import TimeoutOption
@@ -76,7 +76,7 @@ def _tabulate_nodes(nodes: Sequence[NodeStatus]) -> Table:
     rows = []
     for node, row in zip(nodes, figures, strict=True):
         cells = ("-" if row[name] is None else str(row[name]) for name in numbers)
-        rows.append((str(node.node), _describe_node(node), *cells))
+        rows.append((name_nodes(nodes).label(node.node), _describe_node(node), *cells))
     return Table(("node", "role" if has_roles else "state", *numbers), tuple(rows), right=frozenset({"node", *numbers}))
 
 
