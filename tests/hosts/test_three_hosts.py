@@ -35,6 +35,8 @@ def test_a_cluster_runs_on_three_hosts_and_gets_new_keys_after_a_leak(three, lab
     variables = {"DOCKER_HOST": three.engine(1), "VOTESYNC_SWARM_HEARTBEAT": "120"}
     with three.as_operator():
         check_steps_after_a_leak(lab.directory, variables, "operator", list_operator_ports, b'{"op":"look"}\n')
+        program = "import votesync\nwith votesync.open() as log: log.append('verify needs its history')"
+        subprocess.run([sys.executable, "-c", program], cwd=lab.directory, env=os.environ | variables, check=True)
     lab.grows("with the new keys")
     lab.finish()
     assert three.docker(1, "service", "ls", "--quiet") == ""

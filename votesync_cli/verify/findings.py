@@ -114,7 +114,7 @@ def join_names(items: Sequence[str], limit: int = 3) -> str:
 
 
 def describe_missing_histories(uncovered: Collection[bytes], disputed: Collection[bytes], noun: str) -> str:
-    """Name the histories that would cover the blocks of the `uncovered` sessions, and why they may be missing.
+    """Name the histories that would cover the blocks of the `uncovered` sessions, and why they are missing, if that is known.
 
     The `disputed` sessions lack no history: the file contradicts theirs. `noun` is the user's word for a session.
     """
@@ -128,4 +128,4 @@ def describe_missing_histories(uncovered: Collection[bytes], disputed: Collectio
         missing = f"the complete histories of {noun}s {session_names}"
     if all(name.startswith(b"bench-") for name in sessions):
         return f"{missing} (`bench` saves up to 64 MB of history when it ends, and none with --no-history)"
-    return f"{missing} (`send --session` and the text protocol record no history)" if noun == "session" else missing
+    return missing

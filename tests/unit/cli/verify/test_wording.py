@@ -79,6 +79,7 @@ def test_a_sentence_says_how_far_it_was_checked(tmp_path):
         "In the 4 of 10 rounds that could be checked, only the node with the permission wrote.",
     ]
     assert lines[4].startswith("A full check of no-loss, no-duplicate, no-invention, real-time needs the complete histories of")
+    assert "(" not in lines[4], "nothing shows why they are missing"
 
 
 def test_numbers_that_jump_are_pointed_out(tmp_path):
