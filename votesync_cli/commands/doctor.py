@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import shutil
 import sys
@@ -12,12 +13,13 @@ from pathlib import Path
 from node_runtime import platform
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli import system
-from votesync_cli.advice import format_command, quote_word
+from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.context import compose_file_path, find_base_image, read_project
 from votesync_cli.cluster.engines.local.ports import has_wildcard_server, is_port_free
-from votesync_cli.cluster.project import project_files
+from votesync_cli.cluster.project import project_files, removal
 from votesync_cli.cluster.project.needed_calls import find_refused_call
+from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import CLIENT_PORT, PEER_PORT
 from votesync_cli.errors import VotesyncError, importing
 from votesync_cli.global_options import GlobalOptions
@@ -56,20 +58,21 @@ def doctor(global_options: GlobalOptions) -> CommandResult:
       votesync doctor --engine swarm    also check the hosts and their ports
     """
     directory = compose_file_path(global_options).parent
+    file_check, project = _check_compose_file(global_options)
     checks = [
         _check_python(),
         _check_platform(),
         _check_venv(),
         _check_docker(global_options),
         _check_compose(),
-        _check_directory(directory),
+        _check_directory(directory, project),
         _check_disk(directory),
         _check_ports(),
-        _check_compose_file(global_options),
+        file_check,
     ]
     if global_options.engine == "swarm":
         checks += _check_hosts(find_base_image(global_options))
-    return summarize_checks(checks)
+    return summarize_checks(checks + _check_lost_nodes(project))
 
 
 def summarize_checks(checks: Sequence[Check]) -> CommandResult:
@@ -121,18 +124,26 @@ def _check_compose() -> Check:
     return Check("compose", False, "neither docker compose nor docker-compose is installed", fix, needed=False)
 
 
-def _check_directory(directory: Path) -> Check:
-    uid, gid = project_files.invoking_user()
-    for path in (directory, directory / SHARED_DIR_NAME, directory / STATE_DIR_NAME):
-        chown = f"sudo chown -R {uid}:{gid} {quote_word(str(path))}"
-        fix = chown if platform.IS_POSIX else "Use a directory in your home folder."
-        if path.exists() and not os.access(path, os.W_OK | os.X_OK):
-            return Check("directory", False, f"{path} is not writable", fix)
-        if path.exists() and path.stat().st_uid != uid and not system.is_root():
-            return Check("directory", False, f"{path} belongs to user {path.stat().st_uid}", fix)
-    if refused := find_refused_call(directory):
+def _check_directory(directory: Path, project: ComposeProject | None) -> Check:
+    """Check the directories that every command needs. Of the others, only `up --fresh` needs to be the owner."""
+    needed = (directory, directory / SHARED_DIR_NAME, directory / STATE_DIR_NAME)
+    problems = {path: problem for path in needed if (problem := _describe_foreign_dir(path))}
+    if not problems and (refused := find_refused_call(directory)):
         return Check("directory", False, refused.message, refused.hint)
-    return Check("directory", True, f"{directory} is writable")
+    paths = [*problems, *(removal.list_root_owned_dirs(project) if project else ())]
+    if not paths:
+        return Check("directory", True, f"{directory} is writable")
+    fix = removal.format_chown(project, paths) if platform.IS_POSIX else "Use a directory in your home folder."
+    return Check("directory", False, _describe_foreign_dir(paths[0]), fix, needed=bool(problems))
+
+
+def _describe_foreign_dir(path: Path) -> str:
+    if not os.path.exists(path):
+        return ""
+    if not os.access(path, os.W_OK | os.X_OK):
+        return f"{path} is not writable"
+    owner = path.stat().st_uid
+    return "" if owner == project_files.invoking_user()[0] or system.is_root() else f"{path} belongs to user {owner}"
 
 
 def _check_disk(directory: Path) -> Check:
@@ -155,12 +166,24 @@ def _check_ports() -> Check:
     return Check("ports", True, detail, needed=False)
 
 
+def _check_lost_nodes(project: ComposeProject | None) -> list[Check]:
+    """Return a row for each node of a swarm that has lost its host or its journal."""
+    if project is None or selection.recorded_engine(project) != "swarm":
+        return []
+    try:
+        with contextlib.closing(selection.select("swarm", project)) as engine:
+            lost = [node for node in engine.observe(project) if node.remedy]
+    except VotesyncError as error:
+        return [Check("nodes", False, error.message, error.hint, needed=False)]
+    return [Check(node.service, False, node.problem, node.remedy, needed=False) for node in lost]
+
+
 def _check_hosts(image: str) -> list[Check]:
     """Check for each host of the swarm that the other hosts and this machine can reach its ports."""
     with importing():
         from votesync_cli.cluster.engines.swarm.network_check import check_hosts
 
-    fix = "Open the port in the firewalls between these hosts: docs/guides/hosts.md lists all that are needed."
+    fix = "If the host is up, open the port in the firewalls between the hosts: docs/guides/hosts.md lists all that are needed."
     try:
         hosts = check_hosts(image)
     except VotesyncError as error:
@@ -169,21 +192,21 @@ def _check_hosts(image: str) -> list[Check]:
     return [Check(f"host {name}", not problems, "; ".join(problems) or reachable, fix) for name, problems in hosts.items()]
 
 
-def _check_compose_file(global_options: GlobalOptions) -> Check:
+def _check_compose_file(global_options: GlobalOptions) -> tuple[Check, ComposeProject | None]:
     path = compose_file_path(global_options)
     if not path.exists():
-        return Check("compose file", True, f"no {path.name} yet; {format_command('up')} writes one", needed=False)
+        return Check("compose file", True, f"no {path.name} yet; {format_command('up')} writes one", needed=False), None
     try:
         project = read_project(global_options)
     except VotesyncError as error:
-        return Check("compose file", False, error.message, error.hint)
+        return Check("compose file", False, error.message, error.hint), None
     obstacle = project.start_obstacle
     if obstacle is not None and not obstacle.is_left_to_compose:
-        return Check("compose file", False, obstacle.message, obstacle.hint)
+        return Check("compose file", False, obstacle.message, obstacle.hint), project
     clients = plural(len(project.clients), "client")
     if project.leaves_clients_to_compose:
         clients = plural(len(project.other_services), "other service")
     detail = f"{path.name}: {plural(len(project.nodes), 'node')}, {clients}"
     if obstacle is not None:
         detail += f"; only Compose can start them, so {format_command('up')} needs Docker with Compose 2 or newer"
-    return Check("compose file", True, detail)
+    return Check("compose file", True, detail), project

@@ -31,6 +31,9 @@ def ps(global_options: GlobalOptions) -> CommandResult:
         if not listing.services:
             return CommandResult((description,), [])
         print_progress(f"note: {description}")
+    for service in listing.services:
+        if service.remedy:
+            print_progress(f"note: {service.service} does not run: {service.problem} {service.remedy}")
     return service_table(listing.project, listing.engine, listing.services)
 
 

@@ -166,7 +166,7 @@ def refuse_outage(steps: Sequence[Operation], before: Sequence[ServiceState]) ->
 
     Raises: CommandFailed, EnvironmentFault.
     """
-    for service in before:
+    for service in (each for each in before if each.state == "dead"):
         if service.remedy and any((step.kind, step.service) == ("recreate", service.service) for step in steps):
             raise EnvironmentFault(f"{service.service} cannot start: {service.problem}", service.remedy)
     unreachable = {service.service: service.problem for service in before if service.role == "node" and service.problem}

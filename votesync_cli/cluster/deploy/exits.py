@@ -154,9 +154,10 @@ def check_services(
 def explain_timeout(engine: Engine, project: ComposeProject, error: TimedOut) -> TimedOut:
     """Return the error of a wait for the nodes, with the errors that they have printed without ending for good."""
     try:
-        failures = read_failures(
-            engine, project, [each for each in engine.observe(project) if each.role != "client"], is_hanging=True
-        )
+        observed = [each for each in engine.observe(project) if each.role != "client"]
+        if lost := next((each for each in observed if each.state == "unreachable"), None):
+            return TimedOut(f"The cluster is not ready, because {lost.service} does not run: {lost.problem}", lost.remedy)
+        failures = read_failures(engine, project, observed, is_hanging=True)
     except VotesyncError:  # the first error matters more
         return error
     return TimedOut(f"{error.message}\n{_describe_failures(failures)}", error.hint) if failures else error

@@ -116,7 +116,7 @@ def _plan_service(service: Service, existing: ServiceState | None, placement: st
     if recreation is not None and not (has_finished and recreation.cause in {Cause.CHANGED, Cause.UNKNOWN}):
         return plan_recreation(service, recreation)
     match existing.state:
-        case "running" | "restarting":
+        case "running" | "restarting" | "unreachable":
             return step("nothing", f"already {existing.state}", existing.state)
         case "paused":
             return step("unpause", "paused")

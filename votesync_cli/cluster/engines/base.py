@@ -23,8 +23,8 @@ from votesync_cli.errors import CommandFailed, TimedOut
 from votesync_cli.progress import print_progress
 
 # Docker's states, and `absent` for a service of the compose file that the engine does not have.
-State = Literal["created", "running", "paused", "restarting", "exited", "dead", "absent"]
-ACTIVE_STATES = frozenset[State]({"running", "restarting", "paused"})  # states of a service that may hold its files
+State = Literal["created", "running", "paused", "restarting", "unreachable", "exited", "dead", "absent"]
+ACTIVE_STATES = frozenset[State]({"running", "restarting", "paused", "unreachable"})  # such a service may hold its files
 EXITED_STATES = frozenset[State]({"exited", "dead"})  # states of a service that no longer runs
 
 
@@ -66,7 +66,8 @@ class ServiceState:
     `health` is starting, healthy, unhealthy, or "" without a healthcheck. `config_hash` identifies the configuration that the
     service was started with; it is "" if that is unknown. `oom_killed` is True if it ran out of memory. `is_recorded` is False
     if the service runs but the engine has lost its record of it. With several hosts, `host` is the one that it runs on, and
-    `problem` says what is wrong there. If recreating it would not help, `remedy` says what does.
+    `problem` says what is wrong there. If recreating it would not help, `remedy` says what does. It is `unreachable` while
+    the swarm reports its host as down.
 
     `is_misplaced` is True if it uses other directories than the project's, because those were moved, restored or deleted.
     `has_other_files` is True if these are known to be other files, not the project's under an old path.

@@ -65,14 +65,31 @@ def choose_target(project: ComposeProject, source: Path, usual: Path, folder: st
 
 
 def _advise_on_move(project: ComposeProject, source: Path) -> str:
-    """Return how to make a path movable. If a mounted directory is missing, Docker creates it as root."""
-    uid, gid = invoking_user()
-    directory = source.parent
-    belongs_to_root = uid != 0 and directory.stat().st_uid == 0
-    if belongs_to_root and is_inside(directory, project.directory) and not os.access(directory, os.W_OK):
-        command = f"sudo chown {uid}:{gid} {quote_word(str(relative_to_cwd(directory)))}"
-        return f"Its directory belongs to root. Run `{command}`, and try again."
+    """Return how to make a path movable, and with it the rest of the cluster's data."""
+    directories = list_root_owned_dirs(project)
+    if any(is_inside(source, directory) for directory in directories):
+        return f"The cluster's data belongs to root. Run `{format_chown(project, directories)}`, and try again."
     return "Make it writable (it may belong to root) and keep other data and mounts out of it, or move its content yourself."
+
+
+def list_root_owned_dirs(project: ComposeProject) -> list[Path]:
+    """Return the directories in the project that have or lead to the cluster's data, and to which only root can write.
+
+    If a mounted directory is missing, Docker creates it as root, and its parents too.
+    """
+    data = [*_list_roots(project), journals.find_markers_dir(project), *_list_data_dirs(project).values()]
+    paths = {step for path in data for step in (path, *path.parents) if is_inside(step, project.directory)}
+    return sorted(path for path in paths if os.path.isdir(path) and path.stat().st_uid == 0 and not os.access(path, os.W_OK))
+
+
+def format_chown(project: ComposeProject | None, directories: Sequence[Path]) -> str:
+    """Return the command that gives these directories to the user, with their content unless another service mounts any."""
+    uid, gid = invoking_user()
+    paths = sorted({path.resolve() for path in directories})  # `chown -R` follows no link
+    other_mounts = [mount for mount in list_other_mounts(project) if mount != project.shared_dir] if project else []
+    is_recursive = not any(is_inside(mount, path) for mount in other_mounts for path in paths)
+    words = (quote_word(relative_to_cwd(path)) for path in paths if not is_recursive or set(paths).isdisjoint(path.parents))
+    return f"sudo chown {'-R ' if is_recursive else ''}{uid}:{gid} {' '.join(words)}"
 
 
 def list_folders(project: ComposeProject, folder: str) -> list[Path]:

@@ -38,6 +38,7 @@ class SwarmService:
     settings_hash: str = ""
     is_on_manager: bool = False
     has_lost_host: bool = False  # its host was drained or removed
+    is_host_down: bool = False
 
     @classmethod
     def from_api(cls, item: Mapping[str, Any], tasks: Sequence[Mapping[str, Any]], host: Host | None) -> SwarmService:
@@ -69,6 +70,7 @@ class SwarmService:
             settings_hash=str(service_labels.get(labels.SETTINGS, "")),
             is_on_manager=host is not None and host.is_manager,
             has_lost_host=host is None or host.availability != "active",
+            is_host_down=host is not None and host.is_down,
         )
 
     @property

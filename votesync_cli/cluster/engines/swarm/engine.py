@@ -16,7 +16,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from votesync_cli.advice import format_command, format_retry
+from node_runtime.errors import RECOVER_HINT
+from votesync_cli.advice import add_project_flags, format_command, format_retry
 from votesync_cli.cluster.engines import log_files
 from votesync_cli.cluster.engines.base import (
     EXITED_STATES,
@@ -51,9 +52,14 @@ from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import node_service_name
 from votesync_cli.errors import CommandFailed, EnvironmentFault, VotesyncError
 from votesync_cli.progress import print_progress
+from votesync_cli.result import plural
 
 _LOG_TAIL_BYTES = 64 * 1024  # how much of the end of a log `last_lines` reads
 _CLIENT_PORT_OFFSET = 100  # between the supervisor ports of node 0 and client 0
+
+
+def _describe_down_host(name: str) -> str:
+    return f"its host {name} is down, or cut off from the swarm."
 
 
 class SwarmEngine(Engine):
@@ -91,6 +97,10 @@ class SwarmEngine(Engine):
         for service in self.supervisors.list_services(project).values():
             if service.has_lost_host and service.state == "restarting":
                 print_progress(f"warning: {service.service} does not run: {service.problem}")
+        down = [host for host in self.manager.hosts() if host.is_down]
+        for node in project.nodes:
+            if host := labels.host_of(project, node.name, down):  # `up` still waits, since the host may be starting
+                print_progress(f"warning: {node.name} may not start: {_describe_down_host(host.name)}")
 
     def has_cluster(self, project: ComposeProject) -> bool:
         """Return whether the swarm has journals with the project's name and keys. Mention those that have only one of them."""
@@ -117,9 +127,20 @@ class SwarmEngine(Engine):
         states, _ = query_in_parallel(services, lambda name: self._observe_service(project, services[name]))
         nodes = [state for state in states.values() if state.role == "node"]
         for node in nodes:
-            if node.state == "dead" and (services[node.service].has_lost_host or JOURNAL_LOST in node.problem):
+            service = services[node.service]  # a dead node whose container runs has lost its journal
+            if node.state == "unreachable":
+                states[node.service] = replace(node, remedy=self._advise_on_down_host(project, node, nodes))
+            elif node.state == "dead" and (service.has_lost_host or service.state == "running"):
                 states[node.service] = replace(node, remedy=self._advise_replacement(project, node, nodes))
         return sorted(states.values(), key=lambda service: (service.role == "client", service.id))
+
+    def _advise_on_down_host(self, project: ComposeProject, lost: ServiceState, nodes: Sequence[ServiceState]) -> str:
+        """Return whether the other hosts have a majority, and both ways to continue."""
+        left = len(project.nodes) - sum(node.state in {"dead", "unreachable"} for node in nodes)
+        rest = f"is left: {left} of {plural(len(project.nodes), 'node')}. Bring the host back, and its node starts by itself."
+        if 2 * left > len(project.nodes):
+            return f"A majority {rest} {self._advise_replacement(project, lost, nodes)}"
+        return f"No majority {rest} {add_project_flags(RECOVER_HINT)}"
 
     def _advise_replacement(self, project: ComposeProject, lost: ServiceState, nodes: Sequence[ServiceState]) -> str:
         """Return how to continue without a node's journal. A replacement needs a majority that runs."""
@@ -364,6 +385,10 @@ class SwarmEngine(Engine):
             except VotesyncError as error:
                 health = "unhealthy"
                 problem = "" if info else error.message  # only a supervisor that does not answer counts as a problem
+        if service.is_host_down and not service.has_lost_host and not info:
+            state = "unreachable"
+            health = ""
+            problem = _describe_down_host(service.host)
         # `config_hash` depends on the directory that the service was created from.
         hashes = {hash_settings(each): each.config_hash for each in project.services if each.name == service.service}
         return ServiceState(

@@ -46,6 +46,7 @@ class Host:
     is_manager: bool
     labels: Mapping[str, str]
     is_unknown: bool = False  # its state in the swarm is "unknown": a newly elected manager has not heard from it yet
+    is_down: bool = False  # the managers have noticed that it is silent
     availability: str = "active"  # or "drain" or "pause", with which it starts no container
 
     @classmethod
@@ -69,6 +70,7 @@ class Host:
             is_manager=spec.get("Role") == "manager",
             labels=labels,
             is_unknown=status.get("State") == "unknown",
+            is_down=status.get("State") == "down" or not is_reachable,
             availability=str(spec.get("Availability")),
         )
 

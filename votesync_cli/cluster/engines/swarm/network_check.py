@@ -54,7 +54,8 @@ def check_hosts(image: str) -> Mapping[str, Sequence[str]]:
             engine.discard_remote_data(project)
             engine.teardown(project)
     down = "it is down, or cannot reach port 2377/tcp of a manager (`docker node ls`)"
-    problems += [(host.name, down) for host in hosts if not host.is_ready]
+    for host in (each for each in hosts if not each.is_ready):
+        problems.append((host.name, down if host.availability == "active" else f"it is set to {host.availability}"))
     return {host.name: [problem for name, problem in problems if name == host.name] for host in hosts}
 
 

@@ -12,6 +12,7 @@ from docker.errors import APIError
 from node_runtime import tls
 from tests.support.cli import votesync
 from tests.support.projects import generated
+from votesync_cli.cluster.deploy.exits import explain_timeout
 from votesync_cli.cluster.deploy.plan import effective_operations, plan
 from votesync_cli.cluster.engines.docker.sdk_errors import DockerUnusable
 from votesync_cli.cluster.engines.swarm import labels
@@ -23,7 +24,7 @@ from votesync_cli.cluster.engines.swarm.placement import place_services
 from votesync_cli.cluster.engines.swarm.supervisors import local_directory, suggest_other_manager
 from votesync_cli.cluster.project import journals, recovery
 from votesync_cli.cluster.project.certificates import authority_of
-from votesync_cli.errors import CheckFailed, EnvironmentFault
+from votesync_cli.errors import CheckFailed, EnvironmentFault, TimedOut
 from votesync_cli.operations.planned_start import refuse_outage
 
 
@@ -33,6 +34,7 @@ class Swarm:
     def __init__(self):
         self.objects = {"configs": {}, "secrets": {}, "services": {}}
         self.hosts = {name: {"Availability": "active", "Labels": {}} for name in ("vm1", "vm2", "vm3")}
+        self.down = set()
         self.index = 0
 
     def __getattr__(self, name):
@@ -70,7 +72,8 @@ class Swarm:
         return [self.inspect_node(name) for name in self.hosts]
 
     def inspect_node(self, name):
-        return {"ID": name, "Version": {"Index": 0}, "Spec": self.hosts[name], "Status": {"State": "ready"}}
+        state = "down" if name in self.down else "ready"
+        return {"ID": name, "Version": {"Index": 0}, "Spec": self.hosts[name], "Status": {"State": state}}
 
     def update_node(self, name, version, spec):
         self.hosts[name] = spec
@@ -220,6 +223,25 @@ def test_up_refuses_at_once_while_the_host_of_a_node_is_drained(swarm, engine, p
     with pytest.raises(EnvironmentFault, match=f"`docker node update --availability active {drained[0]}`") as caught:
         refuse_outage(plan(project, observed), observed)
     assert caught.value.hint.endswith(commands)
+
+
+@pytest.mark.parametrize(
+    ("down", "majority", "command"),
+    [({"vm3"}, "A majority is left: 2 of 3", "replace 2"), ({"vm2", "vm3"}, "No majority is left: 1 of 3", "recover")],
+)
+def test_a_host_that_is_down_is_named_with_both_ways_to_continue(swarm, engine, project, down, majority, command):
+    swarm.down = down
+    observed = engine.observe(project)
+    assert {each.host for each in observed if each.state == "unreachable"} == down
+    node = observed[2]
+    assert node.problem.startswith("its host vm3 is down")
+    assert node.remedy.startswith(f"{majority} nodes. Bring the host back")
+    assert node.remedy.endswith(f"`votesync {command}`.")
+    assert get_changes(engine, project) == []
+    refuse_outage(plan(project, observed), observed)  # `up` waits, since the host may be starting
+    error = explain_timeout(engine, project, TimedOut("Timed out.", "Allow more time with --timeout."))
+    assert "is down" in error.message
+    assert error.hint.startswith(majority)
 
 
 @pytest.mark.parametrize("is_placed_again", [False, True])

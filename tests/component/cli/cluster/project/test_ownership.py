@@ -366,4 +366,42 @@ def test_a_shared_directory_that_docker_has_created_gets_no_warning_and_a_fresh_
         finally:
             os.setresuid(0, 0, 0)
     assert progress == []
-    assert f"`sudo chown 1234:{os.getgid()} shared_data`" in caught.value.hint
+    assert f"`sudo chown -R 1234:{os.getgid()} shared_data`" in caught.value.hint
+
+
+@pytest.mark.skipif(not hasattr(os, "geteuid") or os.geteuid() != 0, reason="only root can create a directory of root's")
+@pytest.mark.parametrize(
+    ("other_mount", "arguments"),
+    [("./db:/db", "-R {} data shared_data"), ("./data/db:/db", "{} data data/a data/b shared_data")],
+)
+def test_one_chown_is_enough_for_a_fresh_start_and_doctor_names_the_same(monkeypatch, other_mount, arguments):
+    node = (
+        "{{build: ., volumes: [./shared_data:/shared, ./data/{}:/data], environment: {{ID: {}, PEERS: '{}', DATA_DIR: /data}}}}"
+    )
+    a, b = (node.format(name, number, "0=a:1,1=b:1") for number, name in enumerate("ab"))
+    with tempfile.TemporaryDirectory() as name:
+        directory = Path(name)
+        os.chown(directory, 1234, 0)
+        monkeypatch.chdir(directory)
+        (directory / "compose.yml").write_text(
+            f"services: {{a: {a}, b: {b}, db: {{image: db, volumes: [{other_mount}]}}}}", "utf-8"
+        )
+        for path in ("shared_data/output.txt", "data/a/state", "data/b/state", "data/db/table"):
+            (directory / path).parent.mkdir(0o755, parents=True, exist_ok=True)
+            (directory / path).write_bytes(OUTPUT)
+        project = read(directory)
+        votesync(directory, "doctor")  # imports what it needs, which the other user may be unable to read
+        os.setresuid(1234, 1234, 0)
+        try:
+            with pytest.raises(EnvironmentFault) as caught:
+                removal.plan_fresh_start(project)
+            command = f"chown {arguments.format(f'1234:{os.getgid()}')}"
+            assert f"`sudo {command}`" in caught.value.hint
+            assert f'"sudo {command}"' in votesync(directory, "doctor", "--json", code=4).stdout
+            os.setresuid(0, 0, 0)
+            subprocess.run(command.split(), check=True)
+            os.setresuid(1234, 1234, 0)
+            removal.start_fresh(project, removal.plan_fresh_start(project))
+        finally:
+            os.setresuid(0, 0, 0)
+        assert list(directory.glob("data/[ab]/state")) == []
