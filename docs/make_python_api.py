@@ -131,9 +131,11 @@ def _make_outline(definition: Definition) -> ast.stmt:
     if not is_function:
         is_constructed = definition.function and definition.name not in _MADE_BY_OPEN
         constructor = [_make_stub(definition)] if is_constructed else []
-        inherited = dir(logging.Handler) if definition.name == "LogHandler" else []  # Python's own manual has these
-        methods = [method for method in _list_methods(definition) if _get_name(method.statement) not in inherited]
-        outline.bases = outline.bases if inherited else []
+        methods = list(_list_methods(definition))
+        outline.bases = []
+        if definition.name == "LogHandler":  # Python's own manual has the methods of every handler
+            outline.bases = [ast.Name("logging.Handler")]
+            methods = [method for method in methods if not hasattr(logging.Handler, _get_name(method.statement))]
         outline.body += [*definition.fields, *constructor, *map(_make_outline, methods)]
     return outline
 
