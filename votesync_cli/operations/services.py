@@ -132,7 +132,7 @@ def _report_outcomes(
             recorder.record_manual_action(project, command, name)
         facts = {"project": project.name, "service": name, "role": service.role, "id": service.id, "state": service.state}
         title = project.find_service(name).display_name
-        if name in typed:
+        if name in typed and title != name:
             title += f" ({name})"
         prefix = ACTIONS[command].past_tense if has_changed else f"Already {service.state}:"
         yield Said(command, f"{prefix} {title}", facts)
