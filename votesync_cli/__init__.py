@@ -11,7 +11,7 @@ Each folder answers one question, and imports only those below it:
     verify/      Was it right?                       the checker
     cluster/     What should run, and what does?     the compose file, the engines, and the plan that brings them together
 
-For example, `commands/up` calls `operations/start`. That reads the file with `cluster/project`, plans the changes with
+For example, `commands/up` calls `operations/up`. That reads the file with `cluster/project`, plans the changes with
 `cluster/deploy`, and has one of `cluster/engines` make them. The command returns a result, and `views/page` prints it.
 
 The modules beside the folders are the words that all of them use: `errors`, `result`, `progress`, `advice` and the like.

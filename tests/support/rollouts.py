@@ -4,7 +4,7 @@ import time
 
 from tests.support.waiting import LIMIT
 from votesync_cli.cluster.deploy.plan import plan
-from votesync_cli.operations.planned_start import PlannedStart
+from votesync_cli.operations.up.planned_backend import PlannedStart
 
 
 def up(engine, project, *, limit=LIMIT, **settings):

@@ -42,7 +42,7 @@ from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.reading.voting import logs_votes
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations.start import start_cluster
+from votesync_cli.operations.up.steps import start_cluster
 from votesync_cli.progress import is_progress_on_terminal, print_progress
 from votesync_cli.result import CommandResult, PagePart, plural
 from votesync_cli.verify.verdict import Report

@@ -14,9 +14,9 @@ from votesync_cli.cluster.project.state import Intent, ProjectState
 from votesync_cli.commands.options import ClusterOptions, ForceOption, parse_timeout, starting_option
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.draft import draft_compose_file
-from votesync_cli.operations.start import plan_start, start_cluster
-from votesync_cli.operations.start_files import choose_intent
 from votesync_cli.operations.survey import diagnose_project
+from votesync_cli.operations.up.data_check import choose_intent
+from votesync_cli.operations.up.steps import plan_start, start_cluster
 from votesync_cli.progress import print_progress
 from votesync_cli.result import CommandResult, Said
 from votesync_cli.views.start_summary import describe_plan, summarize_start

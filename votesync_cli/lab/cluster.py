@@ -55,7 +55,7 @@ from votesync_cli.operations.rows import (
 )
 from votesync_cli.operations.sending.lines import send_text
 from votesync_cli.operations.services import apply_action
-from votesync_cli.operations.start import start_cluster
+from votesync_cli.operations.up.steps import start_cluster
 from votesync_cli.operations.verification import verify_run
 from votesync_cli.progress import redirect_progress
 from votesync_cli.result import Said

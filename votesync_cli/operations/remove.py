@@ -19,8 +19,8 @@ from votesync_cli.errors import CheckFailed
 from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.hard_links import separate_runs
-from votesync_cli.operations.start import choose_starter
 from votesync_cli.operations.survey import can_read_journals, diagnose_project
+from votesync_cli.operations.up.steps import choose_starter
 from votesync_cli.progress import print_progress, report_activity
 
 

@@ -16,9 +16,9 @@ from votesync_cli.cluster.project.state import Intent, describe_older_than_edit
 from votesync_cli.errors import CheckFailed
 from votesync_cli.operations.hard_links import separate_hard_links
 from votesync_cli.operations.saving import create_mounted_directories, require_mounted_paths
-from votesync_cli.operations.start import choose_starter
-from votesync_cli.operations.starter import find_misplaced_nodes
 from votesync_cli.operations.survey import diagnose_project
+from votesync_cli.operations.up.backend import find_misplaced_nodes
+from votesync_cli.operations.up.steps import choose_starter
 from votesync_cli.progress import print_progress
 
 _LOCK_WAIT = 10.0  # seconds that `start` waits for another command that changes the project

@@ -10,7 +10,7 @@ from votesync_cli.cluster.deploy.plan import Operation, effective_operations
 from votesync_cli.cluster.deploy.readiness import agreed_leader
 from votesync_cli.cluster.engines.base import EXITED_STATES, NodeStatus
 from votesync_cli.cluster.project.services import DECLARE_CLIENT_HINT, OUTPUT_FILE, ComposeProject
-from votesync_cli.operations.start import StartResult
+from votesync_cli.operations.up.steps import StartResult
 from votesync_cli.result import CommandResult, Said, Table, plural
 
 # Suggested after a cluster was created: a command and its description.

@@ -6,8 +6,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from votesync_cli.cluster.deploy.membership import transfer_leadership
+from votesync_cli.cluster.deploy.monitor import Startup
 from votesync_cli.cluster.deploy.plan import Operation, group_operations, split_into_waves
-from votesync_cli.cluster.deploy.startup import Startup
 from votesync_cli.cluster.engines.parallel import change_in_parallel
 
 

@@ -13,7 +13,7 @@ from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.engines.docker.compose_tool import Forecast
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations import start
+from votesync_cli.operations.up import steps
 
 each_way = pytest.mark.parametrize("is_composed", [False, True], ids=["own plan", "Compose"])
 
@@ -60,12 +60,12 @@ def engine(tmp_path, monkeypatch, is_composed):
     engine = DockerInMemory()
     engine.is_composed = is_composed
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(start, "open_engine", lambda *_: contextlib.nullcontext(engine))
+    monkeypatch.setattr(steps, "open_engine", lambda *_: contextlib.nullcontext(engine))
     return engine
 
 
 def up(**options):
-    return start.start_cluster(GlobalOptions(engine="local"), {"nodes": 3}, **options)
+    return steps.start_cluster(GlobalOptions(engine="local"), {"nodes": 3}, **options)
 
 
 @each_way

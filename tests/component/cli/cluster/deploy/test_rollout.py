@@ -17,7 +17,7 @@ from votesync_cli.cluster.deploy.rollout import Rollout
 from votesync_cli.cluster.engines.base import ContainerFacts, ServiceState
 from votesync_cli.commands.wait import await_clients
 from votesync_cli.errors import CommandFailed, EnvironmentFault, Interrupted, TimedOut, VotesyncError
-from votesync_cli.operations.planned_start import heal_before_update, refuse_outage
+from votesync_cli.operations.up.planned_backend import heal_before_update, refuse_outage
 
 
 @pytest.fixture

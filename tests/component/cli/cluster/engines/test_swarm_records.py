@@ -25,7 +25,7 @@ from votesync_cli.cluster.engines.swarm.supervisors import local_directory, sugg
 from votesync_cli.cluster.project import journals, recovery
 from votesync_cli.cluster.project.certificates import authority_of
 from votesync_cli.errors import CheckFailed, EnvironmentFault, TimedOut
-from votesync_cli.operations.planned_start import refuse_outage
+from votesync_cli.operations.up.planned_backend import refuse_outage
 
 
 class Swarm:

@@ -19,10 +19,10 @@ from votesync_cli.cluster.project import journals, removal
 from votesync_cli.cluster.project.moves import list_entries
 from votesync_cli.cluster.project.state import ProjectState
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations import start
 from votesync_cli.operations.recovery import phases
 from votesync_cli.operations.recovery.remains import read_remains
 from votesync_cli.operations.survey import diagnose_project
+from votesync_cli.operations.up import steps
 
 pytestmark = needs_symlinks
 
@@ -195,7 +195,7 @@ def test_a_link_to_a_disk_that_cannot_be_written_is_moved_itself(lab):
 
 def test_no_member_leaves_if_its_journal_cannot_be_moved(lab, monkeypatch):
     engine = MemoryEngine(lab.project, lab.project.nodes)
-    monkeypatch.setattr(start, "open_engine", lambda *_: contextlib.nullcontext(engine))
+    monkeypatch.setattr(steps, "open_engine", lambda *_: contextlib.nullcontext(engine))
     Path("compose.override.yml").unlink()
     lab.cleanup.enter_context(mount_again(lab.project.nodes[2].data_dir, "ro"))
     assert "cluster_sync_3 aside" in lab.run("up --nodes 2", code=4).stderr

@@ -30,7 +30,7 @@ from votesync_cli.evidence.runs.recorder import RunStart
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.draft import draft_compose_file
 from votesync_cli.operations.faults import record_fault
-from votesync_cli.operations.start import previous_project
+from votesync_cli.operations.up.steps import previous_project
 from votesync_cli.verify.check import check
 
 NOON = datetime(2026, 11, 24, 12, 0, 0, tzinfo=UTC)

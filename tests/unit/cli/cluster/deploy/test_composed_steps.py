@@ -11,7 +11,7 @@ from votesync_cli.cluster.engines.base import ContainerFacts, ServiceState
 from votesync_cli.cluster.project.node_kinds import HAND_WRITTEN
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.operations.planned_start import refuse_takeover
+from votesync_cli.operations.up.planned_backend import refuse_takeover
 
 NODE = Service("a", "node", 0, "image", (), {}, runs_votesync=False)
 CLIENT = replace(NODE, name="c", role="client")

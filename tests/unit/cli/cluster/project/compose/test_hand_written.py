@@ -14,7 +14,7 @@ from votesync_cli.cluster.project.compose.sources import find_sources
 from votesync_cli.cluster.project.node_kinds import HAND_WRITTEN
 from votesync_cli.cluster.project.services import BUILT_IN
 from votesync_cli.errors import ComposeFileError, UsageError
-from votesync_cli.operations.start import StartResult
+from votesync_cli.operations.up.steps import StartResult
 from votesync_cli.views.start_summary import summarize_start
 
 SHARED = "./shared_data:/shared"

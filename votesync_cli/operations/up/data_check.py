@@ -13,12 +13,12 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.state import Intent, ProjectState
 from votesync_cli.errors import CommandFailed
 from votesync_cli.operations.draft import ComposeDraft
-from votesync_cli.operations.file_rollback import prepare_file_rollback
 from votesync_cli.operations.hard_links import separate_hard_links
 from votesync_cli.operations.saving import create_mounted_directories, require_mounted_paths, save_draft
 from votesync_cli.operations.standalone import require_source
-from votesync_cli.operations.starter import Starter
 from votesync_cli.operations.survey import diagnose_project
+from votesync_cli.operations.up.backend import Starter
+from votesync_cli.operations.up.file_rollback import prepare_file_rollback
 from votesync_cli.progress import print_progress
 
 

@@ -37,8 +37,8 @@ from votesync_cli.evidence.runs import recorder
 from votesync_cli.operations.draft import warn_of_other_version
 from votesync_cli.operations.faults import record_fault
 from votesync_cli.operations.saving import create_service_files
-from votesync_cli.operations.starter import Starter
 from votesync_cli.operations.survey import diagnose_project
+from votesync_cli.operations.up.backend import Starter
 from votesync_cli.progress import print_progress
 
 

@@ -13,8 +13,8 @@ from typing import Any
 
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.deploy.client_groups import announce_client_group
+from votesync_cli.cluster.deploy.monitor import Startup
 from votesync_cli.cluster.deploy.plan import Operation, map_dependencies
-from votesync_cli.cluster.deploy.startup import Startup
 from votesync_cli.cluster.deploy.stopping import stop_all
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, NodeStatus, ServiceState

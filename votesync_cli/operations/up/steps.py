@@ -19,14 +19,14 @@ from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations.composed_start import ComposedStart
 from votesync_cli.operations.draft import (
     ComposeDraft,
     draft_compose_file,
 )
-from votesync_cli.operations.planned_start import PlannedStart
-from votesync_cli.operations.start_files import check_data, choose_intent, write_files
-from votesync_cli.operations.starter import Starter
+from votesync_cli.operations.up.backend import Starter
+from votesync_cli.operations.up.compose_backend import ComposedStart
+from votesync_cli.operations.up.data_check import check_data, choose_intent, write_files
+from votesync_cli.operations.up.planned_backend import PlannedStart
 
 if TYPE_CHECKING:
     from votesync_cli.cluster.engines.docker.engine import DockerEngine

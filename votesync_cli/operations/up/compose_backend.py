@@ -26,7 +26,7 @@ from votesync_cli.errors import CommandFailed, TimedOut, VotesyncError
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.operations.saving import create_service_files
 from votesync_cli.operations.sidecars import warn_of_sidecars
-from votesync_cli.operations.starter import Starter
+from votesync_cli.operations.up.backend import Starter
 from votesync_cli.progress import print_progress, report_activity
 
 if TYPE_CHECKING:

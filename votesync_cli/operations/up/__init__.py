@@ -1,0 +1,1 @@
+"""Creates a cluster, or brings a running one up to date. Begin with `steps`."""
