@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from votesync_cli.cluster.deploy.stopping import report_services
+from votesync_cli.cluster.deploy.stopping import report_services, stop_cluster
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine
 from votesync_cli.cluster.engines.context import open_engine
@@ -20,7 +20,6 @@ from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.hard_links import separate_runs
 from votesync_cli.operations.survey import can_read_journals, diagnose_project
-from votesync_cli.operations.up.steps import choose_starter
 from votesync_cli.progress import print_progress, report_activity
 
 
@@ -65,7 +64,7 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
     has_nodes = any(service.role == "node" for service in services)
     report_services(services, "waiting", "pending")
     if any(service.state in ACTIVE_STATES for service in services):
-        choose_starter(engine, project, services).stop_services()
+        stop_cluster(engine, project, services)
     run = None
     if record and has_nodes:
         report_activity("Recording the run")

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Mapping, Sequence
 
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.deploy.client_groups import announce_client_group
+from votesync_cli.cluster.deploy.monitor import StartMonitor
 from votesync_cli.cluster.deploy.plan import Operation, plan_recreation
 from votesync_cli.cluster.deploy.recreation import Cause, Recreation, find_recreations
 from votesync_cli.cluster.engines import selection
@@ -18,7 +20,7 @@ from votesync_cli.operations.hard_links import separate_hard_links
 from votesync_cli.operations.saving import create_mounted_directories, require_mounted_paths
 from votesync_cli.operations.survey import diagnose_project
 from votesync_cli.operations.up.backend import find_misplaced_nodes
-from votesync_cli.operations.up.steps import choose_starter
+from votesync_cli.operations.up.run import choose_backend
 from votesync_cli.progress import print_progress
 
 _LOCK_WAIT = 10.0  # seconds that `start` waits for another command that changes the project
@@ -52,7 +54,7 @@ def prepare_start(engine: Engine, project: ComposeProject, names: Collection[str
         create_mounted_directories(project)
         return recreated
     with selection.project_lock(project, _LOCK_WAIT):
-        choose_starter(engine, project, before).recreate_services(steps)
+        choose_backend(StartMonitor(engine, project, math.inf, wait=False), before, project).recreate_services(steps)
         engine.remove_replaced_images(project)
     return recreated
 

@@ -1,32 +1,28 @@
-"""What `up` does whoever creates the services: it reports, waits until the cluster is ready, and rolls back after a failure."""
+"""Watches a start, whoever creates the services: keeps its deadline, reports its steps, and waits for the cluster."""
 
 from __future__ import annotations
 
 import contextlib
 import time
-from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
-from functools import partial
 
 from node_runtime.errors import RECOVER_HINT
 from votesync_cli.advice import add_project_flags, format_command, format_retry
-from votesync_cli.cluster.deploy.exits import check_services, explain_timeout, save_output
+from votesync_cli.cluster.deploy.exits import check_services, explain_timeout
 from votesync_cli.cluster.deploy.fault_hints import prepend_fault_hint
-from votesync_cli.cluster.deploy.plan import Operation, group_operations, list_awaited, plan_rollback
+from votesync_cli.cluster.deploy.plan import Operation, list_awaited
 from votesync_cli.cluster.deploy.readiness import ClusterProgress, UnmetCondition, unmet_conditions, unrepairable_nodes
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, NodeStatus
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.engines.open_ports import EXPECTED_PORT_SECONDS, describe_hidden, list_hidden_addresses, may_finish
-from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.engines.polling import poll_until
 from votesync_cli.cluster.project.compose.assumed_roles import WRITING_CLIENT_HINT
 from votesync_cli.cluster.project.node_kinds import names_runtime
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import parse_node_service_name
-from votesync_cli.errors import CheckFailed, CommandFailed, TimedOut, VotesyncError
+from votesync_cli.errors import CheckFailed, TimedOut
 from votesync_cli.progress import Phase, Step, print_progress, report_activity, report_step
-from votesync_cli.result import plural
 
 _SHORTEST_PAUSE = 0.1  # seconds between two polls
 _LONGEST_PAUSE = 1.0
@@ -34,11 +30,10 @@ _POSSIBLE_PORT_SECONDS = 2.0  # how long a node that has one port may take to op
 
 
 @dataclass(slots=True)
-class Startup(ABC):
-    """One run of `up` on an engine. `deadline` is on the monotonic clock.
+class StartMonitor:
+    """Watches the services of a project while they are started, and changes none. `deadline` is on the monotonic clock.
 
-    With `patience`, any progress moves the deadline to that many seconds later. `after_undo` is called if a rollback leaves the
-    services as they were before.
+    With `patience`, any progress moves the deadline to that many seconds later. `wait` is the option of `up`.
     """
 
     engine: Engine
@@ -46,19 +41,9 @@ class Startup(ABC):
     deadline: float
     patience: float | None = None
     wait: bool = True
-    after_undo: Callable[[], None] = lambda: None
     _progress: ClusterProgress = field(default_factory=ClusterProgress)
-    _is_prepared: bool = False
     _are_nodes_ready: bool = False
     _first_port_seen: dict[str, float] = field(default_factory=dict)  # by node, on the monotonic clock
-
-    @abstractmethod
-    def list_done(self) -> Sequence[Operation]:
-        """Return what this run has changed so far."""
-
-    @abstractmethod
-    def execute_step(self, step: Operation) -> None:
-        """Execute one step, such as that of a rollback. Raises: VotesyncError."""
 
     @contextlib.contextmanager
     def pause_deadline(self) -> Iterator[None]:
@@ -69,16 +54,6 @@ class Startup(ABC):
         finally:
             self.deadline += time.monotonic() - started
 
-    def prepare(self) -> None:
-        """Let the engine create what all services need, unless it has done so for this run. The deadline pauses meanwhile.
-
-        Raises: VotesyncError.
-        """
-        if not self._is_prepared:
-            with self.pause_deadline():
-                self.engine.prepare(self.project)
-            self._is_prepared = True
-
     def poll(self) -> Iterator[None]:
         """Return an iterator for a polling loop. It pauses between the iterations, and ends at the deadline."""
         return poll_until(lambda: self.deadline, _SHORTEST_PAUSE, _LONGEST_PAUSE)
@@ -87,10 +62,11 @@ class Startup(ABC):
         """Return the status of every node, and move the deadline if they have made progress."""
         nodes = query_node_statuses(self.engine, self.project, 5.0, are_starting=True)
         if self._progress.update(nodes):
-            self._extend_deadline()
+            self.extend_deadline()
         return nodes
 
-    def _extend_deadline(self) -> None:
+    def extend_deadline(self) -> None:
+        """Note that the start has made progress."""
         if self.patience is not None:
             self.deadline = time.monotonic() + self.patience
 
@@ -110,7 +86,7 @@ class Startup(ABC):
 
     def report_end(self, step: Operation) -> None:
         """Report that a step has been executed, which is progress."""
-        self._extend_deadline()
+        self.extend_deadline()
         if step.kind == "remove":
             self.report(step, "removed", "done")
         else:  # a node is done only when it is ready
@@ -120,29 +96,6 @@ class Startup(ABC):
         """Raise TimedOut if it is too late to begin a step."""
         if time.monotonic() > self.deadline:
             raise TimedOut(f"Timed out before {step.activity} {step.service}.", "Allow more time with --timeout.")
-
-    def change_state(self, step: Operation) -> None:
-        """Start, stop, pause or resume an existing service, if that is what a step does. Raises: VotesyncError."""
-        match step.kind:
-            case "start":
-                self.engine.start(self.project, step.service)
-            case "unpause":
-                self._unpause(step.service)
-            case "stop":
-                self.engine.stop(self.project, step.service, 2.0)
-            case "pause":
-                self.engine.pause(self.project, step.service)
-
-    def _unpause(self, name: str) -> None:
-        """Resume a service, unless another process has done so since the plan was made.
-
-        Raises: VotesyncError.
-        """
-        try:
-            self.engine.unpause(self.project, name)
-        except CommandFailed:
-            if not any((service.service, service.state) == (name, "running") for service in self.engine.observe(self.project)):
-                raise
 
     def wait_until_ready(self) -> Sequence[NodeStatus]:
         """Wait until the cluster is ready, and return the last status of its nodes.
@@ -241,7 +194,7 @@ class Startup(ABC):
             if not running and not unhealthy:
                 return
             if running:
-                self._extend_deadline()
+                self.extend_deadline()
             report_activity(f"Waiting for {', '.join(running or unhealthy)}, as `depends_on` says")
         if running:
             raise TimedOut(f"Timed out waiting for {', '.join(running)} to finish.", "Allow more time with --timeout.")
@@ -273,30 +226,6 @@ class Startup(ABC):
         Raises: CommandFailed, EnvironmentFault.
         """
         check_services(self.engine, self.project, with_clients=role == "client")
-
-    def roll_back(self, *, is_new_project: bool) -> None:
-        """Undo this run in reverse order. With `is_new_project`, nothing existed before, so the network is removed too."""
-        done: list[Operation] = []
-        _try_undo(lambda: done.extend(self.list_done()))
-        steps = plan_rollback(done, keeps_recreated=self.project.node_kind.is_hand_written)
-        restores_services = all(step.kind not in {"recreate", "remove"} for step in done)
-        if steps:
-            save_output(self.engine, self.project, [step.service for step in steps if step.kind == "remove"])
-            print_progress(f"Rolling back {plural(len(steps), 'service')} (--no-rollback keeps them)")
-        for group in group_operations(steps):
-            change_in_parallel([partial(self.execute_step, step) for step in group], _try_undo, self.engine.parallel_limit)
-        if restores_services:
-            _try_undo(self.after_undo)
-        if is_new_project:
-            _try_undo(partial(self.engine.teardown, self.project))
-
-
-def _try_undo(action: Callable[[], object]) -> None:
-    """Run one action of a rollback. A failure is only printed, so that the remaining actions still run."""
-    try:
-        action()
-    except VotesyncError as error:
-        print_progress(f"Rollback: {error.message} {error.hint}")
 
 
 def _report_readiness(nodes: Sequence[NodeStatus], unmet: Sequence[UnmetCondition]) -> None:

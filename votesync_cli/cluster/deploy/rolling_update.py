@@ -7,6 +7,7 @@ from collections.abc import Sequence, Set
 
 from votesync_cli.advice import add_project_flags, format_retry
 from votesync_cli.cluster.deploy.fault_hints import name_active_faults, prepend_fault_hint
+from votesync_cli.cluster.deploy.monitor import StartMonitor
 from votesync_cli.cluster.deploy.plan import Operation
 from votesync_cli.cluster.deploy.readiness import ClusterProgress
 from votesync_cli.cluster.deploy.rollout import Rollout
@@ -18,19 +19,19 @@ from votesync_cli.progress import print_progress
 REJOIN_SECONDS = 5.0  # how long an updated node may run without getting closer to rejoining the cluster
 
 
-def disruptive_steps(run: Rollout, steps: Sequence[Operation], observed: Sequence[ServiceState]) -> list[Operation]:
+def disruptive_steps(monitor: StartMonitor, steps: Sequence[Operation], observed: Sequence[ServiceState]) -> list[Operation]:
     """Return the steps that recreate a node which the cluster is working with, whatever their reason is.
 
     Empty for custom nodes, which cannot report that they have caught up.
     """
     recreated = [step for step in steps if (step.role, step.kind) == ("node", "recreate")]
-    if not recreated or not run.project.node_kind.is_built_in:
+    if not recreated or not monitor.project.node_kind.is_built_in:
         return []
-    working = _find_working_nodes(run, observed)
+    working = _find_working_nodes(monitor, observed)
     return [step for step in recreated if step.service in working]
 
 
-def _find_working_nodes(run: Rollout, observed: Sequence[ServiceState]) -> set[str]:
+def _find_working_nodes(monitor: StartMonitor, observed: Sequence[ServiceState]) -> set[str]:
     """Return the healthy nodes. If too few are healthy although enough of them run, allow them time for an election."""
     nodes = [each for each in observed if each.role == "node"]
     # `up` has already stopped the nodes that use other files than the project's.
@@ -39,30 +40,32 @@ def _find_working_nodes(run: Rollout, observed: Sequence[ServiceState]) -> set[s
     connected = {each.service for each in running if not each.container_facts.is_cut_off}
     healthy = set[str]()
     for _ in poll_for(REJOIN_SECONDS):
-        statuses = [node for node in run.query_nodes() if node.service in connected]
+        statuses = [node for node in monitor.query_nodes() if node.service in connected]
         healthy = {node.service for node in statuses if node.is_healthy}
         if 2 * len(healthy) > len(statuses) or 2 * len(connected) <= len(nodes):
             break
     return healthy
 
 
-def roll_update(run: Rollout, steps: Sequence[Operation], *, wait: bool) -> None:
+def roll_update(rollout: Rollout, steps: Sequence[Operation], *, is_upgrade: bool = False) -> None:
     """Execute the steps one at a time, each after the members have caught up. The timeout applies to each node separately.
 
-    `steps` recreate the nodes that were working when `up` began.
+    `steps` recreate the nodes that were working when `up` began. `is_upgrade` is True if the nodes get another version, but no
+    setting that would keep new nodes from talking to old ones.
 
     Raises: VotesyncError. The remaining nodes are then left as they are.
     """
+    monitor = rollout.monitor
     remaining = list(steps)
     working = {step.service for step in steps}
-    timeout = run.deadline - time.monotonic()
+    timeout = monitor.deadline - time.monotonic()
     absent = set[str]()
     try:
-        while remaining and (members := _wait_for_members(run, working, absent, wait=wait)):
+        while remaining and (members := _wait_for_members(rollout, working, absent, is_upgrade=is_upgrade)):
             leaders = {member.service for member in members if member.report.role == "leader"}
             remaining.sort(key=lambda step: step.service in leaders)  # the leader last
-            run.deadline = time.monotonic() + timeout
-            run.execute([remaining.pop(0)])
+            monitor.deadline = time.monotonic() + timeout
+            rollout.execute([remaining.pop(0)])
     except VotesyncError:
         if remaining:
             print_progress(
@@ -71,10 +74,10 @@ def roll_update(run: Rollout, steps: Sequence[Operation], *, wait: bool) -> None
         raise
     if remaining:
         print_progress("Not all nodes have rejoined. Recreating the others at once, which interrupts clients.")
-        run.execute(remaining)
+        rollout.execute(remaining)
 
 
-def _wait_for_members(run: Rollout, working: Set[str], absent: set[str], *, wait: bool) -> Sequence[NodeStatus]:
+def _wait_for_members(rollout: Rollout, working: Set[str], absent: set[str], *, is_upgrade: bool) -> Sequence[NodeStatus]:
     """Wait until the members are healthy and have caught up, and return them. Return () to recreate the rest at once.
 
     A node that was not `working` before, and does not rejoin now, says nothing about the new settings. If the majority can
@@ -82,20 +85,21 @@ def _wait_for_members(run: Rollout, working: Set[str], absent: set[str], *, wait
 
     Raises: TimedOut, and CommandFailed or EnvironmentFault if a node has exited.
     """
-    updated = {step.service for step in run.done if step.recreation is not None and step.recreation.is_update}
+    monitor = rollout.monitor
+    updated = {step.service for step in rollout.done if step.recreation is not None and step.recreation.is_update}
     progress = ClusterProgress()
     target_round = 0
     give_up_at = time.monotonic() + REJOIN_SECONDS
-    for _ in run.poll():
-        members = _current_members(run.query_nodes())
+    for _ in monitor.poll():
+        members = _current_members(monitor.query_nodes())
         awaited = [member for member in members if member.service not in absent]
         lagging, target_round = _find_lagging(awaited, target_round)
         if not lagging:
             return members
-        if wait:
-            run.check_alive("node")
+        if monitor.wait:
+            monitor.check_alive("node")
             is_stuck = any(member.has_answered and not member.is_healthy and member.service in updated for member in lagging)
-            if progress.update(members) or run.is_upgrade or not is_stuck:
+            if progress.update(members) or is_upgrade or not is_stuck:
                 give_up_at = time.monotonic() + REJOIN_SECONDS
                 continue
         if time.monotonic() <= give_up_at:
@@ -105,7 +109,7 @@ def _wait_for_members(run: Rollout, working: Set[str], absent: set[str], *, wait
         if names.isdisjoint(working) and 2 * left_count > len(members):
             _report_absences(lagging, members)
             absent.update(names)
-        elif not wait or not any(member.faults for member in members):
+        elif not monitor.wait or not any(member.faults for member in members):
             return ()  # some settings, such as TLS, work only once all nodes have them
     hint = (
         f"Run {format_retry(has_started=True)} again to continue,"

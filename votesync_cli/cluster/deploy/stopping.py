@@ -1,13 +1,63 @@
-"""Stops the services of a project through its engine."""
+"""Stops the services of a project, through Compose if that has started them, and otherwise through the engine."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
-from votesync_cli.cluster.engines.base import Engine, ServiceState
+from votesync_cli.cluster.deploy.compose_choice import choose_compose
+from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, ServiceState
 from votesync_cli.cluster.engines.polling import query_in_parallel
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.progress import Phase, Step, report_step
+from votesync_cli.errors import VotesyncError
+from votesync_cli.progress import Phase, Step, print_progress, report_step
+
+if TYPE_CHECKING:
+    from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool
+
+
+def stop_cluster(engine: Engine, project: ComposeProject, services: Sequence[ServiceState]) -> None:
+    """Stop these services for `down`, and what `up` has started with them. A file that Compose refuses cannot prevent that.
+
+    Raises: VotesyncError.
+    """
+    compose = choose_compose(engine, project)
+    if compose is None:
+        stop_all(engine, project, services)
+        return
+    names = {service.name for service in project.services}
+    running = [service for service in services if service.service in names and service.state in ACTIVE_STATES]
+    if running:
+        report_services(running, "stopping", "busy")
+        if try_to_stop(compose, [service.service for service in running]):
+            report_services(running, "stopped", "busy")
+            services = [service for service in services if service not in running]
+    stop_all(engine, project, services)
+    stop_dependencies(compose, list_cluster_dependencies(compose, project))
+
+
+def list_cluster_dependencies(compose: ComposeTool, project: ComposeProject) -> Sequence[str]:
+    """Return the other services that are started and stopped with the cluster."""
+    if not (project.has_assumed_roles and project.other_services):
+        return ()
+    return compose.list_needed_services([service.name for service in project.services])
+
+
+def stop_dependencies(compose: ComposeTool, names: Sequence[str]) -> None:
+    """Stop other services that `up` starts. Their containers stay, since they may hold data."""
+    if names:
+        print_progress(f"Stopping {', '.join(names)}, which the cluster depends on")
+        try_to_stop(compose, names)
+
+
+def try_to_stop(compose: ComposeTool, names: Sequence[str]) -> bool:
+    """Let Compose stop these services. Return False if that fails, as for a `pre_stop` hook or a file that it refuses."""
+    try:
+        compose.stop(names)
+    except VotesyncError as error:
+        print_progress(f"note: {error.message} Continuing without it.")
+        return False
+    return True
 
 
 def stop_all(engine: Engine, project: ComposeProject, services: Sequence[ServiceState], *, is_last_try: bool = False) -> None:

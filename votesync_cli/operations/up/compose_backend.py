@@ -10,23 +10,26 @@ from __future__ import annotations
 import contextlib
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from contextlib import AbstractContextManager
+from typing import TYPE_CHECKING
 
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.deploy.composed_steps import expect_steps, list_changes
 from votesync_cli.cluster.deploy.exits import check_services, explain_timeout
+from votesync_cli.cluster.deploy.monitor import StartMonitor
 from votesync_cli.cluster.deploy.plan import Operation, effective_operations
-from votesync_cli.cluster.deploy.stopping import report_services, stop_all
-from votesync_cli.cluster.engines.base import ACTIVE_STATES
+from votesync_cli.cluster.deploy.rollout import change_state
+from votesync_cli.cluster.deploy.stopping import list_cluster_dependencies, stop_dependencies, try_to_stop
+from votesync_cli.cluster.engines.base import ACTIVE_STATES, ServiceState
 from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.project import journals
 from votesync_cli.cluster.project.compose.assumed_roles import list_dependencies
+from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import CommandFailed, TimedOut, VotesyncError
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.operations.saving import create_service_files
 from votesync_cli.operations.sidecars import warn_of_sidecars
-from votesync_cli.operations.up.backend import Starter
+from votesync_cli.operations.up.backend import Backend, UpOptions
 from votesync_cli.progress import print_progress, report_activity
 
 if TYPE_CHECKING:
@@ -35,24 +38,24 @@ if TYPE_CHECKING:
 _OVERTIME = 10.0  # seconds after --timeout in which Compose may finish what it has begun
 
 
-@dataclass(kw_only=True)
-class ComposedStart(Starter):
+class ComposeBackend(Backend):
     """The steps of `up`, if Compose decides what to recreate."""
 
-    compose: ComposeTool
-    _changes: Sequence[Operation] = ()
-    _left_to_compose: frozenset[str] = frozenset()  # the services that it recreates without being told to
-    _stopped: frozenset[str] = frozenset()
-    _started_dependencies: Sequence[str] = ()
-    _is_guess: bool = False  # the dry run has failed, so only `compose up` can tell whether the nodes are up to date
+    plans_on_prepared_engine = True  # its dry run looks at the images and containers as `compose up` will find them
 
-    def prepare_images(self) -> None:
-        self.prepare_engine()
+    def __init__(
+        self, monitor: StartMonitor, before: Sequence[ServiceState], previous: ComposeProject, compose: ComposeTool
+    ) -> None:
+        super().__init__(monitor, before, previous)
+        self.compose = compose
+        self._changes: Sequence[Operation] = ()
+        self._left_to_compose = frozenset[str]()  # the services that it recreates without being told to
+        self._stopped = frozenset[str]()
+        self._started_dependencies: Sequence[str] = ()
+        self._is_guess = False  # the dry run has failed, so only `compose up` can tell whether the nodes are up to date
 
     def plan_steps(self) -> None:
         self.steps = self._ask_for_steps(dry_run=False)
-        self.announce(self.steps)
-        journals.record_member_count(self.project)
 
     def _ask_for_steps(self, *, dry_run: bool) -> Sequence[Operation]:
         """Find out what is going to happen, and return it. In a `dry_run`, the images have not been built."""
@@ -73,47 +76,43 @@ class ComposedStart(Starter):
         return expect_steps(self.project, self.before, None if forecast is None else forecast.services, image_ids)
 
     @contextlib.contextmanager
-    def change_services(self, options: Mapping[str, Any], old_compose: str | None) -> Iterator[None]:
-        with self.undo_on_failure(), self._record_run(options):
-            yield
+    def change_services(
+        self, options: UpOptions, old_compose: str | None, rollback: AbstractContextManager[None]
+    ) -> Iterator[None]:
+        with rollback:  # recording the run already stops services
+            self.monitor.announce(self.steps)
+            journals.record_member_count(self.project)
+            with self._record_run(options):
+                yield
 
     @contextlib.contextmanager
-    def _record_run(self, options: Mapping[str, Any]) -> Iterator[None]:
+    def _record_run(self, options: UpOptions) -> Iterator[None]:
         """Stop the services that will be replaced, and record their run if nodes are among them. Open a run after the block."""
         leaving = [step for step in self.steps if step.kind in {"recreate", "remove"}]
         running = {each.service for each in self.before if each.state in ACTIVE_STATES}
-        with self.pause_deadline():
+        with self.monitor.pause_deadline():
             self._stop([step for step in leaving if step.service in running])
             report_activity("Recording the run" if leaving else "")
             begun = recorder.prepare_run_start(
                 self.engine, self.project, leaving, is_new_cluster=not self.before, observed=self.before
             )
             report_activity("")
-        with recorder.open_run_afterwards(self.engine, self.project, options, begun):
+        with recorder.open_run_afterwards(self.engine, self.project, options.to_record(), begun):
             yield
 
     def _stop(self, steps: Sequence[Operation]) -> None:
         self._stopped = frozenset(step.service for step in steps)
         for step in steps:
-            self.report(step, "stopping", "busy", f"Stopping {step.service}")
+            self.monitor.report(step, "stopping", "busy", f"Stopping {step.service}")
         try:
             names = [step.service for step in steps if step.kind == "recreate"]
-            if names and not self._try_to_stop(names):
+            if names and not try_to_stop(self.compose, names):
                 self._stop_directly(names)
         except KeyboardInterrupt:  # the engine goes on with a stop, and would end a node after the rollback has started it
             print_progress("Waiting for the services that are being stopped")
             self._stop_directly([step.service for step in steps])
             raise
         self._stop_directly([step.service for step in steps if step.kind == "remove"])  # Compose does not know them any more
-
-    def _try_to_stop(self, names: Sequence[str]) -> bool:
-        """Let Compose stop these services. Return False if that fails, as for a `pre_stop` hook or a file that it refuses."""
-        try:
-            self.compose.stop(names)
-        except VotesyncError as error:
-            print_progress(f"note: {error.message} Continuing without it.")
-            return False
-        return True
 
     def _stop_directly(self, names: Sequence[str]) -> None:
         grace = {service.name: service.stop_grace_period for service in self.project.services}
@@ -122,40 +121,40 @@ class ComposedStart(Starter):
     def start_nodes(self) -> None:
         for step in self.steps:
             if step.kind == "remove":
-                self.report(step, step.activity, "busy", step.progress_line)
+                self.monitor.report(step, step.activity, "busy", step.progress_line)
                 self.execute_step(step)
-                self.report_end(step)
+                self.monitor.report_end(step)
         # Compose is asked only about services with a step. It would start a finished client again, which would send again.
         remaining = [step for step in effective_operations(self.steps) if step.kind != "remove"]
         unconfirmed = [step.service for step in self.steps if self._is_guess and (step.role, step.kind) == ("node", "nothing")]
-        later = self.list_client_steps()
+        later = self._list_client_steps()
         self._run_compose([step for step in remaining if step not in later], unconfirmed)
 
-    def read_depends_on(self) -> Mapping[str, Iterable[str]]:
+    def _read_depends_on(self) -> Mapping[str, Iterable[str]]:
         others = self.project.other_services if self.project.has_assumed_roles else ()
-        return {**super().read_depends_on(), **self.compose.read_depends_on(others)}
+        return {**super()._read_depends_on(), **self.compose.read_depends_on(others)}
 
-    def run_clients(self, steps: Sequence[Operation]) -> None:
+    def _run_clients(self, steps: Sequence[Operation]) -> None:
         self._run_compose(effective_operations(steps))
         if not effective_operations(self.steps) and not self._is_guess:
             return
         after = self.engine.observe(self.project)
-        if self.wait:
+        if self.monitor.wait:
             check_services(self.engine, self.project, with_clients=True, observed=after)
         self._changes = list_changes(self.steps, self.before, after)
 
     def _run_compose(self, steps: Sequence[Operation], unconfirmed: Sequence[str] = ()) -> None:
-        self.wait_for_dependencies(steps)  # Compose waits only for the services that it is told to start
+        self.monitor.wait_for_dependencies(steps)  # Compose waits only for the services that it is told to start
         for step in steps:
-            self.check_deadline(step)
-            self.report(step, step.activity, "busy", step.progress_line)
+            self.monitor.check_deadline(step)
+            self.monitor.report(step, step.activity, "busy", step.progress_line)
             if step.kind == "unpause":  # `compose up` fails for a paused container
-                self.change_state(step)
+                change_state(self.engine, self.project, step)
         names = [*(step.service for step in steps if step.kind != "unpause"), *unconfirmed]
         forced = [step.service for step in steps if step.kind == "recreate" and step.service not in self._left_to_compose]
         dependencies = self._create_dependencies([name for name in names if name not in unconfirmed])
         planned = [step.service for step in self.steps if step.kind != "remove"]
-        timeout = self.deadline - time.monotonic() + _OVERTIME if self.patience is None else None
+        timeout = self.monitor.deadline - time.monotonic() + _OVERTIME if self.monitor.patience is None else None
         try:
             if names:
                 self.compose.up([*names, *dependencies], forced, planned, timeout)
@@ -169,7 +168,7 @@ class ComposedStart(Starter):
             raise
         for step in steps:
             recorder.record_step(self.project, step)
-            self.report_end(step)
+            self.monitor.report_end(step)
         renewed = {step.service for step in steps if step.kind in {"recreate", "start"}}
         warn_of_sidecars(self.engine, self.project, [each for each in self.before if each.service in renewed])
 
@@ -183,20 +182,18 @@ class ComposedStart(Starter):
         if not needed:
             return []
         active = {each.service for each in self.before if each.role == "node" and each.state in ACTIVE_STATES} - self._stopped
-        finished = self.compose.list_finished_jobs(list_dependencies(active, self.read_depends_on()))
+        finished = self.compose.list_finished_jobs(list_dependencies(active, self._read_depends_on()))
         satisfied = {*self.compose.list_running_services(), *finished, *self._started_dependencies}
         missing = [name for name in needed if name not in satisfied]
         if missing:
             print_progress(f"Starting {', '.join(missing)}, which the cluster depends on")
             self._started_dependencies = [*self._started_dependencies, *missing]
-            with self.pause_deadline():
+            with self.monitor.pause_deadline():
                 self.compose.create(missing)
         return missing
 
     def list_dependencies(self) -> Sequence[str]:
-        if not (self.project.has_assumed_roles and self.project.other_services):
-            return ()
-        return self.compose.list_needed_services([service.name for service in self.project.services])
+        return list_cluster_dependencies(self.compose, self.project)
 
     def report_changes(self) -> Sequence[Operation]:
         return self._changes
@@ -206,40 +203,18 @@ class ComposedStart(Starter):
 
     def recreate_services(self, steps: Sequence[Operation]) -> None:
         self.steps = steps
-        self.wait = False
         self.engine.check_start(self.project)
         create_service_files(self.project)
         self.prepare_engine()
         if forecast := self.compose.forecast():
             self.compose.check_networks(forecast, [step.service for step in steps])
-        with self._record_run({}):
+        with self._record_run(UpOptions()):
             self.start_nodes()
             self.start_clients()
 
-    def stop_services(self) -> None:
-        """Let Compose stop the services that the file names. A file that it refuses cannot prevent `down`."""
-        names = {service.name for service in self.project.services}
-        running = [service for service in self.before if service.service in names and service.state in ACTIVE_STATES]
-        others = self.before
-        if running:
-            report_services(running, "stopping", "busy")
-            if self._try_to_stop([service.service for service in running]):
-                report_services(running, "stopped", "busy")
-                others = [service for service in self.before if service not in running]
-        stop_all(self.engine, self.project, others)
-        self._stop_dependencies(self.list_dependencies())
-
-    def _stop_dependencies(self, names: Sequence[str]) -> None:
-        """Stop the other services that `up` starts. Their containers stay, since they may hold data."""
-        if not names:
-            return
-        print_progress(f"Stopping {', '.join(names)}, which the cluster depends on")
-        self._try_to_stop(names)
-
-    def roll_back(self, *, is_new_project: bool) -> None:
-        """Undo this run. Clients that it has stopped are only named, since they would send their messages again."""
-        super().roll_back(is_new_project=is_new_project)
-        self._stop_dependencies(self._started_dependencies)
+    def finish_rollback(self) -> None:
+        """Clients that were stopped are only named, since they would send their messages again."""
+        stop_dependencies(self.compose, self._started_dependencies)
         if clients := [client.name for client in self.project.clients if client.name in self._stopped]:
             print_progress(f"note: These clients stay stopped until the next {format_command('up')}: {', '.join(clients)}.")
 
@@ -250,9 +225,8 @@ class ComposedStart(Starter):
         return [*(Operation("stop", node.name, "node") for node in self.project.nodes if node.name in only_stopped), *changes]
 
     def execute_step(self, step: Operation) -> None:
-        """Execute a step that creates nothing, and so needs no Compose."""
         if step.kind == "remove":
             self.engine.remove(self.project, step.service)
         else:
-            self.change_state(step)
+            change_state(self.engine, self.project, step)
         recorder.record_step(self.project, step)

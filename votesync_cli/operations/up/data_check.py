@@ -1,9 +1,8 @@
-"""Checks a project's data before `up`, writes the files that its services need, and moves the data aside for `--fresh`."""
+"""Checks before `up` changes anything that the nodes can continue with the project's data, or how `--fresh` moves it aside."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from functools import partial
+from collections.abc import Sequence
 
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.base import Engine, ServiceState
@@ -12,13 +11,9 @@ from votesync_cli.cluster.project.needed_calls import require_needed_calls
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.state import Intent, ProjectState
 from votesync_cli.errors import CommandFailed
-from votesync_cli.operations.draft import ComposeDraft
-from votesync_cli.operations.hard_links import separate_hard_links
-from votesync_cli.operations.saving import create_mounted_directories, require_mounted_paths, save_draft
+from votesync_cli.operations.saving import require_mounted_paths
 from votesync_cli.operations.standalone import require_source
 from votesync_cli.operations.survey import diagnose_project
-from votesync_cli.operations.up.backend import Starter
-from votesync_cli.operations.up.file_rollback import prepare_file_rollback
 from votesync_cli.progress import print_progress
 
 
@@ -51,33 +46,3 @@ def check_data(engine: Engine, project: ComposeProject, before: Sequence[Service
             f"Run {format_command('down')} first.",
         )
     return removal.plan_fresh_start(project)
-
-
-def write_files(start: Starter, draft: ComposeDraft, intent: Intent, moves: list[removal.Move]) -> None:
-    """Write the files that the services need, and make the `moves` of `check_data`. A rollback of `start` undoes both."""
-    restore_files = prepare_file_rollback(draft, start.previous)
-    start.after_undo = restore_files
-    save_draft(draft)
-    if intent is Intent.DISCARD:
-        _start_fresh(start, moves)
-        start.after_undo = partial(_undo_fresh_start, start, moves, restore_files)
-    else:
-        removal.discard_recovery_plan(start.project)
-        separate_hard_links(start.engine, start.project, start.before)
-
-
-def _start_fresh(start: Starter, moves: list[removal.Move]) -> None:
-    """Move the data aside. The images and the ports come first, so that it stays where it is if they cannot be had."""
-    project = start.project
-    if not start.engine.capabilities.has_remote_files:  # other hosts are prepared for the data that they have
-        with start.undo_on_failure():
-            start.prepare()
-    removal.start_fresh(project, moves)
-    for line in start.engine.discard_remote_data(project):
-        print_progress(line)
-    create_mounted_directories(project, [source for source, target in moves if target.is_dir()])
-
-
-def _undo_fresh_start(start: Starter, moves: list[removal.Move], restore_files: Callable[..., None]) -> None:
-    is_undone = not start.engine.capabilities.has_remote_files and removal.undo_fresh_start(start.project, moves)
-    restore_files(is_fresh_start=not is_undone)

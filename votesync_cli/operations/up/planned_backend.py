@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Iterator, Sequence
+from contextlib import AbstractContextManager
 from functools import partial
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from votesync_cli.advice import (
     advise_for,
@@ -20,6 +20,7 @@ from votesync_cli.chaos.inject import heal_nodes
 from votesync_cli.cluster.deploy.exits import ServiceExited
 from votesync_cli.cluster.deploy.fault_hints import name_active_faults
 from votesync_cli.cluster.deploy.membership import change_members
+from votesync_cli.cluster.deploy.monitor import StartMonitor
 from votesync_cli.cluster.deploy.plan import Operation, effective_operations, plan
 from votesync_cli.cluster.deploy.recreation import Cause
 from votesync_cli.cluster.deploy.rolling_update import disruptive_steps, roll_update
@@ -38,7 +39,7 @@ from votesync_cli.operations.draft import warn_of_other_version
 from votesync_cli.operations.faults import record_fault
 from votesync_cli.operations.saving import create_service_files
 from votesync_cli.operations.survey import diagnose_project
-from votesync_cli.operations.up.backend import Starter
+from votesync_cli.operations.up.backend import Backend, UpOptions
 from votesync_cli.progress import print_progress
 
 
@@ -50,94 +51,98 @@ class _Phases(NamedTuple):
     leaving: list[Operation]  # nodes that are removed once they are no longer members
 
 
-@dataclass(kw_only=True)
-class PlannedStart(Starter, Rollout):
+class PlannedBackend(Backend):
     """The steps of `up`, if votesync decides what to recreate. Working nodes are replaced one at a time."""
 
-    _image_ids: Mapping[str, str] | None = field(default=None, init=False)
+    def __init__(self, monitor: StartMonitor, before: Sequence[ServiceState], previous: ComposeProject) -> None:
+        super().__init__(monitor, before, previous)
+        self.is_upgrade = False  # as for `roll_update`
+        self._run_start: recorder.RunStart | None = None
+        self._rollout = Rollout(
+            monitor, before_removal=self._save_final_log, after_step=partial(recorder.record_step, previous)
+        )
 
-    def check_update(self) -> None:
-        if self.wait and self.rollback:
+    def check_update(self, options: UpOptions) -> None:
+        if options.wait and options.rollback:
             refuse_outage(plan(self.project, self.before), self.before)
 
-    def prepare_images(self) -> None:
-        """A new cluster has nothing to compare them with. So its images wait until the display shows its services."""
-        warn_of_other_version(self.engine, self.project)
-        if self.before:
-            with self.pause_deadline():
-                self._image_ids = self.engine.prepare_images(self.project)
-
     def plan_steps(self) -> None:
-        self.steps = plan(self.project, self.before, image_ids=self._image_ids)
+        warn_of_other_version(self.engine, self.project)
+        with self.monitor.pause_deadline():  # the images of a new cluster wait until the display shows its services
+            image_ids = self.engine.prepare_images(self.project) if self.before else None
+        self.steps = plan(self.project, self.before, image_ids=image_ids)
         refuse_takeover(self.project, self.steps, self.before)
         has_same_security = self.previous.is_secured == self.project.is_secured
         self.is_upgrade = has_same_security and _changes_version(self.previous, self.project, self.steps)
 
     @contextlib.contextmanager
-    def change_services(self, options: Mapping[str, Any], old_compose: str | None) -> Iterator[None]:
+    def change_services(
+        self, options: UpOptions, old_compose: str | None, rollback: AbstractContextManager[None]
+    ) -> Iterator[None]:
         heal_before_update(self.engine, self.previous, self.steps, self.before)
         recording = self._record_run(options, old_compose)
         # The rollback of a fresh start puts the old data back, which the nodes have never seen.
-        sees_same_data = not (options.get("fresh") and self.rollback)
+        sees_same_data = not (options.fresh and options.rollback)
         explanation = _explain_failure(self.engine, self.project) if sees_same_data else contextlib.nullcontext()
-        with explanation, recording, self.undo_on_failure():
+        with explanation, recording, rollback:  # the data and the run are looked at as the rollback has left them
+            self.monitor.announce(self.steps)
             yield
 
-    def _record_run(self, options: Mapping[str, Any], old_compose: str | None) -> contextlib.AbstractContextManager[None]:
+    def _record_run(self, options: UpOptions, old_compose: str | None) -> AbstractContextManager[None]:
         """Return a context that keeps the logs of the nodes which are removed in it, and opens a run afterwards."""
-        begun = recorder.prepare_run_start(
+        self._run_start = recorder.prepare_run_start(
             self.engine, self.previous, self.steps, is_new_cluster=not self.before, old_compose=old_compose
         )
-        self.before_removal = partial(recorder.save_final_log, self.engine, self.previous, begun)
-        self.after_step = partial(recorder.record_step, self.previous)
-        return recorder.open_run_afterwards(self.engine, self.project, options, begun)
+        return recorder.open_run_afterwards(self.engine, self.project, options.to_record(), self._run_start)
+
+    def _save_final_log(self, name: str) -> None:
+        if self._run_start is not None:
+            recorder.save_final_log(self.engine, self.previous, self._run_start, name)
 
     def start_nodes(self) -> None:
-        self.announce(self.steps)
-        self.prepare_engine()
         if not journals.has_lost_member_count(self.project):  # otherwise the nodes have to accept the number first
             journals.record_member_count(self.project)
         phases = self._split_into_phases()
-        self.execute(phases.immediate)
+        self._rollout.execute(phases.immediate)
         if phases.rolling:
-            self._can_roll_back = False  # a rollback would remove the updated nodes, and the majority with them
-            roll_update(self, phases.rolling, wait=self.wait)
+            self.can_roll_back = False  # a rollback would remove the updated nodes, and the majority with them
+            roll_update(self._rollout, phases.rolling, is_upgrade=self.is_upgrade)
         if self.project.members_changed:
-            self._can_roll_back = False  # the cluster decides who is a member, and a decision cannot be undone
+            self.can_roll_back = False  # the cluster decides who is a member, and a decision cannot be undone
             self._change_members(phases.leaving)
 
     def _split_into_phases(self) -> _Phases:
         leaving = []
         if self.project.members_changed:
             leaving = [step for step in self.steps if step.role == "node" and step.kind == "remove"]
-        rolling = disruptive_steps(self, self.steps, self.before)
-        later = *leaving, *rolling, *self.list_client_steps()
+        rolling = disruptive_steps(self.monitor, self.steps, self.before)
+        later = *leaving, *rolling, *self._list_client_steps()
         return _Phases([step for step in self.steps if step not in later], rolling, leaving)
 
     def _change_members(self, leaving: Sequence[Operation]) -> None:
         """Add and remove members until the cluster has the nodes of the compose file."""
 
         def check_nodes() -> None:
-            self.query_nodes()  # a new member, or one that catches up, moves the deadline
-            if self.wait:
-                self.check_alive("node")
+            self.monitor.query_nodes()  # a new member, or one that catches up, moves the deadline
+            if self.monitor.wait:
+                self.monitor.check_alive("node")
 
         leaving_ids = [node for step in leaving if (node := parse_node_service_name(step.service)) is not None]
         retire = partial(self._retire_node, leaving)
-        change_members(self.engine, self.project, self.poll(), retire, leaving=leaving_ids, check=check_nodes)
+        change_members(self.engine, self.project, self.monitor.poll(), retire, leaving=leaving_ids, check=check_nodes)
 
     def _retire_node(self, leaving: Sequence[Operation], node: int) -> None:
         """Remove a node that is no longer a member, and move its journal aside so that no node starts with it again."""
         service = node_service_name(node)
         for line in self.engine.discard_remote_data(self.project, [service]):
             print_progress(line)
-        self.execute([step for step in leaving if step.service == service])
+        self._rollout.execute([step for step in leaving if step.service == service])
         removal.retire_journal(self.project, service, node)
 
-    def run_clients(self, steps: Sequence[Operation]) -> None:
-        self.execute(steps)
-        if self.wait:
-            self.check_alive("client")
+    def _run_clients(self, steps: Sequence[Operation]) -> None:
+        self._rollout.execute(steps)
+        if self.monitor.wait:
+            self.monitor.check_alive("client")
         journals.record_member_count(self.project)
 
     def report_changes(self) -> Sequence[Operation]:
@@ -146,6 +151,12 @@ class PlannedStart(Starter, Rollout):
             print_progress(warning)
         return effective_operations(self.steps)
 
+    def list_done(self) -> Sequence[Operation]:
+        return self._rollout.done
+
+    def execute_step(self, step: Operation) -> None:
+        self._rollout.execute_step(step)
+
     def predict_steps(self) -> Sequence[Operation]:
         warn_of_other_version(self.engine, self.project)
         image_ids = self.engine.prepare_images(self.project, dry_run=True) if self.before else None
@@ -153,12 +164,11 @@ class PlannedStart(Starter, Rollout):
 
     def recreate_services(self, steps: Sequence[Operation]) -> None:
         self.steps = steps
-        self.wait = False
         refuse_takeover(self.project, steps, self.before)
-        with self._record_run({}, None):
+        with self._record_run(UpOptions(), None):
             create_service_files(self.project)
             self.prepare_engine()
-            self.execute(steps)
+            self._rollout.execute(steps)
 
 
 def refuse_outage(steps: Sequence[Operation], before: Sequence[ServiceState]) -> None:

@@ -1,16 +1,16 @@
-"""Creates a cluster, or brings a running one up to date. `start_cluster` lists the steps of `up`."""
+"""The steps of `up`, which `start_cluster` lists, and its plan for `--dry-run`."""
 
 from __future__ import annotations
 
 import contextlib
-import math
 import tempfile
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple, cast
+from typing import Any, NamedTuple
 
+from votesync_cli.cluster.deploy.monitor import StartMonitor
 from votesync_cli.cluster.deploy.plan import Operation
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine, NodeStatus, ServiceState
@@ -23,13 +23,9 @@ from votesync_cli.operations.draft import (
     ComposeDraft,
     draft_compose_file,
 )
-from votesync_cli.operations.up.backend import Starter
-from votesync_cli.operations.up.compose_backend import ComposedStart
-from votesync_cli.operations.up.data_check import check_data, choose_intent, write_files
-from votesync_cli.operations.up.planned_backend import PlannedStart
-
-if TYPE_CHECKING:
-    from votesync_cli.cluster.engines.docker.engine import DockerEngine
+from votesync_cli.operations.up.backend import Backend, UpOptions
+from votesync_cli.operations.up.data_check import check_data, choose_intent
+from votesync_cli.operations.up.run import UpRun, choose_backend
 
 PATIENCE_SECONDS = 60.0
 _COMPARED_BYTES = 4096
@@ -69,40 +65,36 @@ def start_cluster(
 
     Raises: VotesyncError.
     """
+    up_options = UpOptions(options, timeout=timeout, wait=wait, rollback=rollback, fresh=fresh)
     draft = draft_compose_file(global_options, options, force=force, fresh=fresh)
     with open_engine(global_options, draft.project) as engine, selection.project_lock(draft.project):
         engine.check_start(draft.project)
         if not fresh and engine.restore_records(draft.project):
             draft = draft_compose_file(global_options, options, force=force)
-        start = _begin_start(engine, global_options, draft, timeout=timeout, wait=wait, rollback=rollback)
-        intent = choose_intent(engine, fresh=fresh, wait=wait)
+        backend = _begin_start(engine, global_options, draft, up_options)
         if not fresh:
-            start.check_update()
-        moves = check_data(engine, start.project, start.before, intent)
-        write_files(start, draft, intent, moves)
-        old_beginning = _read_beginning(start.project)
-        with start.undo_on_failure():
-            start.prepare_images()
-            start.plan_steps()
-        with start.change_services({**options, "fresh": True} if fresh else options, draft.old_text):
-            start.start_nodes()
-            nodes = start.wait_for_nodes()
-            start.start_clients()
-        engine.remove_replaced_images(start.project)
-        return _report_result(start, nodes, old_beginning)
+            backend.check_update(up_options)
+        moves = check_data(engine, draft.project, backend.before, choose_intent(engine, fresh=fresh, wait=wait))
+        run = UpRun(backend, up_options)
+        run.write_files(draft, moves)
+        old_beginning = _read_beginning(draft.project)
+        run.plan_steps()
+        nodes = run.start_services(draft.old_text)
+        engine.remove_replaced_images(draft.project)
+        return _report_result(backend, nodes, old_beginning)
 
 
-def _report_result(start: Starter, nodes: Sequence[NodeStatus] | None, old_beginning: bytes) -> StartResult:
+def _report_result(backend: Backend, nodes: Sequence[NodeStatus] | None, old_beginning: bytes) -> StartResult:
     """Print the warnings of a start that has succeeded, and return its result. `old_beginning` is that of the file before."""
     return StartResult(
-        project=start.project,
-        engine=start.engine.name,
-        changes=start.report_changes(),
+        project=backend.project,
+        engine=backend.engine.name,
+        changes=backend.report_changes(),
         nodes=nodes,
-        is_new=not start.before,
-        ended=[step.service for step in start.steps if step.state == "finished"],
-        continues_file=bool(old_beginning) and _read_beginning(start.project).startswith(old_beginning),
-        dependencies=start.list_dependencies(),
+        is_new=not backend.before,
+        ended=[step.service for step in backend.steps if step.state == "finished"],
+        continues_file=bool(old_beginning) and _read_beginning(backend.project).startswith(old_beginning),
+        dependencies=backend.list_dependencies(),
     )
 
 
@@ -120,36 +112,17 @@ def plan_start(engine: Engine, global_options: GlobalOptions, draft: ComposeDraf
 
     Raises: VotesyncError.
     """
-    return _begin_start(engine, global_options, draft).predict_steps()
+    return _begin_start(engine, global_options, draft, UpOptions()).predict_steps()
 
 
-def choose_starter(engine: Engine, project: ComposeProject, before: Sequence[ServiceState]) -> Starter:
-    """Return what creates and stops the services of this project: Compose, or the engine by votesync's own plan.
-
-    `before` has the services that exist. The result has no deadline.
-    """
-    compose = cast("DockerEngine", engine).choose_compose(project) if engine.name == "docker" else None
-    if compose is None:
-        return PlannedStart(engine, project, math.inf, before=before, previous=project)
-    return ComposedStart(engine, project, math.inf, before=before, previous=project, compose=compose)
-
-
-def _begin_start(
-    engine: Engine,
-    global_options: GlobalOptions,
-    draft: ComposeDraft,
-    *,
-    timeout: float | None = None,
-    wait: bool = True,
-    rollback: bool = True,
-) -> Starter:
-    """Observe the services of a draft, and return what starts them. The `timeout` begins now."""
+def _begin_start(engine: Engine, global_options: GlobalOptions, draft: ComposeDraft, options: UpOptions) -> Backend:
+    """Observe the services of a draft, and return what starts them. The timeout begins now."""
     project = draft.project
-    deadline = time.monotonic() + (PATIENCE_SECONDS if timeout is None else timeout)
+    deadline = time.monotonic() + (PATIENCE_SECONDS if options.timeout is None else options.timeout)
+    patience = PATIENCE_SECONDS if options.timeout is None else None
+    monitor = StartMonitor(engine, project, deadline, patience, wait=options.wait)
     previous = project if project.node_kind.is_hand_written else previous_project(global_options, project)
-    start = choose_starter(engine, project, observe_draft(engine, draft, previous))
-    patience = PATIENCE_SECONDS if timeout is None else None
-    return replace(start, previous=previous, deadline=deadline, patience=patience, wait=wait, rollback=rollback)
+    return choose_backend(monitor, observe_draft(engine, draft, previous), previous)
 
 
 def previous_project(global_options: GlobalOptions, project: ComposeProject) -> ComposeProject:

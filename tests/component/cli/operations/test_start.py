@@ -11,7 +11,7 @@ from votesync_cli.advice import ProjectFlags, advise_for, format_retry
 from votesync_cli.chaos.inject import inject_fault
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.engines.docker.compose_tool import Forecast
-from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
+from votesync_cli.errors import CommandFailed, EnvironmentFault, Interrupted, TimedOut
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.up import steps
 
@@ -131,6 +131,19 @@ def test_a_mount_that_may_not_be_created_fails_the_start_and_stays_missing(engin
     assert (engine.calls, (tmp_path / "settings.json").exists()) == ([], False)
     (tmp_path / "settings.json").touch()
     assert len(up().nodes) == 3
+
+
+@pytest.mark.parametrize("is_composed", [False])
+@pytest.mark.parametrize("is_outdated", [False, True])
+def test_a_rollback_restores_the_file_only_if_the_services_are_as_before(engine, is_outdated):
+    file = up().project.file
+    text = file.read_text("utf-8")
+    node = engine.services["cluster_sync_2"]
+    engine.services["cluster_sync_2"] = replace(node, state="exited", config_hash="old" if is_outdated else node.config_hash)
+    engine.faults["create client_4"] = KeyboardInterrupt()
+    with pytest.raises(Interrupted):
+        steps.start_cluster(GlobalOptions(engine="local"), {"clients": 4})
+    assert (file.read_text("utf-8") != text) is is_outdated
 
 
 def test_advice_that_continues_the_data_does_not_get_the_options_of_a_failed_up():

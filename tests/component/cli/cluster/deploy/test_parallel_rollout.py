@@ -3,7 +3,6 @@
 import os
 import signal
 import threading
-import time
 from dataclasses import replace
 
 import pytest
@@ -12,10 +11,9 @@ from node_runtime.load.common_start import take_group_size
 from node_runtime.protocol.config import LoadConfig
 from tests.support.memory_engine import MemoryEngine
 from tests.support.projects import generated
-from tests.support.rollouts import up
+from tests.support.rollouts import make_rollout, up
 from tests.support.waiting import LIMIT
 from votesync_cli.cluster.deploy.plan import plan
-from votesync_cli.cluster.deploy.rollout import Rollout
 from votesync_cli.cluster.engines.docker.preflight import describe_arp_shortage
 from votesync_cli.errors import EnvironmentFault, Interrupted
 from votesync_cli.operations.restart import prepare_start
@@ -79,14 +77,15 @@ def test_services_that_are_being_created_at_ctrl_c_are_rolled_back_and_no_others
 
 @pytest.mark.parametrize("patience", [None, 10 * LIMIT])
 def test_only_progress_moves_the_deadline_and_never_an_explicit_one(project, patience):
-    first_deadline = time.monotonic() + LIMIT
-    rollout = Rollout(ParallelEngine(), project, first_deadline, patience=patience)
-    for make_progress in (lambda: rollout.execute(plan(project, ())), rollout.query_nodes):
+    rollout = make_rollout(ParallelEngine(), project, patience=patience)
+    monitor = rollout.monitor
+    first_deadline = monitor.deadline
+    for make_progress in (lambda: rollout.execute(plan(project, ())), monitor.query_nodes):
         make_progress()
-        assert (rollout.deadline > first_deadline) == (patience is not None)
-        rollout.deadline = first_deadline
-    rollout.query_nodes()
-    assert rollout.deadline == first_deadline
+        assert (monitor.deadline > first_deadline) == (patience is not None)
+        monitor.deadline = first_deadline
+    monitor.query_nodes()
+    assert monitor.deadline == first_deadline
 
 
 @pytest.mark.parametrize("names", [["client_1"], ["client_1", "client_3"]])

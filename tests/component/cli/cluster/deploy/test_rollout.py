@@ -1,6 +1,5 @@
 """How `up` and `replace` change what runs on an engine, and `up` restores the previous state if that fails."""
 
-import time
 from dataclasses import replace
 from functools import partial
 
@@ -8,12 +7,11 @@ import pytest
 
 from tests.support.memory_engine import MemoryEngine
 from tests.support.projects import generated
-from tests.support.rollouts import members, up
+from tests.support.rollouts import make_rollout, members, up
 from tests.support.waiting import LIMIT
 from votesync_cli.chaos.inject import inject_fault
 from votesync_cli.cluster.deploy import membership, rolling_update
 from votesync_cli.cluster.deploy.plan import effective_operations, plan
-from votesync_cli.cluster.deploy.rollout import Rollout
 from votesync_cli.cluster.engines.base import ContainerFacts, ServiceState
 from votesync_cli.commands.wait import await_clients
 from votesync_cli.errors import CommandFailed, EnvironmentFault, Interrupted, TimedOut, VotesyncError
@@ -48,19 +46,6 @@ def test_a_failed_create_leaves_nothing(engine, project, place):
     assert [call.split()[1] for call in engine.calls if call.startswith("remove")] == made[::-1]
 
 
-@pytest.mark.parametrize(("config_hash", "calls"), [(None, 1), ("old", 0)])
-def test_a_rollback_reports_whether_the_services_are_as_before(engine, project, config_hash, calls):
-    up(engine, project)
-    node = engine.services["cluster_sync_2"]
-    engine.services["cluster_sync_2"] = replace(node, state="exited", config_hash=config_hash or node.config_hash)
-    engine.remove(project, "cluster_sync_3")
-    engine.faults["create cluster_sync_3"] = KeyboardInterrupt()
-    undone = []
-    with pytest.raises(Interrupted):
-        up(engine, project, after_undo=lambda: undone.append(True))
-    assert len(undone) == calls
-
-
 def test_only_changes_of_this_run_are_rolled_back(engine, project):
     up(engine, project)
     engine.remove(project, "cluster_sync_3")
@@ -83,7 +68,7 @@ def test_a_node_that_somebody_else_has_just_resumed_needs_nothing(engine, projec
     up(engine, project)
     engine.pause(project, "cluster_sync_2")
     steps = plan(project, engine.observe(project))
-    run = Rollout(engine, project, time.monotonic() + 20)
+    run = make_rollout(engine, project)
     engine.faults["unpause cluster_sync_2"] = CommandFailed("It is not paused.", "Nothing needs to be done.")
     with pytest.raises(CommandFailed, match="not paused"):
         run.execute(steps)  # it is paused, so the engine's error is about something else
@@ -318,9 +303,9 @@ def test_a_node_that_did_not_work_before_does_not_make_the_others_stop_at_once(t
     project = generated(tmp_path, nodes=5)
     engine = WithAbsentNode(project)
     steps = plan(project, engine.observe(project))
-    run = Rollout(engine, project, time.monotonic() + LIMIT)
+    run = make_rollout(engine, project, wait=wait)
     run.execute(steps[4:5])
-    rolling_update.roll_update(run, steps[:4], wait=wait)
+    rolling_update.roll_update(run, steps[:4])
     assert engine.removed() == [5, 2, 3, 4, 1]
     assert [line for line in progress if "rejoined" in line] == [
         "cluster_sync_5 has not rejoined the cluster: no leader known. Continuing without it."
@@ -358,7 +343,7 @@ def test_wait_says_which_client_does_not_run_where_and_why(project, progress, ch
 def test_a_change_of_members_does_not_wait_for_a_node_that_has_ended(monkeypatch, tmp_path):
     project = generated(tmp_path, nodes=4, first=3)
     engine = MemoryEngine(project, [*project.nodes, replace(project.nodes[0], name="cluster_sync_5", id=4)])
-    run = Rollout(engine, project, time.monotonic() + 60)
+    run = make_rollout(engine, project).monitor
     engine.kill(project, "cluster_sync_5")
     run.check_alive("node")  # that one is to go anyway
     engine.kill(project, "cluster_sync_4")

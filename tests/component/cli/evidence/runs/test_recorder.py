@@ -13,9 +13,9 @@ import pytest
 
 from tests.support.local_projects import node, project, service
 from tests.support.memory_engine import MemoryEngine
+from tests.support.rollouts import make_rollout
 from votesync_cli.chaos.inject import FaultDone, heal_nodes
 from votesync_cli.cluster.deploy.plan import Operation
-from votesync_cli.cluster.deploy.rollout import Rollout
 from votesync_cli.cluster.deploy.stopping import stop_all
 from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.cluster.project import project_files
@@ -294,7 +294,7 @@ def test_the_last_log_lines_of_a_recreated_node_belong_to_the_old_run(lab, engin
     again = [Operation("recreate", one.name, "node", "configuration changed") for one in lab.nodes]
     begun = recorder.prepare_run_start(engine, lab, again, is_new_cluster=False)
     engine.lines = 30  # the cluster goes on until its nodes are removed
-    raising = Rollout(engine, lab, time.monotonic() + 60, before_removal=partial(recorder.save_final_log, engine, lab, begun))
+    raising = make_rollout(engine, lab, before_removal=partial(recorder.save_final_log, engine, lab, begun))
     engine.calls.clear()
     raising.execute(again)
     assert engine.calls == [f"{action} {one.name}" for one in lab.nodes for action in ("stop", "remove", "create")]
