@@ -131,8 +131,9 @@ class ComposeBackend(Backend):
         self._run_compose([step for step in remaining if step not in later], unconfirmed)
 
     def _read_depends_on(self) -> Mapping[str, Iterable[str]]:
-        others = self.project.other_services if self.project.has_assumed_roles else ()
-        return {**super()._read_depends_on(), **self.compose.read_depends_on(others)}
+        if not self.project.has_assumed_roles:
+            return super()._read_depends_on()
+        return self.compose.read_depends_on([*self.project.other_services, *(each.name for each in self.project.services)])
 
     def _run_clients(self, steps: Sequence[Operation]) -> None:
         self._run_compose(effective_operations(steps))

@@ -32,9 +32,6 @@ class MemoryCompose:
     def check_networks(self, forecast):
         pass
 
-    def read_depends_on(self, names):
-        return {}
-
     def stop(self, names):
         for name in names:
             self.engine.stop(self.project, name)
