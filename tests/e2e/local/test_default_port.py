@@ -6,7 +6,7 @@ import pytest
 
 from tests.e2e.workspace import Workspace
 from tests.support.waiting import LIMIT, until
-from votesync_cli.cluster.engines import node_status
+from votesync_cli.cluster.engines import node_status, open_ports
 
 NODE = """\
 import os, socket, threading
@@ -119,7 +119,8 @@ def test_a_command_that_needs_the_port_for_clients_waits_for_it_where_up_has_not
     workspace = make_workspace(tmp_path, peer_port + wait + SERVE + server)
     try:
         workspace.cli("up", "--engine", "local")
-        monkeypatch.setattr(node_status, "EXPECTED_PORT_SECONDS", LIMIT)
+        for module in node_status, open_ports:
+            monkeypatch.setattr(module, "EXPECTED_PORT_SECONDS", LIMIT)
         listen = workspace.directory / "listen"  # the node opens its port only after the command has said that it waits
         monkeypatch.setattr(node_status, "print_progress", listen.write_text)
         workspace.cli(*words)

@@ -15,7 +15,7 @@ from votesync_cli.cluster.deploy.plan import Operation, list_awaited
 from votesync_cli.cluster.deploy.readiness import ClusterProgress, UnmetCondition, unmet_conditions, unrepairable_nodes
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, NodeStatus
 from votesync_cli.cluster.engines.node_status import query_node_statuses
-from votesync_cli.cluster.engines.open_ports import EXPECTED_PORT_SECONDS, describe_hidden, list_hidden_addresses, may_finish
+from votesync_cli.cluster.engines.open_ports import PortPatience, describe_hidden, list_hidden_addresses, may_finish
 from votesync_cli.cluster.engines.polling import poll_until
 from votesync_cli.cluster.project.compose.assumed_roles import WRITING_CLIENT_HINT
 from votesync_cli.cluster.project.node_kinds import names_runtime
@@ -26,7 +26,6 @@ from votesync_cli.progress import Phase, Step, print_progress, report_activity, 
 
 _SHORTEST_PAUSE = 0.1  # seconds between two polls
 _LONGEST_PAUSE = 1.0
-_POSSIBLE_PORT_SECONDS = 2.0  # how long a node that has one port may take to open a second one
 
 
 @dataclass(slots=True)
@@ -43,7 +42,7 @@ class StartMonitor:
     wait: bool = True
     _progress: ClusterProgress = field(default_factory=ClusterProgress)
     _are_nodes_ready: bool = False
-    _first_port_seen: dict[str, float] = field(default_factory=dict)  # by node, on the monotonic clock
+    _port_patience: PortPatience = field(default_factory=PortPatience)
 
     @contextlib.contextmanager
     def pause_deadline(self) -> Iterator[None]:
@@ -138,20 +137,16 @@ class StartMonitor:
 
     def _give_up_on_undeclared_ports(self, unmet: Sequence[UnmetCondition], began: float) -> bool:
         """Return whether only nodes without PORT are left, and have had their time. They need not listen for clients at all."""
-        nodes = [node for condition in unmet for node in condition.nodes]
+        waits = {node.service: node.port_wait for condition in unmet for node in condition.nodes}
         now = time.monotonic()
-        seen = [self._first_port_seen.setdefault(node.service, now) for node in nodes if node.port_wait == "possible"]
-        if any(node.port_wait == "required" for node in nodes):
+        if not self._port_patience.update(waits, now):
             return False
-        names = [node.service for node in nodes]
-        starts = [each.started_at for each in self.engine.observe(self.project) if each.service in names and each.started_at]
+        starts = [each.started_at for each in self.engine.observe(self.project) if each.service in waits and each.started_at]
         waited = now - began
         age = max(waited, time.time() - max(starts, default=time.time()))
-        expected = [node.service for node in nodes if node.port_wait == "expected"]
-        may_open_port = bool(expected) or now - max(seen) < _POSSIBLE_PORT_SECONDS
-        if may_open_port and age < EXPECTED_PORT_SECONDS and time.monotonic() + _LONGEST_PAUSE < self.deadline:
+        if self._port_patience.is_worth_waiting(waits, now, age) and time.monotonic() + _LONGEST_PAUSE < self.deadline:
             return False
-        if expected:
+        if expected := [name for name, wait in waits.items() if wait == "expected"]:
             hint = WRITING_CLIENT_HINT if self.project.has_assumed_roles else "If a node has a port for them, set its PORT."
             print_progress(f"note: Nothing listens for clients in {', '.join(expected)}. {hint}")
         self.deadline += waited

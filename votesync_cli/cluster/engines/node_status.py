@@ -13,10 +13,12 @@ from votesync_cli.cluster.engines.node_report import NodeReport, decode_report
 from votesync_cli.cluster.engines.open_ports import (
     EXPECTED_PORT_SECONDS,
     OpenPorts,
-    declares_port,
     describe_hidden,
     find_missing_port,
+    has_to_find_ports,
     list_hidden_addresses,
+    may_be_asked,
+    may_be_starting,
 )
 from votesync_cli.cluster.engines.polling import poll_for, query_in_parallel
 from votesync_cli.cluster.project.services import ComposeProject, NodeKind, Service
@@ -57,16 +59,11 @@ def _ask_for_status(engine: Engine, project: ComposeProject, name: str, timeout:
     if any(address.endswith(f":{node.client_port}") for address in hidden):
         raise CommandFailed(f"It {describe_hidden(hidden)}. Let it listen on 0.0.0.0.", "")
     answer = _judge_by_ports(project, node, ports)
-    if project.node_protocol or _may_be_asked(project, ports):
+    if project.node_protocol or may_be_asked(project, ports):
         return probe_status(lambda: engine.connect_to_node(project, node), timeout)
     if answer.port_wait == "required" and not answer.status["healthy"]:
         raise CommandFailed(f"Cannot connect to {node.display_name}: {answer.status['why']}.", "")
     return _HEALTHY if answer.port_wait == "possible" else answer
-
-
-def _may_be_asked(project: ComposeProject, ports: OpenPorts | None) -> bool:
-    """Return whether a node without a declared protocol gets requests: it has ID and PEERS, and listens where ours would."""
-    return project.takes_requests and (ports is None or ports.usual_port in ports.select("tcp"))
 
 
 def _judge_by_ports(project: ComposeProject, node: Service, ports: OpenPorts | None) -> StatusAnswer:
@@ -104,7 +101,7 @@ def wait_for_client_ports(engine: Engine, project: ComposeProject) -> None:
 
     Raises: VotesyncError.
     """
-    if project.node_protocol or not project.takes_requests or all(map(declares_port, project.nodes)):
+    if not has_to_find_ports(project):
         return
     for count, _ in enumerate(poll_for(EXPECTED_PORT_SECONDS, _PORT_POLL_SECONDS)):
         late = [node.service for node in observe_nodes(engine, project) if _may_still_open_port(engine, project, node)]
@@ -115,7 +112,7 @@ def wait_for_client_ports(engine: Engine, project: ComposeProject) -> None:
 
 
 def _may_still_open_port(engine: Engine, project: ComposeProject, state: ServiceState) -> bool:
-    if state.state != "running" or time.time() > (state.started_at or 0) + EXPECTED_PORT_SECONDS:
+    if state.state != "running" or not may_be_starting(time.time() - (state.started_at or 0)):
         return False
     node = project.service(state.service)
     return _judge_by_ports(project, node, engine.read_open_ports(project, node)).port_wait == "possible"

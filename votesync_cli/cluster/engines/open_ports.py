@@ -1,4 +1,4 @@
-"""Decides from the sockets of a hand-written node where it accepts clients, and whether it has started. Does no I/O.
+"""Decides from the sockets of a hand-written node where it accepts clients, and how long to wait for that. Does no I/O.
 
 Looking at its sockets cannot harm a node. A connection can: the node may accept only one, or write any request into the file.
 """
@@ -7,13 +7,14 @@ from __future__ import annotations
 
 import ipaddress
 import re
-from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
 from typing import Literal, NamedTuple
 
 from votesync_cli.cluster.project.services import ComposeProject, Service
 
 EXPECTED_PORT_SECONDS = 30.0  # how long after its start a node without PORT is expected to listen
+_POSSIBLE_PORT_SECONDS = 2.0  # how long `up` lets a node that has one port take to open a second one
 # How `up` waits for a node: until --timeout, for a port that it may never open, or for a moment in case a second one follows.
 PortWait = Literal["required", "expected", "possible"]
 
@@ -58,6 +59,35 @@ class MissingPort(NamedTuple):
     wait: PortWait
 
 
+@dataclass(slots=True)
+class PortPatience:
+    """Decides how long `up` waits for ports that nodes need not have. Each node's `waits` is from `find_missing_port`."""
+
+    _first_seen: dict[str, float] = field(default_factory=dict)  # when a node had its first port
+
+    def update(self, waits: Mapping[str, PortWait], now: float) -> bool:
+        """Note what the nodes that are not ready lack at this time. Return whether all of them can do without it."""
+        for name, wait in waits.items():
+            if wait == "possible":
+                self._first_seen.setdefault(name, now)
+        return "required" not in waits.values()
+
+    def is_worth_waiting(self, waits: Mapping[str, PortWait], now: float, age: float) -> bool:
+        """Return whether one of these nodes may still open such a port, `age` seconds after the start of the last one."""
+        is_due = "expected" in waits.values() or any(now - self._first_seen[name] < _POSSIBLE_PORT_SECONDS for name in waits)
+        return is_due and may_be_starting(age)
+
+
+def may_be_starting(age: float) -> bool:
+    """Return whether a node without PORT may still open a port for clients, this many seconds after its start."""
+    return age < EXPECTED_PORT_SECONDS
+
+
+def has_to_find_ports(project: ComposeProject) -> bool:
+    """Return whether nodes may get requests at ports that only their sockets show."""
+    return project.takes_requests and not project.node_protocol and not all(map(declares_port, project.nodes))
+
+
 def declares_port(node: Service) -> bool:
     """Return whether the compose file says, in the terms of the node contract, where a node accepts clients."""
     return "PORT" in node.environment and not node.has_assumed_role
@@ -91,6 +121,11 @@ def choose_port_to_connect(project: ComposeProject, ports: OpenPorts) -> int | N
     """Return the port that may get requests. One that was only found gets none, unless the protocol is declared."""
     port = find_client_port(ports)
     return port if port == ports.usual_port or project.node_protocol == "json" else None
+
+
+def may_be_asked(project: ComposeProject, ports: OpenPorts | None) -> bool:
+    """Return whether a node without a declared protocol gets requests: it has ID and PEERS, and listens where ours would."""
+    return project.takes_requests and (ports is None or ports.usual_port in ports.select("tcp"))
 
 
 def find_missing_port(project: ComposeProject, node: Service, ports: OpenPorts) -> MissingPort | None:

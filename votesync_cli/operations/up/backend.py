@@ -66,7 +66,7 @@ class Backend(ABC):
             self._has_resources = True
 
     def prepare_engine(self) -> None:
-        """Record the engine and the cluster's identity, prepare the resources, and stop misplaced nodes, unless that is done."""
+        """Record the engine and the cluster's identity, prepare the resources, and stop misplaced nodes, all only once."""
         if self.has_claimed_engine:
             return
         self.has_claimed_engine = True

@@ -10,6 +10,7 @@ from votesync_cli.cluster.engines.docker.container_facts import parse_sockets
 from votesync_cli.cluster.engines.open_ports import (
     OpenPorts,
     OpenSocket,
+    PortPatience,
     choose_port_to_connect,
     find_client_port,
     find_missing_port,
@@ -102,3 +103,14 @@ def test_the_table_of_the_kernel_is_read_without_the_name_server_of_the_engine()
     rows = ["0100007F:1388 0:0 0A", "0B00007F:9000 0:0 0A", "0100007F:1389 0:0 06", f"{'0' * 24}01000000:1770 0:0 0A"]
     table = "\n".join(["sl local_address rem_address st", *(f"0: {row}" for row in rows)])
     assert list(parse_sockets("tcp", table)) == [tcp(5000, "127.0.0.1"), tcp(6000, "::1")]
+
+
+@pytest.mark.parametrize(
+    ("wait", "now", "age", "is_worth"),
+    [("possible", 1, 1, True), ("possible", 3, 3, False), ("expected", 29, 29, True), ("expected", 1, 31, False)],
+)
+def test_a_second_port_gets_a_moment_and_an_expected_one_half_a_minute(wait, now, age, is_worth):
+    patience = PortPatience()
+    assert not patience.update({"a": wait, "b": "required"}, 0)
+    assert patience.update({"a": wait}, now)
+    assert patience.is_worth_waiting({"a": wait}, now, age) is is_worth
