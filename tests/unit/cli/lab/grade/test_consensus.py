@@ -65,7 +65,7 @@ CONDUCTS = {
     "primary-and-backup-with-flock": BACKUP,
     "election-without-a-quorum": Conduct(writes_alone=lambda _: [1, 2], breaks=DAMAGE, lone_writer=1),
     "chain-replication": NEEDS_ALL,
-    "chain-that-skips-dead-nodes": Conduct(writes_alone=lambda _: [0], breaks=DAMAGE, lone_writer=0),
+    "chain-that-skips-dead-nodes": FILE_LOCK._replace(breaks=DAMAGE),
     "two-phase-commit": NEEDS_ALL,
     "two-phase-commit-that-skips-dead-nodes": ONE_SERVER,
     "file-lock-that-waits-for-its-peers": FILE_LOCK._replace(lone_writer=None),
