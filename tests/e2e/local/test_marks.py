@@ -22,7 +22,7 @@ from tests.support.marks import (
     build_close_calls,
     build_source,
 )
-from votesync_cli.lab.grade.absent_nodes import await_first_write, find_lone_writer
+from votesync_cli.lab.grade.absent_nodes import do_nodes_write, find_lone_writer
 from votesync_cli.lab.grade.setup import GradeSetup
 
 
@@ -134,7 +134,7 @@ def test_the_absent_node_of_a_deciding_run_does_not_run(tmp_path, monkeypatch):
     source = f"open({str(ran)!r} + '/' + __import__('os').environ['ID'], 'w').close()\n{build_source('does-not-count-itself')}"
     (folder / "node.py").write_text(source, "utf-8")
     monkeypatch.chdir(folder)
-    assert await_first_write(GradeSetup("python node.py", "local", nodes=5, timeout=60), [0], threading.Event())
+    assert do_nodes_write(GradeSetup("python node.py", "local", nodes=5, timeout=60), [0], threading.Event(), [])
     assert {path.name for path in ran.iterdir()} == set("1234")
 
 

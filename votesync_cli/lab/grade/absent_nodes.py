@@ -29,60 +29,46 @@ from votesync_cli.progress import print_progress
 
 
 def check_consensus(card: ScoreCard) -> ScoreCard:
-    """Play the further runs that the card calls for, and return it with their findings.
-
-    Runs that cannot be played prove nothing, and leave a note.
-    """
+    """Return the card with the findings of the further runs that it calls for. Runs that cannot be played leave a note."""
     setup = replace(card.setup, nodes=max(card.setup.nodes, DECIDING_NODES))
     notes = list(card.notes)
-    if card.suspect is not None:
-        card = replace(card, needed_node_finding=_find_needed_node(setup, card.suspect, notes))
-    if card.needs_lone_runs:
-        card = replace(card, lone_writer=find_lone_writer(setup, notes))
+    try:
+        if (suspect := card.suspect) is not None:
+            print_progress(f"The nodes stopped without node {suspect}. Checking whether {setup.nodes} can do without one …")
+            finding = explain_needed_node(suspect, setup.nodes, lambda absent: do_nodes_write(setup, absent, Event(), notes))
+            card = replace(card, needed_node_finding=finding)
+        if card.needs_lone_runs:
+            print_progress(f"Checking whether one of {setup.nodes} nodes writes alone …")
+            card = replace(card, lone_writer=find_lone_writer(setup, notes))
+    except EnvironmentFault as error:
+        notes.append(f"It is unknown which nodes a write needs. {error.message}")
     return replace(card, notes=tuple(notes))
 
 
-def _find_needed_node(setup: GradeSetup, suspect: int, notes: list[str]) -> str:
-    def do_nodes_write(absent: int | None) -> bool:
-        name = f"The run with {setup.nodes} nodes" + ("" if absent is None else f", without node {absent},")
-        return retry_run(lambda: await_first_write(setup, () if absent is None else [absent], Event()), name, notes)
-
-    print_progress(f"The nodes stopped without node {suspect}. Checking whether {setup.nodes} nodes can do without one …")
-    try:
-        return explain_needed_node(suspect, setup.nodes, do_nodes_write)
-    except EnvironmentFault as error:
-        notes.append(f"It is unknown whether the nodes can do without node {suspect}. {error.message}")
-        return ""
-
-
 def find_lone_writer(setup: GradeSetup, notes: list[str]) -> int | None:
-    """Start each node in a cluster of its own, and return the first that writes and acknowledges a message there, if any."""
+    """Start each node in a cluster of its own, and return the first that writes there, if any. Raises: VotesyncError."""
     nodes = range(setup.nodes)
     stop = Event()
-
-    def writes_alone(node: int) -> bool:
-        others = [other for other in nodes if other != node]
-        name = f"The run of node {node} alone"
-        return retry_run(lambda: not stop.is_set() and await_first_write(setup, others, stop), name, notes)
-
-    print_progress(f"Checking whether one of {setup.nodes} nodes writes alone …")
     # A node that waits for a majority needs hardly any processor, so only the memory limits these runs.
     with ThreadPoolExecutor(min(DECIDING_NODES, measure_capacity().count_clusters_in_memory(1, setup.node_memory))) as pool:
         try:
-            return next((node for node, has_written in enumerate(pool.map(writes_alone, nodes)) if has_written), None)
-        except EnvironmentFault as error:
-            notes.append(f"It is unknown whether a node writes alone. {error.message}")
-            return None
+            outcomes = pool.map(lambda node: do_nodes_write(setup, set(nodes) - {node}, stop, notes), nodes)
+            return next((node for node, has_written in enumerate(outcomes) if has_written), None)
         finally:
             stop.set()
 
 
-def await_first_write(setup: GradeSetup, absent: Collection[int], stop: Event) -> bool:
+def do_nodes_write(setup: GradeSetup, absent: Collection[int], stop: Event, notes: list[str]) -> bool:
     """Start a new cluster, in which the `absent` nodes do not run, and return whether a message reaches its file.
 
     With all nodes, none may have exited, as the additional ones of a program for three nodes may. A single node also has to
     acknowledge the message, since to write too early or to answer too early is only a bug. Raises: VotesyncError.
     """
+    name = f"A run with {setup.nodes - len(absent)} of {setup.nodes} nodes"
+    return retry_run(lambda: not stop.is_set() and _await_first_write(setup, absent, stop), name, notes)
+
+
+def _await_first_write(setup: GradeSetup, absent: Collection[int], stop: Event) -> bool:
     with ExitStack() as stack:
         trial_cluster = TrialCluster(setup, absent=absent)
         stack.callback(trial_cluster.cluster.close, keep=False)

@@ -173,7 +173,7 @@ class ScoreCard:
 
     @property
     def _no_majority(self) -> str:
-        return explain_no_majority((played.dependence for played in self.played), self.lone_writer, self.setup.nodes)
+        return explain_no_majority((played.dependence for played in self.played), self.lone_writer)
 
     @property
     def no_consensus(self) -> str:

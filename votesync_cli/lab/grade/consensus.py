@@ -45,7 +45,7 @@ def observe_dependence(trial: Trial) -> Dependence:
     )
 
 
-def explain_no_majority(runs: Iterable[Dependence], lone_writer: int | None, nodes: int) -> str:
+def explain_no_majority(runs: Iterable[Dependence], lone_writer: int | None) -> str:
     """Say what shows that the nodes need no majority; "" if nothing does. `lone_writer` wrote although no other node ever ran.
 
     Only a partition can show it for nodes that wait for each other at their start, or that are written for a smaller cluster.
@@ -53,8 +53,7 @@ def explain_no_majority(runs: Iterable[Dependence], lone_writer: int | None, nod
     if any(run.has_each_written_alone for run in runs):
         evidence = "each of them wrote and acknowledged new messages while it was cut off from the other addresses in PEERS"
     elif lone_writer is not None:
-        others = max(nodes, DECIDING_NODES) - 1
-        evidence = f"node {lone_writer} wrote and acknowledged a message although the other {others} nodes never ran"
+        evidence = f"node {lone_writer} wrote and acknowledged a message although no other node ever ran"
     else:
         return ""
     return f"the nodes need no majority: {evidence}"
@@ -69,16 +68,16 @@ def find_suspect(runs: Mapping[str, Sequence[Dependence]]) -> int | None:
     return min(set.intersection(*stops).difference(*dispensable), default=None)
 
 
-def explain_needed_node(suspect: int, nodes: int, do_nodes_write: Callable[[int | None], bool]) -> str:
+def explain_needed_node(suspect: int, nodes: int, do_nodes_write: Callable[[list[int]], bool]) -> str:
     """Say which of so many nodes the others cannot do without; "" if that is not shown for any.
 
-    `do_nodes_write` tries a new cluster without a node, or with all. A program may be written for a smaller cluster, so it
+    `do_nodes_write` tries a new cluster without some nodes. A program may be written for a smaller cluster, so it
     has to write with all. And its server may be another node in a larger one, such as the last, so each node is tried.
     """
-    if not do_nodes_write(None):
+    if not do_nodes_write([]):
         return ""
     for node in sorted(range(nodes), key=lambda node: node != suspect):
-        if not do_nodes_write(node):
+        if not do_nodes_write([node]):
             return (
                 f"the nodes cannot do without node {node}: {nodes} nodes wrote, but nothing was written when that one never ran"
             )

@@ -113,8 +113,8 @@ def describe_change(before: bytes, after: bytes, moment: int) -> ReaderViolation
         what += f"cut off: {_name_author(old)} is gone"
     else:
         what += f"overwritten: {_name_author(old)} was replaced by {_name_author(new)}"
-    places = (Place(first + 1, text.decode(errors="backslashreplace")) if text else None for text in (old, new))
-    return ReaderViolation(PREFIX, what, None, moment, *places)
+    texts = {"before": old.decode(errors="backslashreplace"), "after": new.decode(errors="backslashreplace")}
+    return ReaderViolation(PREFIX, what, None, moment, {kind: Place(first + 1, text) for kind, text in texts.items() if text})
 
 
 def _name_author(lines: bytes) -> str:
@@ -123,12 +123,11 @@ def _name_author(lines: bytes) -> str:
 
 def describe_reader_violation(trial: Trial, violation: ReaderViolation) -> FailureReport:
     """Describe what a reader saw. For a change of the file, show both versions, and who got and acknowledged each message."""
-    versions = {kind: place for kind, place in (("before", violation.before), ("after", violation.after)) if place}
     messages = [message for message in trial.messages if (message.session, message.seq) == violation.message]
-    messages += messages_at(trial, list(versions.values()))
+    messages += messages_at(trial, list(violation.versions.values()))
     quoted = [
         (kind, f"{number}: {escape_for_terminal(text)}")
-        for kind, place in versions.items()
+        for kind, place in violation.versions.items()
         for number, text in _numbered_lines([place])
     ]
     expected = EXPECTED[violation.promise]

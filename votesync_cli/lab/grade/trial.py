@@ -125,17 +125,13 @@ class PhaseOutcome:
 
 @dataclass(frozen=True, slots=True)
 class ReaderViolation:
-    """A violation that a reader of the file saw: `message` was acknowledged before it was written, or text changed.
-
-    `before` and `after` are the lines around such a change. `after` is None if the file ended before them.
-    """
+    """A violation that a reader of the file saw: `message` was acknowledged before it was written, or text changed."""
 
     promise: str
     what: str
     message: tuple[str, int] | None = None
     moment: int | None = None
-    before: Place | None = None
-    after: Place | None = None
+    versions: Mapping[str, Place] = field(default_factory=dict)  # the changed lines "before", and "after" unless they are gone
 
 
 @dataclass(frozen=True, slots=True)

@@ -107,7 +107,7 @@ def play_scenarios(conduct, leaders):
 
 def build_card(conduct, leaders):
     def do_nodes_write(absent):
-        return conduct.works_with_five and absent not in conduct.needs_of_five
+        return conduct.works_with_five and set(absent).isdisjoint(conduct.needs_of_five)
 
     card = play_scenarios(conduct, leaders)
     if card.suspect is not None:

@@ -199,9 +199,10 @@ def test_a_change_of_any_byte_is_quoted_in_both_versions():
         cut = describe_change(GOOD, GOOD[:offset], 0)
         for change, verb in (overwritten, "overwritten"), (cut, "cut off"):
             assert change.what.startswith(f"line {number} of the file, which readers had seen, was {verb}")
-            assert change.before.text.split("\n")[number - change.before.line] == GOOD.decode().split("\n")[number - 1]
-        assert "\\xff" in overwritten.after.text
-        assert cut.after is None or cut.before.text.startswith(cut.after.text)
+            before = change.versions["before"]
+            assert before.text.split("\n")[number - before.line] == GOOD.decode().split("\n")[number - 1]
+        assert "\\xff" in overwritten.versions["after"].text
+        assert all(before.text.startswith(place.text) for place in cut.versions.values())
 
 
 def test_an_answer_that_came_too_early_is_a_loss_that_was_lucky(tmp_path):
