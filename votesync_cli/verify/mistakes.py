@@ -66,7 +66,7 @@ class SentMessages:
             if len(numbers) == len(blocks) and 2 * steps.count(1) > len(steps):
                 self._counting.add(name)
             gaps = [range(low + 1, high) for low, high in pairwise(sorted(set(numbers))) if high - low > 1]
-            if gaps and name in self._counting:
+            if gaps and name in self._counting and max(steps) > 1:  # without a jump up, they lie between two starts
                 self.missing[name] = gaps
 
     def describe_repetitions(self) -> Iterator[Note]:

@@ -190,8 +190,8 @@ class Service:
 
     @property
     def display_name(self) -> str:
-        """The name in messages, such as `node 4`. Only the engine and `ps` use the service name, `cluster_sync_5`."""
-        return self.name if self.role == "links" else f"{self.role} {self.id}"
+        """The name in messages, such as `node 4`. It is that of the service if votesync has chosen the number."""
+        return self.name if self.role == "links" or self.has_assumed_role else f"{self.role} {self.id}"
 
     @property
     def client_port(self) -> str:

@@ -33,6 +33,7 @@ def lab(tmp_path, monkeypatch):
         ("verify", 0, "sync2 entered the critical section while sync1 was in it"),
         ("tail --no-follow", 0, "sync2 has ended with exit code 1."),
         ("who", None, "sync2 entered its critical section"),
+        ("kill sync1", 0, "Killed sync1"),
         ("top --once", None, "sync2 exited"),
     ],
 )

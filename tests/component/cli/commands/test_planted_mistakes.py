@@ -56,6 +56,7 @@ MISTAKES = {
 CORRECT = {
     "counting": rounds(0, 1, 2) + rounds(1, 2, client=2),
     "started twice, with a logical clock": rounds(0, 1, 2, 0, 1, 2),
+    "started twice, from any number": rounds(50, 51, 52, 10, 11, 12),
     "the same text within a second": rounds("hi", "hi", "hi", time=1_700_000_000),
     "the same number within a second": rounds(7, 7, 7, time=1_700_000_000),
     "random numbers": rounds(31, 39, 7, 39, 8, time=1_700_000_000),
