@@ -269,14 +269,24 @@ def _print_result(result: Any, global_options: GlobalOptions) -> int:
         page.show_result(result, global_options)
     sys.stdout.flush()
     for line in getattr(result, "errors", ()):
-        print_progress(line)
+        print_progress(_wrap_for_stderr(line))
     return int(result.exit_code)
+
+
+def _wrap_for_stderr(text: str) -> str:
+    """Wrap sentences at words if stderr is a terminal, as those on stdout are."""
+    width = os.get_terminal_size(sys.stderr.fileno()).columns if sys.stderr.isatty() else 0
+    if not width:
+        return text
+    from votesync_cli.views.page import wrap_line
+
+    return "\n".join(part for line in text.split("\n") for part in wrap_line(line, width))
 
 
 def print_error(error: VotesyncError) -> int:
     """Print an error and its hint. Return the exit code."""
-    text = f"votesync: {error.message}\n"
-    if error.hint:
+    text = _wrap_for_stderr(f"votesync: {error.message}") + "\n"
+    if error.hint:  # not wrapped, since it may have a command of any program to paste
         text += f"{error.hint}\n"
     sys.stderr.write(escape_codes(text) if sys.stderr.isatty() else text)  # it may quote any program
     return error.exit_code

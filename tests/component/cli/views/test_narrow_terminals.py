@@ -6,10 +6,13 @@ import io
 import os
 import pty
 import struct
+import sys
 import termios
 
 import pytest
 
+from tests.support.cli import ROOT
+from tests.support.terminal import Terminal
 from votesync_cli.cluster.engines.base import NodeStatus
 from votesync_cli.commands import doctor, status
 from votesync_cli.evidence.votelog.rounds import RoundView
@@ -52,6 +55,30 @@ def test_no_word_is_broken_and_no_line_is_too_long(columns, monkeypatch):
     assert max(len(line.rstrip()) for line in lines) <= columns
     assert sum(line.split().count("follower") for line in lines) == 3
     assert sum(line.count("DECIDED") for line in lines) - 1 == (1 if columns >= 60 else 3), "a header or labels, and the units"
+
+
+@pytest.mark.parametrize("outcome", ["return CommandResult((), (), 1, (TEXT,))", "raise CommandFailed(TEXT, HINT)"])
+def test_an_error_wraps_at_words_and_a_hint_can_be_pasted(outcome):
+    text = "sentence " * 12 + "with `votesync start 1 2`."
+    hint = "Try: " + "docker " * 20
+    program = f"""if True:
+        from votesync_cli.commands import typer_adapter
+        from votesync_cli.errors import CommandFailed
+        from votesync_cli.global_options import GlobalOptions
+        from votesync_cli.result import CommandResult
+        TEXT, HINT = {text!r}, {hint!r}
+        def command():
+            {outcome}
+        try:
+            typer_adapter._print_result(command(), GlobalOptions())
+        except CommandFailed as error:
+            typer_adapter.print_error(error)
+    """
+    with Terminal([sys.executable, "-c", program], ROOT) as terminal:
+        assert terminal.wait() == 0
+        lines = terminal.read().splitlines()
+    assert [line for line in lines if len(line) > 80] == [hint] * outcome.startswith("raise")
+    assert text in " ".join(lines)
 
 
 def test_a_long_last_column_is_wrapped_not_truncated(monkeypatch):
