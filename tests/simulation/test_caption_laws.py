@@ -4,6 +4,7 @@ The oracle is the simulator: its processes, its cuts, and the cores of its nodes
 """
 
 import re
+from collections import Counter
 from dataclasses import dataclass, replace
 from functools import cache
 from itertools import permutations
@@ -11,7 +12,7 @@ from random import Random
 
 import pytest
 
-from node_runtime.core.steps import HoldTimer
+from node_runtime.core.steps import ForceTimeout, HoldTimer
 from node_runtime.protocol.votelog import encode
 from node_runtime.status import role_name
 from tests.simulation.checkers import Checker
@@ -24,7 +25,8 @@ from votesync_cli.chaos.inject import identify_requests
 from votesync_cli.evidence.votelog.events import LogReader
 from votesync_cli.views.timeline.history import ProcessChange, StateHistory
 
-SEEDS = range(12)
+SEEDS = range(18)
+ELECTION_SEEDS = SEEDS[12:]  # these lectures have rival candidates, and then lose one node after the other
 STEPS = 10
 STEP_US = 4 * SECOND  # longer than a message may wait at a simulated node
 MAJORITY = 3
@@ -39,6 +41,7 @@ class Facts:
     held: set
     cuts: set
     leaders: dict
+    votes: dict  # (term, candidate) by node
 
     def reach(self, node):
         """Return the running nodes with which a node can exchange messages, including itself."""
@@ -46,6 +49,15 @@ class Facts:
 
     def has_majority(self, node):
         return node in self.running and len(self.reach(node)) >= MAJORITY
+
+    def count_votes(self, term):
+        """Return the votes of each candidate in a term, and how many nodes that are not down can still vote in it."""
+        cast = {node: choice for node, (its_term, choice) in self.votes.items() if its_term == term and choice is not None}
+        return Counter(cast.values()), len((self.running | self.paused) - cast.keys())
+
+    def can_be_won(self, term):
+        counts, undecided = self.count_votes(term)
+        return max(counts.values()) + undecided >= MAJORITY
 
 
 class OneMessage(SimClient):
@@ -66,6 +78,7 @@ class Lecture(Checker):
         self.world = World(Plan.calm(seed, nodes=len(NODES), clients=0, messages=1), [self])
         self.history = StateHistory(origin=0)
         self.facts = {}  # by time
+        self.votes = {}
         self.cuts = set()
         self.controllers = {node: make_controller(node) for node in NODES}
         self.random = Random(seed)
@@ -107,12 +120,14 @@ class Lecture(Checker):
     def add(self, item):
         self.history.add(item)
         alive = [node for node in self.world.nodes if node.core]
+        self.votes |= {node.id: (node.state.term, node.state.voted_for) for node in alive}
         self.facts[item.t] = Facts(
             running={node.id for node in alive if not node.paused},
             paused={node.id for node in alive if node.paused},
             held={node.id for node in alive if node.state.election.is_held or node.has_queued(HoldTimer)},
             cuts={*self.cuts},
             leaders={node.id: node.state.term for node in alive if role_name(node.state) == "leader"},
+            votes=dict(self.votes),
         )
 
     def find_facts(self, t):
@@ -157,6 +172,15 @@ class Lecture(Checker):
             node.enqueue_input(HoldTimer(is_held=True))
         self.inject("hold")
 
+    def time_out_two(self):
+        for node in self.random.sample(self.list_running(), 2):
+            node.enqueue_input(ForceTimeout())
+
+    def depose(self):
+        for node in self.list_running():
+            if role_name(node.state) == "leader":
+                node.enqueue_input(ForceTimeout())
+
     def split(self):
         side = self.random.sample(NODES, self.random.randint(1, 2))
         if not self.cuts:  # a second partition would replace the first
@@ -195,7 +219,7 @@ class Lecture(Checker):
         self.wait(MILLI)
 
 
-# Each claim that the page can make, and when it is true. The test gets the facts, and the nodes that the claim names.
+# Each claim that the page can make, and when it is true. The test gets the facts, and the nodes or the term that it names.
 NAMED = r"[Nn]odes? (\d(?:(?:, | and )\d)*),?"
 CLAIMS = {
     f"{NAMED} ha(?:s|ve) no majority": lambda facts, nodes: not any(map(facts.has_majority, nodes)),
@@ -210,6 +234,14 @@ CLAIMS = {
     f"nodes, {NAMED} leads term": lambda facts, nodes: nodes <= {*facts.leaders},
     "()nodes, two leaders": lambda facts, _: len(facts.leaders) == 2,
     "()so nothing can be decided": lambda facts, _: not any(map(facts.has_majority, NODES)),
+    "()With three of five nodes": lambda facts, _: len(facts.running) <= 2,
+    "()With four of five nodes": lambda facts, _: len(facts.running) <= 1,
+    "()nodes, no majority": lambda facts, _: not any(map(facts.has_majority, NODES)),
+    r"The vote in term (\d+) is split": lambda facts, terms: not facts.can_be_won(*terms),
+    r"The vote in term (\d+) is still open": lambda facts, terms: facts.can_be_won(*terms),
+    r"A majority has voted for node \d in term (\d+)": lambda facts, terms: (
+        max(facts.count_votes(*terms)[0].values()) >= MAJORITY
+    ),
     "()Nobody leads": lambda facts, _: not facts.leaders,
     "()until a leader is elected": lambda facts, _: not facts.leaders,
     "()nodes, no leader": lambda facts, _: not facts.leaders,
@@ -224,12 +256,16 @@ def list_claims(lecture):
         text = " ".join((frame["summary"], frame["caption"], frame["outlook"]))
         for claim in CLAIMS:
             for named in re.findall(claim, text):
-                yield claim, {*map(int, re.findall(r"\d", named))}, lecture.find_facts(t), text
+                yield claim, {*map(int, re.findall(r"\d+", named))}, lecture.find_facts(t), text
 
 
 @cache
 def play(seed):
     lecture = Lecture(seed)
+    if seed in ELECTION_SEEDS:
+        return lecture.play(
+            [lecture.hold, lecture.kill_leader, *[lecture.time_out_two, lecture.depose] * 2, *[lecture.kill_any] * 3]
+        )
     return lecture.play(lecture.draw_commands())
 
 
@@ -246,6 +282,16 @@ def test_the_label_of_a_side_is_true(seed):
         for side in frame["sides"]:
             has_majority = any(map(lecture.find_facts(t).has_majority, side["nodes"]))
             assert side["label"] in ("majority" if has_majority else "no majority", "majority unknown")
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_without_a_majority_each_caption_says_so_and_counts_all_nodes_that_are_away(seed):
+    lecture = play(seed)
+    for t, frame in lecture.frames:
+        facts = lecture.find_facts(t)
+        if lecture.has_engine and frame["voters"] and 0 < len(facts.running) < MAJORITY and frame["hasMajority"] is False:
+            away = {2: "three", 1: "four"}[len(facts.running)]
+            assert re.search(f"With {away} of five nodes [a-z ]+, so nothing can be decided.$", frame["caption"])
 
 
 def test_the_lectures_make_every_claim():

@@ -282,7 +282,7 @@ def test_the_page_follows_a_cluster_that_grows_loses_its_majority_and_is_removed
         assert cluster.output.read_bytes().count(b"Through a new node") == 1
         expect_status(page, cluster)
         run("kill", "majority")
-        expect_caption(page, "A majority needs three of five nodes, so nothing can be decided.")
+        expect_caption(page, "With three of five nodes down there is no majority, so nothing can be decided.")
         expect_status(page, cluster)
         run("down")
         expect(page.locator("#now")).to_have_text("cluster down", timeout=PATIENCE)

@@ -294,7 +294,7 @@ class ClusterTracker:
         # has become a follower. If it has begun that term itself, the event is `election`, which makes it a candidate again.
         if node.role == "candidate" and node.term != event.term and not node.logs_state:
             node = replace(node, role="follower")
-        return replace(node, process="running", term=event.term)
+        return replace(node, process="running", term=event.term, voted_for=node.voted_for if node.term == event.term else None)
 
     def _apply_round_event(self, event: events.RoundEvent) -> bool:
         node = self._nodes.get(event.node, NodeState())

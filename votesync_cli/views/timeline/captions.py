@@ -44,6 +44,8 @@ def summarize_state(state: ClusterState) -> str:
         size += f" and {len(state.learners)} joining"
     if is_down(state):
         return f"{size}, all down"
+    if lacks_majority(state):
+        return f"{size}, no majority"
     if len(state.leaders) > 1:
         return f"{size}, {spell_number(len(state.leaders))} leaders"
     if state.leaders and state.nodes[state.leaders[0]].process == "unknown":
@@ -56,6 +58,11 @@ def summarize_state(state: ClusterState) -> str:
 def is_down(state: ClusterState) -> bool:
     """Whether all nodes are down."""
     return bool(state.nodes) and all(node.process == "down" for node in state.nodes.values())
+
+
+def lacks_majority(state: ClusterState) -> bool:
+    """Whether the nodes log votes, and none of them can reach a majority."""
+    return state.has_majority is False and any(node.term is not None for node in state.nodes.values())
 
 
 def describe_outlook(state: ClusterState) -> str:
@@ -78,7 +85,7 @@ def _describe_ability(state: ClusterState) -> str:
     if state.has_majority is None:
         return "Whether a majority is left is unknown."
     if not state.has_majority:
-        return f"A majority needs {describe_share(state.majority, state)} nodes, so nothing can be decided."
+        return f"{_explain_lost_majority(state)}, so nothing can be decided."
     if not state.leaders:
         return "" if _may_have_unknown_leader(state) else "Nothing is decided until a leader is elected."
     leader, *former = state.leaders
@@ -94,6 +101,15 @@ def _describe_ability(state: ClusterState) -> str:
     if state.majority <= len(reachable) < len(state.voters):
         return f"{capitalize(describe_share(len(reachable), state))} nodes are a majority, so the cluster keeps working."
     return ""
+
+
+def _explain_lost_majority(state: ClusterState) -> str:
+    """Return a clause that counts all nodes that are away, or blames the links if enough nodes are left."""
+    away = state.voters_in_state("down", "paused")
+    if len(state.voters) - len(away) >= state.majority:
+        return f"No node reaches a majority of {spell_number(state.majority)} running nodes"
+    words = sorted({"down" if state.nodes[node].process == "down" else "frozen" for node in away})
+    return f"With {describe_share(len(away), state)} nodes {' or '.join(words)} there is no majority"
 
 
 def can_decide(state: ClusterState) -> bool:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from votesync_cli.evidence.votelog import events
 from votesync_cli.evidence.votelog.cluster_state import ClusterState
@@ -30,15 +30,17 @@ def describe_open_election(logged: Sequence[Event], state: ClusterState) -> list
     """Return one or two sentences on the events of a moment in which nobody has won. The first one can stand alone."""
     candidates = list_running_nodes(state, "candidate")
     term = max((state.nodes[node].term or 0 for node in candidates), default=0)
-    if any(_is_about_votes_in(event, term) for event in logged):
+    if candidates and any(_is_about_votes_in(event, term) for event in logged):
         return _describe_votes(term, logged, state)
     if refusal := _describe_refusals(logged):
         return [refusal, *_count_pre_votes(logged, state)]
     asking = _list_askers(logged, state)
     if not asking:
         return [_describe_last_event(logged[-1])]
-    if willing := {event.node for event in logged if isinstance(event, events.PreVoted) and event.candidate in asking}:
-        return [f"{capitalize(format_nodes(sorted(willing)))} would vote (PreVote).", *_count_pre_votes(logged, state)]
+    if grants := [event for event in logged if isinstance(event, events.PreVoted) and event.candidate in asking]:
+        candidate = grants[-1].candidate
+        willing = format_nodes(sorted({event.node for event in grants if event.candidate == candidate}))
+        return [f"{capitalize(willing)} would vote for node {candidate} (PreVote).", *_count_pre_votes(logged, state)]
     is_forced = any(isinstance(event, events.Election) and event.forced for event in logged)
     if len(asking) > 1:
         timeout = "are made to time out" if is_forced else "time out"
@@ -64,7 +66,8 @@ def _describe_votes(term: int, logged: Sequence[Event], state: ClusterState) -> 
     """Describe the election of the newest term that has a candidate."""
     standing = list_running_nodes(state, "candidate")
     candidates = [node for node in standing if state.nodes[node].term == term]
-    votes = {node: _list_voters(node, term, state) for node in candidates}
+    chosen = {node.voted_for for node in state.nodes.values() if node.term == term and node.voted_for is not None}
+    votes = {node: _list_voters(node, term, state) for node in sorted({*candidates, *chosen})}
     refusal = _describe_refusals([event for event in logged if _is_about_votes_in(event, term)])
     needed = f"A majority is {spell_number(state.majority)}, and a candidate votes for itself."
     if not refusal and all(voters == [node] for node, voters in votes.items()):
@@ -75,13 +78,23 @@ def _describe_votes(term: int, logged: Sequence[Event], state: ClusterState) -> 
             return [request]
         stand = "are candidates" if len(others) > 1 else "is a candidate"
         return [request, f"{capitalize(format_nodes(others))} {stand} in another term."]
-    if len(candidates) == 1:
+    if len(votes) == 1:
         voters = [voter for voter in votes[candidates[0]] if voter not in candidates]
         return [_name_voters(voters, candidates[0]), refusal or needed] if voters else [refusal, needed]
-    shares = f"{spell_number(len(candidates))} candidates share the votes"
-    if len(candidates) <= _MAX_NAMED_CANDIDATES:
+    return [_describe_shares(term, votes, state), refusal or needed]
+
+
+def _describe_shares(term: int, votes: Mapping[int, Sequence[int]], state: ClusterState) -> str:
+    """Describe the voters of several candidates. The vote is split only once the nodes that are left can elect none of them."""
+    shares = f"{spell_number(len(votes))} candidates share the votes"
+    if len(votes) <= _MAX_NAMED_CANDIDATES:
         shares = ", ".join(f"{spell_number(len(voters))} for node {node}" for node, voters in votes.items())
-    return [f"The vote in term {term} is split: {shares}.", refusal or needed]
+    favorite = max(votes, key=lambda node: len(votes[node]))
+    if len(votes[favorite]) >= state.majority:
+        return f"A majority has voted for node {favorite} in term {term}: {shares}."
+    undecided = set(state.voters_in_state("running", "paused")).difference(*votes.values())
+    is_open = len(votes[favorite]) + len(undecided) >= state.majority
+    return f"The vote in term {term} is {'still open' if is_open else 'split'}: {shares}."
 
 
 def _list_voters(candidate: int, term: int, state: ClusterState) -> list[int]:

@@ -270,8 +270,13 @@ def describe_frame(state: ClusterState, moment: Moment | None = None, origin: in
     """Return all that the page draws of a state, except the last rounds. `moment` is the newest one.
 
     The page shows either the `caption`, or the `headline`, which is its first sentence, followed by the `outlook`.
+    While there is no majority, both are the same, so that nothing else takes the place of that.
     """
     description = moment.describe(state) if moment else Description("", (), ())
+    outlook = captions.describe_outlook(state)
+    sentences = description.sentences[:2]
+    if sentences and captions.lacks_majority(state):
+        sentences = [sentences[0], outlook]
     return {
         "nodes": {
             number: _describe_node(node, describe_own_faults(number, state), origin) for number, node in state.nodes.items()
@@ -289,10 +294,10 @@ def describe_frame(state: ClusterState, moment: Moment | None = None, origin: in
         "canDecide": captions.can_decide(state),
         "isDown": captions.is_down(state),
         "summary": captions.summarize_state(state),
-        "caption": " ".join(description.sentences[:2]),
+        "caption": " ".join(sentences),
         "headline": " ".join(description.sentences[:1]),
         "namedRounds": list(description.rounds),
-        "outlook": captions.describe_outlook(state),
+        "outlook": outlook,
     }
 
 

@@ -101,7 +101,7 @@ class RecordedPage:
 
 
 def _find_process_changes(diagram: Timeline) -> Iterator[ProcessChange]:
-    """Yield the changes that are only known afterwards: a node was paused, or it must have been down since it restarted."""
+    """Yield the changes that are only known afterwards: a node was paused or killed, or was down since it restarted."""
     if not diagram.has_votes:  # such nodes log neither their start nor their end
         yield from (ProcessChange(diagram.origin - 1, diagram.node_of(lane), "running") for lane in range(diagram.nodes))
     for band in diagram.bands:
@@ -111,5 +111,5 @@ def _find_process_changes(diagram: Timeline) -> Iterator[ProcessChange]:
             yield ProcessChange(start, node, "paused" if band.kind == "paused" else "down")
             if not band.is_open:
                 yield ProcessChange(diagram.origin + band.end, node, "running")
-        elif band.kind == "down" and not band.is_open:
+        elif band.kind == "down" and (not band.is_open or (band.downtime and band.downtime.command)):
             yield ProcessChange(start, node, "down" if band.downtime and band.downtime.is_dated else "unknown")

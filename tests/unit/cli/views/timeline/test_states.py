@@ -8,12 +8,14 @@ from tests.support.pages import page_data
 from tests.support.run_builders import FakeCluster
 from votesync_cli.errors import CommandFailed
 from votesync_cli.evidence.votelog.events import LogReader
+from votesync_cli.evidence.votelog.recording import ManualStop
 from votesync_cli.lab.demo.scenarios import SCENARIOS
 from votesync_cli.lab.live.lesson import plan_lesson
 from votesync_cli.views.timeline.election_messages import REFUSAL_LABELS
 from votesync_cli.views.timeline.history import Frame, ProcessChange, Progress, StateHistory, StateRows, describe_frame
 
 SECOND = 1_000_000
+NO_MAJORITY = "there is no majority, so nothing can be decided."
 
 
 class Script:
@@ -70,7 +72,7 @@ class Script:
     [
         ([3], "Node 3 is down.", "Four of five nodes are a majority, so the cluster keeps working."),
         ([0], "The leader, node 0, is down.", "Nothing is decided until a leader is elected."),
-        ([2, 3, 4], "Nodes 2, 3 and 4 are down.", "A majority needs three of five nodes, so nothing can be decided."),
+        ([2, 3, 4], "Nodes 2, 3 and 4 are down.", f"With three of five nodes down {NO_MAJORITY}"),
         ([0, 1, 2, 3, 4], "Nodes 0, 1, 2, 3 and 4 are down.", "The cluster is down."),
     ],
 )
@@ -79,6 +81,47 @@ def test_deaths_get_one_caption_and_a_true_outlook(dead, caption, outlook):
     script.kill(*dead)
     assert script.captions == [caption]
     assert script.frame["outlook"] == outlook
+
+
+def test_a_lost_majority_is_blamed_on_all_nodes_that_are_away_and_stays_in_each_caption():
+    script = Script()
+    script.kill(4)
+    script.history.add(ProcessChange(script.now + SECOND, 3, "paused"))
+    script.now += 2 * SECOND
+    script.kill(2)
+    script.now += SECOND
+    script.log(1, "election", pre=True, asked=[0, 2, 3, 4])
+    *_, killed, asking = (frame.content for frame in script.history.take_new_rows().frames)
+    outlook = f"With three of five nodes down or frozen {NO_MAJORITY}"
+    assert killed["caption"] == f"Node 2 is down. {outlook}"
+    assert asking["caption"] == f"Node 1 times out, and asks whether it could win (PreVote). {outlook}"
+    assert asking["summary"] == "5 nodes, no majority"
+
+
+def test_a_lost_majority_is_blamed_on_the_links_if_enough_nodes_run():
+    script = Script()
+    script.kill(4)
+    script.split(0, 1)
+    assert script.frame["outlook"] == "No node reaches a majority of three running nodes, so nothing can be decided."
+
+
+def test_a_recorded_page_knows_of_a_kill_after_which_the_node_never_started():
+    maker = FakeCluster(3)
+    maker.round(0)
+    killed_at = maker.now + 1000
+    maker.kill(2)
+    maker.round(0)
+    recording = maker.recording()
+    recording.stops = [ManualStop(killed_at, None, 2, "kill")]
+    _, frame = page_data(maker, recording)["states"]["frames"][-1]
+    assert frame["headline"] == "Node 2 is down."
+
+
+def test_a_long_message_ends_with_an_ellipsis():
+    maker = FakeCluster(3)
+    maker.run_overlapping_rounds(1, [(0, "a", 1, "x" * 160), (0, "a", 2, "y" * 161)])
+    (row,) = page_data(maker)["rounds"]
+    assert [message.text for message in row[10]] == ["x" * 160, "y" * 160 + "…"]
 
 
 def test_simultaneous_failures_are_one_sentence_so_that_the_outlook_fits_beside_it():
@@ -287,6 +330,25 @@ def test_a_split_vote_over_slow_links_is_one_moment():
         "The leader, node 0, is down.",
         "The vote in term 2 is split: two for node 1, two for node 3. Node 4 refuses node 1: “already voted for 3”.",
     ]
+
+
+@pytest.mark.parametrize(
+    ("voters", "caption"),
+    [
+        ([2], "The vote in term 2 is still open: two for node 1, one for node 3."),
+        ([2, 4], "A majority has voted for node 1 in term 2: three for node 1, one for node 3."),
+    ],
+)
+def test_a_vote_that_somebody_can_win_is_not_split(voters, caption):
+    script = Script()
+    script.log(3, "voted", 1, candidate=0)
+    script.kill(0)
+    script.now += SECOND
+    for candidate in (1, 3):
+        script.log(candidate, "election", 2, asked=[node for node in range(5) if node != candidate])
+    for voter in voters:
+        script.log(voter, "voted", 2, candidate=1)
+    assert script.captions[-1].startswith(caption)
 
 
 def test_a_request_that_arrives_in_a_later_moment_is_drawn_in_two_halves():
