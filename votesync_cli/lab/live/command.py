@@ -23,6 +23,7 @@ from node_runtime.errors import ConfigError
 from node_runtime.protocol.config import read_tunables, scale_timeouts
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.context import compose_file_path, open_project, running_nodes
+from votesync_cli.cluster.project.node_names import NodeNames
 from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands.options import ClusterOptions, RunOption
@@ -175,6 +176,7 @@ def _render_page(engine: Engine, watcher: ClusterWatcher, hub: EventHub) -> str:
     live |= {"openedAt": time.time(), "timing": _read_timing(project), "offersFaults": project.node_kind.has_admin_socket}
     data |= {
         "path": str(relative_to_cwd(project.output)),
+        "services": dict(NodeNames.of_project(project).services),
         "rounds": list(feed.rows.values()),
         "proof": None,
         "live": live | {"hasClients": bool(project.clients), "takesMessages": project.node_protocol != "text"},

@@ -99,6 +99,7 @@ class PageBuilder:
         return {
             "title": title,
             **pick_attributes(diagram, "lanes", "nodes", "began", "end", "notes", "zero"),
+            "services": dict(diagram.names.services),
             "isCustom": not diagram.has_votes,
             "proof": page.describe_verdict(verdict) or page.NOT_CHECKED_VERDICT,
             "kinds": list(ARROW_KINDS),

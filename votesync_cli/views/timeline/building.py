@@ -86,7 +86,7 @@ def build_timeline(
         timeline = draw_timeline(recording, scope)
         add_violations(timeline, recording, verdict, run_evidence.file_lines())
         return timeline
-    timeline = draw_custom_run(recording, recording.custom, scope)
+    timeline = draw_custom_run(recording, recording.custom, scope, has_peers=not run_evidence.node_kind.has_assumed_roles)
     others = [row for row in verdict if row.get("rule") != OVERLAP_RULE]  # overlaps are marked already
     add_violations(timeline, recording, others, run_evidence.file_lines())
     align_with_verdict(timeline, verdict, scope)

@@ -17,6 +17,7 @@ from votesync_cli.evidence.votelog.blocks import Block
 from votesync_cli.evidence.votelog.custom_run import CustomRun
 from votesync_cli.evidence.votelog.recording import Recording, SentMessage
 from votesync_cli.evidence.votelog.timing import RoundSpan
+from votesync_cli.result import plural
 from votesync_cli.sections.reader import CriticalSection, find_overlaps
 from votesync_cli.views.timeline.diagram import WHOLE_RUN, Bar, DiagramScope, Timeline, Violation, draw_without_votes
 
@@ -29,8 +30,8 @@ NO_SECTIONS_NOTE = (
 )
 
 
-def draw_custom_run(recording: Recording, run: CustomRun, scope: DiagramScope) -> Timeline:
-    """Draw the rounds of `scope`, always with the clients."""
+def draw_custom_run(recording: Recording, run: CustomRun, scope: DiagramScope, *, has_peers: bool) -> Timeline:
+    """Draw the rounds of `scope`, always with the clients. Without `has_peers`, an overlap is no violation, as in `verify`."""
     all_spans, round_of_section = _assign_times(recording, run)
     spans = [span for span in all_spans if scope.includes(span.round)]
     if scope.newest:
@@ -43,11 +44,19 @@ def draw_custom_run(recording: Recording, run: CustomRun, scope: DiagramScope) -
     if spans and spans[-1] is not all_spans[-1]:
         end = max(span.end for span in spans)
     diagram = draw_without_votes(recording, numbers, start, end)
+    diagram.names = run.names
     diagram.began = ((recording.base or 0) + start) / 1e6
     diagram.rounds = [span._replace(start=span.start - start, end=span.end - start) for span in spans]
     sections = [section for section in run.sections if start <= section.start <= end]
     diagram.bars = [_section_bar(diagram, section, round_of_section[section]) for section in sections]
-    _add_overlaps(diagram, sections, round_of_section, run.names)
+    if has_peers:
+        _add_overlaps(diagram, sections, round_of_section, run.names)
+    elif overlaps := find_overlaps(sections):
+        when = f"first in round {round_of_section[CriticalSection(*overlaps[0].intruder)]}"
+        diagram.notes.append(
+            f"By the ENTER and LEAVE lines, {overlaps[0].describe(run.names)} ({plural(len(overlaps), 'overlap')}, {when})."
+            f" That fails `{OVERLAP_RULE}` only if the nodes have ID and PEERS."
+        )
     _add_activity(diagram, run, end)
     diagram.notes += [*run.error_notes, *run.notes]
     if run.rounds and not run.sections:

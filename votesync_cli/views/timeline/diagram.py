@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from votesync_cli.cluster.project.node_names import NUMBERED, NodeNames
 from votesync_cli.evidence.votelog.activity import PeerMessage, PrintedLine
 from votesync_cli.evidence.votelog.downtimes import Downtime, find_node_downtimes
 from votesync_cli.evidence.votelog.elections import find_elections
@@ -133,6 +134,7 @@ class Timeline:
     printed: list[PrintedLine] = field(default_factory=list)
     zero: int = 0
     focus: tuple[int, int] | None = None
+    names: NodeNames = NUMBERED
 
     @property
     def end(self) -> int:
@@ -148,6 +150,10 @@ class Timeline:
     def node_of(self, lane: int) -> int:
         """Return the id of the node on a lane."""
         return int(self.lanes[lane].removeprefix("node "))
+
+    def title_of(self, lane: int) -> str:
+        """Return what people read for a lane. That differs from its name if the node is called by its service."""
+        return self.names.name(self.node_of(lane)) if lane < self.nodes else self.lanes[lane]
 
     def to_json(self) -> Iterator[dict[str, Any]]:
         """Yield a header, then one object per element in the order of time."""

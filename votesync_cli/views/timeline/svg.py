@@ -180,7 +180,6 @@ class _SvgDiagram:
         )
         self._top = faults_top + ROW_HEIGHT * max((fault.row + 1 for fault in self._faults), default=0) + TIMES_HEIGHT
         self.bottom = self._top + LANE_HEIGHT * len(diagram.lanes)
-        self._proposed = {(span.round, f"node {span.leader}"): span.start for span in diagram.rounds}
 
     def _x(self, t: int) -> float:
         return round(LEFT_MARGIN + self._axis.position_of(t), 1)
@@ -195,7 +194,7 @@ class _SvgDiagram:
             yield LabelledBar("fault", self._x(fault.start), right, fault.title, fault.title)
         for band in self._diagram.bands:
             if band.downtime and not band.downtime.is_end_of_run:
-                label = f"node {band.downtime.node} {band.downtime.verb}"
+                label = f"{self._diagram.title_of(band.lane)} {band.downtime.verb}"
                 yield LabelledBar("down", self._x(band.start), self._find_band_end(band), label, band.text)
 
     def _find_band_end(self, band: Band) -> float:
@@ -207,9 +206,9 @@ class _SvgDiagram:
 
     def draw_lanes(self) -> Iterator[str]:
         """Yield the lanes with their names, and a break sign wherever idle time was shortened."""
-        for lane, name in enumerate(self._diagram.lanes):
+        for lane in range(len(self._diagram.lanes)):
             yield f'<path class="lane" d="M{LEFT_MARGIN} {self._y(lane)}H{self._lanes_end}"/>'
-            yield f'<text x="16" y="{self._y(lane) + 4}">{escape(name)}</text>\n'
+            yield f'<text x="16" y="{self._y(lane) + 4}">{escape(self._diagram.title_of(lane))}</text>\n'
         labels: list[tuple[float, float]] = []  # the middle and half the width of each; the longest times come first
         for position, us in sorted(self._axis.breaks, key=itemgetter(1), reverse=True):
             x = LEFT_MARGIN + position
@@ -261,7 +260,7 @@ class _SvgDiagram:
         for bar in self._diagram.bars:
             x = self._x(bar.start)
             end = self._x(bar.end)
-            node = self._diagram.lanes[bar.lane]
+            node = self._diagram.title_of(bar.lane)
             if self._diagram.has_votes:
                 text = f"{node} holds the permission: {describe_turns(bar.turn, bar.upto)} of round {bar.round}"
             else:
@@ -297,15 +296,12 @@ class _SvgDiagram:
 
     def draw_point(self, point: DiagramPoint) -> str:
         """Return the shape of an event, with a tooltip."""
-        name = self._diagram.lanes[point.lane]
-        t = point.t
-        if point.kind == "ballot":  # drawn when it was sent, which is before it was logged
-            t = self._proposed.get((point.round or 0, name), t)
+        name = self._diagram.title_of(point.lane)
         round_text = f", round {point.round}" if point.round is not None else ""
         tooltip = escape(f"{name}{round_text}: {point.text}")
         title = f"<title>{tooltip}</title>"
         shape_name = point.event.topic if point.event and point.kind not in _SHAPES else point.kind
-        shape = _shape("problem" if point.is_problem else shape_name, self._x(t), self._y(point.lane), title)
+        shape = _shape("problem" if point.is_problem else shape_name, self._x(point.t), self._y(point.lane), title)
         if point.kind == "leader":
             label = f"leads term {point.term}"
             kind = "election"

@@ -70,7 +70,7 @@ def spoken(timeline: Timeline) -> Iterator[str]:
     """Yield the events in words, one per line."""
     yield from map(spell_out_symbols, _list_notes(timeline))
     for item in list_diagram_items(timeline):
-        lane = timeline.lanes[item.lane] if item.lane >= 0 else "violation of"
+        lane = timeline.title_of(item.lane) if item.lane >= 0 else "violation of"
         subject = "" if item.is_shared or item.text.startswith((f"{lane} ", f"{lane}: ")) else f"{lane}: "
         round_text = f", round {item.round}" if item.round is not None else ""
         yield spell_out_symbols(f"at {_format_seconds(item.t, timeline)} s{round_text}: {subject}{item.text}")
@@ -108,7 +108,7 @@ def list_diagram_items(timeline: Timeline) -> list[DiagramItem]:
     ]
     entries += [_item_for_message(message, timeline) for message in timeline.messages]
     entries += [
-        DiagramItem(t, 5, lane, "▪", f"{timeline.lanes[lane]} prints: {escape_for_terminal(text)}")
+        DiagramItem(t, 5, lane, "▪", f"{timeline.title_of(lane)} prints: {escape_for_terminal(text)}")
         for t, lane, text in timeline.printed
     ]
     if timeline.focus is not None:  # earlier faults stay, since they may still be active
@@ -132,7 +132,7 @@ def _item_for_fault(t: int, symbol: str, text: str, nodes: Iterable[int], timeli
 
 
 def _item_for_message(message: PeerMessage, timeline: Timeline) -> DiagramItem:
-    text = f"{message.label} to {timeline.lanes[message.target]}"
+    text = f"{message.label} to {timeline.title_of(message.target)}"
     if message.fate:
         text += f", {message.fate_text}"
     content = escape_for_terminal(" ".join(message.content.split()))
@@ -170,7 +170,9 @@ def _item_for_mark(
             return make_item(4, "•")
         case "leader":
             voters = [arrow.lane for arrow in incoming("elects") if arrow.arrives == mark.t]
-            return make_item(3, "★", voters, "●")._replace(text=f"{timeline.lanes[mark.lane]} {mark.text} in term {mark.term}")
+            return make_item(3, "★", voters, "●")._replace(
+                text=f"{timeline.title_of(mark.lane)} {mark.text} in term {mark.term}"
+            )
         case "send":
             return make_item(7, "•", [arrow.to for arrow in outgoing("send") if arrow.t == mark.t])
         case "ok":
@@ -198,9 +200,9 @@ def _item_for_bar(bar: Bar, granting_lane: int | None, timeline: Timeline) -> Di
     length = format_duration(bar.end - bar.start)
     if not timeline.has_votes:
         if bar.sure:
-            text = f"{timeline.lanes[bar.lane]} is in the critical section for {length}"
+            text = f"{timeline.title_of(bar.lane)} is in the critical section for {length}"
         else:
-            text = f"{timeline.lanes[bar.lane]} enters the critical section, and prints no LEAVE"
+            text = f"{timeline.title_of(bar.lane)} enters the critical section, and prints no LEAVE"
         return DiagramItem(bar.start, 5, bar.lane, "█", text, bar.round)
     if not bar.sure:
         length = f"about {length}"
@@ -225,7 +227,7 @@ class TextDiagram:
     @property
     def header_lines(self) -> list[str]:
         """The notes, the legend and the names of the lanes."""
-        titles = map(self._lane_title, self._timeline.lanes)
+        titles = (self._lane_title(self._timeline.title_of(lane)) for lane in range(len(self._timeline.lanes)))
         names = "".join(f"{title:^{self._lane_width}}"[: self._lane_width] for title in titles)
         entries = LEGEND if self._timeline.has_votes else CUSTOM_LEGEND
         legend = [line.replace("_", " ") for line in wrap_line(entries, self._width)]
@@ -250,6 +252,8 @@ class TextDiagram:
         if self._lane_width > len(lane):
             return lane
         name = lane.partition(" ")[2]
+        if not name:  # services tend to differ at their ends
+            return lane[1 - self._lane_width :]
         if name.startswith(lane[0]):  # client c0
             return name
         return lane[0] + name if self._lane_width > 2 or len(name) > 1 else name

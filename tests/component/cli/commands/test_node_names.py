@@ -32,6 +32,7 @@ def lab(tmp_path, monkeypatch):
         ("verify", 0, "sync2 has ended with exit code 1. sync2 printed NameError"),
         ("verify", 0, "sync2 entered the critical section while sync1 was in it"),
         ("tail --no-follow", 0, "sync2 has ended with exit code 1."),
+        ("timeline --plain", 0, "sync1 is in the critical section"),
         ("who", None, "sync2 entered its critical section"),
         ("kill sync1", 0, "Killed sync1"),
         ("top --once", None, "sync2 exited"),
@@ -41,6 +42,14 @@ def test_a_display_names_the_service(lab, command, code, sentence):
     said = lab.run(*command.split(), code=code)
     assert sentence in said
     assert not re.search(r"[Nn]odes? \d", said)
+
+
+def test_the_timeline_notes_an_overlap_that_fails_no_rule(lab):
+    said = lab.run("timeline")
+    assert "sync2 entered the critical section while sync1 was in it (1 overlap, first in round 1)." in said
+    assert re.search("round +sync1 +sync2", said)
+    assert "one-writer:" not in said
+    assert '"violation"' not in lab.run("timeline", "--json")
 
 
 @pytest.mark.parametrize("command", ["verify", "verify --run latest", "tail --run latest"])
