@@ -70,6 +70,7 @@ function drawPicture(picture) {
     lanes.draw(scene, snapshot.t);
   }
   setText($("about"), data.isCustom ? "Click one to see its content." : snapshot.summary);
+  $("about").classList.toggle("lost", !data.isCustom && snapshot.hasMajority === false);
   faultList.draw(picture);
   filePanel.draw(picture, marks);
   seekBar.draw(snapshot.t);

@@ -38,6 +38,7 @@ export const player = {
   replayUntil: -Infinity, // the scenes up to this time are played in full, because the viewer has paused or gone back
   lastUpdate: { end: 0, at: 0 }, // the end of the run, and when the page learned of it
   playing: true,
+  hasContact: true, // with the cluster; without it, nothing is known of the present
   speed: 1,
   view: "ring",
   endDelayMs: 0, // an additional wait after each scene
@@ -289,7 +290,7 @@ export const player = {
     this.shownTime = Math.max(this.shownTime, animation.timeAt(ms), isPresent ? run.end : -Infinity);
     const snapshot = animation.snapshotAt(ms, this.shownTime);
     const isIdle = scene.kind === "round" ? isOver : snapshot.isFinished;
-    const heartbeats = isIdle ? heartbeatsAt(snapshot, this.clockMs) : null;
+    const heartbeats = isIdle && (this.hasContact || later.length) ? heartbeatsAt(snapshot, this.clockMs) : null;
     const hasOnlyRounds =
       this.keepsUp && scene.start > this.replayUntil && [scene, ...later].every(({ kind }) => kind === "round");
     const firstUnshown = snapshot.isFinished ? (later[0]?.start ?? Infinity) : snapshot.t;

@@ -11,7 +11,7 @@ const NO_EFFECT_MS = 4000; // if an action has changed nothing after this time, 
 
 export const server = {
   /**
-   * A presenter has the key, and may act on the cluster. The role is unknown until the server has answered.
+   * A presenter has the key, and may act on the cluster. The role is unknown until the server has answered, and after its end.
    * @type {"presenter" | "guest" | "unknown"}
    */
   role: "unknown",

@@ -26,6 +26,11 @@ function updateRun(content) {
   player.refresh();
 }
 
+function showContact() {
+  player.hasContact = !server.connectionProblem && !server.problem;
+  player.requestFrame();
+}
+
 /**
  * Follow the server's events after the one with the number `cursor`.
  * @param {number} cursor
@@ -54,23 +59,26 @@ export function listenToServer(cursor) {
     reload: () => location.reload(),
     gone() {
       stream.close();
-      server.connectionProblem = "ended";
+      Object.assign(server, { connectionProblem: "ended", problem: "", role: "unknown", guestsMayWrite: false });
+      welcome.end();
+      lesson.setStep(null);
+      messages.update([]);
     },
   };
   for (const [name, handle] of Object.entries(handlers)) {
     stream.addEventListener(name, (event) => {
       handle(JSON.parse(event.data));
-      player.requestFrame();
+      showContact();
     });
   }
   stream.onopen = () => {
     server.connectionProblem = "";
-    player.requestFrame();
+    showContact();
   };
   stream.onerror = () => {
     if (stream.readyState === EventSource.CLOSED) server.connectionProblem = "refused";
     else if (!isPolling) server.connectionProblem = "reconnecting";
     isPolling = false;
-    player.requestFrame();
+    showContact();
   };
 }

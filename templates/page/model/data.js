@@ -121,6 +121,7 @@
  * @property {ActiveFault[]} faults
  * @property {Side[]} sides the largest first; none unless the network is split
  * @property {HeartbeatRoute[]} heartbeats
+ * @property {boolean | null} hasMajority
  * @property {boolean} canDecide
  * @property {boolean} isDown
  * @property {string} summary
@@ -405,7 +406,7 @@ function decodeStates(rows) {
 function decodeAxis({ lanes, nodes, began }) {
   if (!lanes || nodes < nodeIds.length) return null;
   nodeIds = lanes.slice(0, nodes).map((name) => Number(name.split(" ")[1]));
-  return { lanes, nodeIds, began };
+  return { lanes: lanes.map((name, lane) => data.services[nodeIds[lane]] ?? name), nodeIds, began };
 }
 
 /**
@@ -466,6 +467,8 @@ export const data = {
   path: String(embedded.path ?? ""),
   /** @type {string[]} */
   notes: embedded.notes,
+  /** @type {Record<number, string | undefined>} */
+  services: embedded.services ?? {}, // of the nodes whose numbers only votesync knows
   zero: Number(embedded.zero), // the time that is shown as 0 s
   isCustom: Boolean(embedded.isCustom), // the nodes log no votes
   live: embedded.live ? decodeLive(embedded.live) : null,

@@ -38,6 +38,7 @@ const UNKNOWN_FRAME = {
   faults: [],
   sides: [],
   heartbeats: [],
+  hasMajority: null,
   canDecide: false,
   isDown: false,
   summary: "",

@@ -21,6 +21,10 @@ const BUTTON_TEXTS = { ready: "Do it", running: "Watch …", paused: "Go on", do
  * @param {Picture | null} picture
  */
 function describePicture(picture) {
+  if (server.connectionProblem && (!picture || picture.isPresent)) {
+    const cause = server.connectionProblem === "ended" ? "has ended" : "does not answer";
+    return `“votesync live” ${cause}. This is the last state that the page knows; the cluster may have changed since.`;
+  }
   if (!picture) return data.live ? "Reading the logs …" : "This run has nothing to show.";
   const { scene, snapshot } = picture;
   if (welcome.isShown && snapshot.canDecide && !snapshot.outlook) return introduceCluster(snapshot);

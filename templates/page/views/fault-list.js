@@ -71,7 +71,10 @@ export const faultList = {
       const row = this.rows.get(fault.id) ?? this.addRow(fault, index);
       const isStillActive = present.some(({ id }) => id === fault.id);
       // Slow motion lets the time of the picture stand still, but a teacher needs to know when the fault really ends.
-      setText(row.left, describeStatus(fault, isStillActive && player.keepsUp ? findPresentTime() : snapshot.t));
+      setText(
+        row.left,
+        describeStatus(fault, isStillActive && player.keepsUp && player.hasContact ? findPresentTime() : snapshot.t),
+      );
       row.item.classList.toggle("stored", Boolean(fault.note));
       setVisible(row.button, isStillActive && server.isPresenter);
     });

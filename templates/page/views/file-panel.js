@@ -59,7 +59,7 @@ function createEntry(round, line, classes) {
     createElement("span", line.text),
   ];
   const own = messages.lastWritten;
-  const isOwn = own?.round === round.number && own.text.startsWith(line.text); // the text of an entry may be shortened
+  const isOwn = own?.round === round.number && own.text.startsWith(line.text.replace(/…$/, "")); // it may be shortened
   return createButton(content, () => explainRound(round, line), {
     title: line.number ? `Line ${line.number.toLocaleString("en")}: why is it here?` : "Why is it here?",
     class: joinWords(classes, isOwn && "mine"),

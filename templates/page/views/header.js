@@ -156,6 +156,7 @@ export const header = {
     setAttributes($("as-ring"), { "aria-pressed": String(player.view === "ring") });
     setAttributes($("as-lanes"), { "aria-pressed": String(player.view === "lanes") });
     if (!data.live) return;
+    if (server.connectionProblem === "ended") for (const id of ["orders", "share"]) setVisible($(id), false);
     setVisible($("watching"), server.role === "guest");
     setVisible($("follow"), server.role === "guest");
     setAttributes($("follow"), { "aria-pressed": String(presenter.isFollowed) });

@@ -200,8 +200,11 @@ export const ring = {
     setAttributes(node.halo, { r: r * 1.14, "stroke-width": r * 0.14 });
     setAttributes(node.timer, { r: r * 1.13, "stroke-width": Math.max(3, r * 0.12) });
     setAttributes(node.crown, { transform: `translate(0 ${-r - 4}) scale(${r / 50})` });
-    setAttributes(node.id, { y: r * (data.isCustom ? 0.26 : 0.22), "font-size": r * 0.74 });
-    setAttributes(node.term, { y: r * 0.62, "font-size": Math.max(9, r * 0.33) });
+    const termSize = Math.max(9, r * 0.33);
+    const termY = Math.max(9, r * 0.62);
+    const isAlone = data.isCustom || r < MIN_TEXT_RADIUS; // the number has no term below it
+    setAttributes(node.id, { y: isAlone ? r * 0.26 : termY - Math.max(termSize, r * 0.4), "font-size": r * 0.74 });
+    setAttributes(node.term, { y: termY, "font-size": termSize });
     setAttributes(node.timeout, { y: r * -0.48, "font-size": r * 0.29 });
     setAttributes(node.role, { y: r * 1.15 + this.fontSize + 2, "font-size": this.fontSize });
     setAttributes(node.badge, { transform: `translate(${r * 0.95} ${-r * 0.72}) scale(${scale})` });
@@ -304,7 +307,7 @@ export const ring = {
     setVisible(node.crown, leads);
     setVisible(node.halo, writes);
     const isTiny = this.radius < MIN_TEXT_RADIUS;
-    node.role.textContent = isTiny ? "" : label;
+    node.role.textContent = isTiny ? "" : joinWords(data.services[id], label);
     const prefix = this.radius < 24 || (term ?? 0) > 999 ? "t" : "term ";
     const hidesTerm = isTiny || data.isCustom || (term === null && data.live?.isForeign);
     node.term.textContent = hidesTerm ? "" : `${prefix}${term ?? "?"}`;
@@ -312,7 +315,7 @@ export const ring = {
     node.timeout.textContent = showsTimeout ? `${Math.round(timeout / 1000)} ms` : "";
     // The name repeats the visible words in their order, so that somebody who controls the page by voice can say them.
     const termText = node.term.textContent || (data.isCustom ? "" : `term ${term ?? "unknown"}`);
-    const words = [`Node ${id}`, label || "running", termText, node.timeout.textContent];
+    const words = [`Node ${id}`, data.services[id], label || "running", termText, node.timeout.textContent];
     node.g.setAttribute("aria-label", words.filter(Boolean).join(", "));
     node.fault.textContent = (fault ? "⚡" : "") + (isHeld ? "❚❚" : "");
     node.badge.replaceChildren();

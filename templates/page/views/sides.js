@@ -17,6 +17,7 @@ const SHADE_RADIUS = 1.32; // in radii of a node
 const BAND_WIDTH = 0.6; // the same, for a side that is drawn narrow
 const MIN_SHADE_GAP = 8; // pixels
 const HUES = 4; // of the sides without a majority
+const CROWN_WEIGHT = 8; // a crown hides the letters below it, so it counts as several obstacles
 const MIN_LABELED_RADIUS = 18; // pixels; in a ring of smaller nodes, only the majority gets a label
 
 /**
@@ -87,7 +88,9 @@ function listObstacles({ leaders, links }, layout) {
   for (const id of members) {
     const [x, y] = positions[id];
     boxes.push({ center: [x, y], size: [2.3 * radius, 2.3 * radius] });
-    if (leaders.includes(id)) boxes.push({ center: [x, y - 1.35 * radius], size: [radius, 0.6 * radius] });
+    /** @type {Box} */
+    const crown = { center: [x, y - 1.35 * radius], size: [radius, 0.6 * radius] };
+    if (leaders.includes(id)) boxes.push(...Array(CROWN_WEIGHT).fill(crown));
     boxes.push(findRoleBox(id, layout));
     for (const other of members.filter((node) => node > id)) {
       const size = radius * (links[`${id}-${other}`]?.cutFrom.length === 1 ? 2.4 : 0.5); // a one-way cut has an arrow

@@ -17,6 +17,8 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import expect
 
+from tests.support.pages import page_data
+from tests.support.run_builders import FakeCluster
 from votesync_cli.commands.app import app
 from votesync_cli.views.timeline.building import render_page_data
 
@@ -32,8 +34,12 @@ LIVE = {
 }
 NO_SERVER = """
   globalThis.fetch = async () => Response.json({ can: true });
-  globalThis.EventSource = class extends EventTarget {};
+  globalThis.EventSource = class extends EventTarget {
+    constructor() { super(); globalThis.stream = this; }
+    close() {}
+  };
 """
+ZOOMED = (911, 512)  # 1366 by 768 at 150 %
 # `inspect()` draws a frame, and returns the visible texts of the document and of the canvases, each with its box.
 INSPECT = """() => {
   let painted = [];
@@ -60,7 +66,7 @@ INSPECT = """() => {
       for (const { left, right, top, bottom, height } of range.getClientRects()) {
         const margin = height / 6; // the box of a line is higher than its letters
         const box = { left, right, top: Math.max(top + margin, clip.top), bottom: Math.min(bottom - margin, clip.bottom) };
-        if (box.top < box.bottom) written.push({ text, element, ...box });
+        if (box.top < box.bottom) written.push({ text, element, node: walker.currentNode, ...box });
       }
     }
     return written;
@@ -71,6 +77,7 @@ INSPECT = """() => {
     return [...painted, ...listWritten()];
   };
   globalThis.findOverlaps = (texts) => texts.flatMap((a, index) => texts.slice(0, index)
+    .filter((b) => !a.node || a.node !== b.node) // a text with an ellipsis has two boxes
     .filter((b) => a.left < b.right - 0.5 && b.left < a.right - 0.5 && a.top < b.bottom && b.top < a.bottom)
     .map((b) => `"${a.text}" overlaps "${b.text}"`));
   // Each moment at each of its stages and at its end, and every fifth round.
@@ -146,10 +153,75 @@ def page(open_page, lecture, tmp_path, request):
     return page
 
 
-def test_no_two_texts_overlap_and_each_log_shows_its_last_round(page):
+def resize(page, width, height):
+    page.set_viewport_size({"width": width, "height": height})
+    page.evaluate("votesync.ring.resize()")
+
+
+@pytest.mark.parametrize("size", [(1280, 720), ZOOMED])
+def test_no_two_texts_overlap_and_each_log_shows_its_last_round(page, size):
+    resize(page, *size)
     count, problems = page.evaluate(CHECK_RING)
     assert problems == {}
     assert count > 200
+
+
+@pytest.mark.parametrize("size", [ZOOMED, (911, 425)], ids=["full screen", "below toolbars"])
+def test_a_zoomed_page_has_room_for_lines_of_the_file_beside_any_faults_and_shows_the_caption(page, size):
+    resize(page, *size)
+    page.evaluate(
+        "votesync.showVerdict({ verdict: 'PASS', text: 'The file passes all rules. '.repeat(3), rules: [], quotes: [] })"
+    )
+    sizes = page.evaluate("""() => [...visitFrames().map(() => {
+      votesync.player.draw();
+      return [document.getElementById('entries').clientHeight, document.querySelector('footer').getBoundingClientRect().bottom];
+    })]""")
+    assert min(height for height, _ in sizes) >= 2 * 27
+    assert max(bottom for _, bottom in sizes) <= size[1]
+
+
+@pytest.mark.parametrize("size", [(1280, 720), ZOOMED, (911, 425)])
+def test_the_number_and_the_term_of_nine_nodes_do_not_overlap(open_page, tmp_path, size):
+    maker = FakeCluster(9)
+    maker.round(0)
+    (tmp_path / "nine.html").write_text(render_page_data(page_data(maker)), "utf-8")
+    page = open_page((tmp_path / "nine.html").as_uri(), *size)
+    page.evaluate(INSPECT)
+    expect(page.locator("#ring .term", has_text="1")).to_have_count(9)
+    assert page.evaluate("findOverlaps(inspect().filter(({ element }) => element.matches('#ring .id, #ring .term')))") == []
+
+
+def test_a_mark_of_a_lesson_does_not_make_a_round_look_decided(page):
+    opacities = page.evaluate("""() => ['cell', 'cell marked', 'cell decided'].map((classes) => {
+      const cell = document.querySelector('#logs .cell');
+      cell.setAttribute('class', classes);
+      return Number(getComputedStyle(cell.querySelector('rect')).fillOpacity);
+    })""")
+    assert opacities == [0.25, 0.25, 1]
+
+
+@pytest.mark.parametrize(
+    ("ending", "words"),
+    [
+        ("stream.dispatchEvent(new MessageEvent('gone', { data: 'null' }))", "has ended"),
+        ("stream.onerror()", "does not answer"),
+    ],
+)
+def test_without_its_server_the_page_says_so_and_draws_no_heartbeats(open_page, tmp_path, ending, words):
+    maker = FakeCluster(3)
+    maker.round(0)
+    data = page_data(maker)
+    (tmp_path / "live.html").write_text(render_page_data(data | {"live": LIVE | {"openedAt": data["began"] + 9}}), "utf-8")
+    page = open_page("about:blank")
+    page.add_init_script(NO_SERVER)
+    page.goto((tmp_path / "live.html").as_uri())
+    page.click("#watch")
+    expect(page.locator("#say")).to_contain_text("Write a message")
+    assert page.evaluate("votesync.player.picture.heartbeats") is not None
+    page.evaluate(ending)
+    expect(page.locator("#say")).to_contain_text(f"“votesync live” {words}.")
+    assert page.evaluate("votesync.player.picture.heartbeats") is None
+    assert page.locator("#write:visible, #orders:visible").count() == (0 if words == "has ended" else 2)
 
 
 def test_no_two_texts_of_the_lanes_overlap_and_the_whole_run_has_each_label_in_full(page, lecture):
