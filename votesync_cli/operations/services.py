@@ -24,7 +24,7 @@ from votesync_cli.progress import print_progress
 from votesync_cli.result import Said
 
 _DOWN = ("created", "exited", "dead")
-_RUNNING = ("running", "restarting")
+_RUNNING = ("running", "restarting", "unreachable")
 _PAUSED = ("paused",)
 _CLIENTS = "clients"
 
