@@ -17,7 +17,7 @@ import typer
 from node_runtime import platform
 from votesync_cli.advice import format_command, format_command_line
 from votesync_cli.cluster.engines import selection
-from votesync_cli.cluster.engines.base import Engine, ServiceState
+from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.engines.cluster_id import do_nodes_tell_id, read_cluster_id
 from votesync_cli.cluster.engines.context import in_current_directory, open_project, read_project
 from votesync_cli.cluster.project.project_files import translate_os_errors
@@ -72,10 +72,8 @@ def access(global_options: GlobalOptions, host: HostOption = None, here: HereOpt
     if not is_open and not here and not project.node_kind.is_built_in:  # they have no TLS, which `--listen` would turn on
         print_progress("These addresses work on this machine only.")
     elif not is_open and not here:
-        print_progress(
-            f"These addresses work on this machine only."
-            f" To let others connect, use Docker: {format_command_line('up --listen 0.0.0.0')}"
-        )
+        command = format_command_line("up --listen 0.0.0.0")
+        print_progress(f"These addresses work on this machine only. To let others connect, use Docker: {command}")
     facts: dict[str, object] = {
         "cluster": project.cluster,
         "cluster_id": read_cluster_id(project, services),
@@ -95,13 +93,9 @@ def access(global_options: GlobalOptions, host: HostOption = None, here: HereOpt
             facts["read_token"] = authority.read_token_file.read_text("ascii").strip()
         _make_stdout_private()
     if here:
-        facts |= _locate_files(engine, project)
+        facts |= {} if engine.capabilities.has_remote_files else {"output": str(project.output)}
+        facts["history"] = str(engine.find_history_dir(project))
     return CommandResult([FileContent(json.dumps(facts, indent=2))], [facts])
-
-
-def _locate_files(engine: Engine, project: ComposeProject) -> dict[str, str]:
-    output = {} if engine.capabilities.has_remote_files else {"output": str(project.output)}
-    return output | {"history": str(engine.find_history_dir(project))}
 
 
 def _infer_project(global_options: GlobalOptions) -> GlobalOptions:

@@ -127,7 +127,7 @@ def _check_compose() -> Check:
 def _check_directory(directory: Path, project: ComposeProject | None) -> Check:
     """Check the directories that every command needs. Of the others, only `up --fresh` needs to be the owner."""
     needed = (directory, directory / SHARED_DIR_NAME, directory / STATE_DIR_NAME)
-    problems = {path: problem for path in needed if (problem := _describe_foreign_dir(path))}
+    problems = {path: problem for path in needed if os.path.exists(path) and (problem := _describe_foreign_dir(path))}
     if not problems and (refused := find_refused_call(directory)):
         return Check("directory", False, refused.message, refused.hint)
     paths = [*problems, *(removal.list_root_owned_dirs(project) if project else ())]
@@ -138,8 +138,6 @@ def _check_directory(directory: Path, project: ComposeProject | None) -> Check:
 
 
 def _describe_foreign_dir(path: Path) -> str:
-    if not os.path.exists(path):
-        return ""
     if not os.access(path, os.W_OK | os.X_OK):
         return f"{path} is not writable"
     owner = path.stat().st_uid

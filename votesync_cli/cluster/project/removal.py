@@ -77,7 +77,8 @@ def list_root_owned_dirs(project: ComposeProject) -> list[Path]:
 
     If a mounted directory is missing, Docker creates it as root, and its parents too.
     """
-    data = [*_list_roots(project), journals.find_markers_dir(project), *_list_data_dirs(project).values()]
+    data = [*_list_roots(project), journals.find_markers_dir(project), *list_common_data_dirs(project).values()]
+    data += [service.data_dir for service in project.services if service.data_dir]  # listing `.votesync` may be forbidden
     paths = {step for path in data for step in (path, *path.parents) if is_inside(step, project.directory)}
     return sorted(path for path in paths if os.path.isdir(path) and path.stat().st_uid == 0 and not os.access(path, os.W_OK))
 

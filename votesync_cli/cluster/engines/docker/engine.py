@@ -185,9 +185,8 @@ class DockerEngine(Engine):
 
     def _needs_takeover(self, project: ComposeProject) -> bool:
         """Return whether votesync knows all keys, and podman-compose has started the project, whose labels Compose misses."""
-        if any(service.has_ignored_keys for service in project.services):
-            return False
-        return any(labels.NETWORK not in network["Labels"] for network in self._list_networks(project, only_default=True))
+        is_foreign = any(labels.NETWORK not in each["Labels"] for each in self._list_networks(project, only_default=True))
+        return is_foreign and not any(service.has_ignored_keys for service in project.services)
 
     def _find_compose_tool(self, project: ComposeProject) -> ComposeTool | None:
         if self._compose_tool is None or self._compose_tool[0] is not project:

@@ -76,8 +76,7 @@ def network_labels(project: ComposeProject) -> dict[str, str]:
 
 def is_default_network(project: ComposeProject, network: Mapping[str, Any]) -> bool:
     """Return whether a network with the project's label is its default one. podman-compose gives it no other label."""
-    fallback = "default" if network["Name"] == network_name(project) else None
-    return (network.get("Labels") or {}).get(NETWORK, fallback) == "default"
+    return bool(network["Name"] == network_name(project) or network["Labels"].get(NETWORK) == "default")
 
 
 def compose_filter(project: ComposeProject, *more: str) -> dict[str, list[str]]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import stat
 from collections.abc import Iterator
 from pathlib import Path
@@ -75,7 +76,7 @@ def describe_arp_shortage(project: ComposeProject, limit_file: Path = _ARP_LIMIT
 def read_image_user(api: APIClient, project: ComposeProject) -> str:
     """Return the `USER` of an image, if that is not root, applies to a service, and may be unable to write to its mounts."""
     for service in project.services:
-        sources = [mount.source for mount in service.volumes if not mount.read_only and mount.source.is_dir()]
+        sources = [mount.source for mount in service.volumes if not mount.read_only and os.path.isdir(mount.source)]
         if not service.user and not all(source.stat().st_mode & stat.S_IWOTH for source in sources):
             user = ((find_image(api, service.image) or {}).get("Config") or {}).get("User") or ""
             if user not in ROOT_USERS:

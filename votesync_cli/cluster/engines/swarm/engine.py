@@ -56,10 +56,7 @@ from votesync_cli.result import plural
 
 _LOG_TAIL_BYTES = 64 * 1024  # how much of the end of a log `last_lines` reads
 _CLIENT_PORT_OFFSET = 100  # between the supervisor ports of node 0 and client 0
-
-
-def _describe_down_host(name: str) -> str:
-    return f"its host {name} is down, or cut off from the swarm."
+_HOST_DOWN = "its host {} is down, or cut off from the swarm."
 
 
 class SwarmEngine(Engine):
@@ -100,7 +97,7 @@ class SwarmEngine(Engine):
         down = [host for host in self.manager.hosts() if host.is_down]
         for node in project.nodes:
             if host := labels.host_of(project, node.name, down):  # `up` still waits, since the host may be starting
-                print_progress(f"warning: {node.name} may not start: {_describe_down_host(host.name)}")
+                print_progress(f"warning: {node.name} may not start: {_HOST_DOWN.format(host.name)}")
 
     def has_cluster(self, project: ComposeProject) -> bool:
         """Return whether the swarm has journals with the project's name and keys. Mention those that have only one of them."""
@@ -387,8 +384,7 @@ class SwarmEngine(Engine):
                 problem = "" if info else error.message  # only a supervisor that does not answer counts as a problem
         if service.is_host_down and not service.has_lost_host and not info:
             state = "unreachable"
-            health = ""
-            problem = _describe_down_host(service.host)
+            problem = _HOST_DOWN.format(service.host)
         # `config_hash` depends on the directory that the service was created from.
         hashes = {hash_settings(each): each.config_hash for each in project.services if each.name == service.service}
         return ServiceState(

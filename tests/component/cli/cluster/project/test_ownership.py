@@ -402,6 +402,11 @@ def test_one_chown_is_enough_for_a_fresh_start_and_doctor_names_the_same(monkeyp
             subprocess.run(command.split(), check=True)
             os.setresuid(1234, 1234, 0)
             removal.start_fresh(project, removal.plan_fresh_start(project))
+            os.setresuid(0, 0, 0)
+            os.chown(directory / ".votesync", 0, 0)
+            (directory / ".votesync").chmod(0o700)
+            os.setresuid(1234, 1234, 0)
+            assert ' .votesync"' in votesync(directory, "doctor", "--json", code=4).stdout
         finally:
             os.setresuid(0, 0, 0)
         assert list(directory.glob("data/[ab]/state")) == []
