@@ -37,8 +37,12 @@ TIMES = ("s", "s"), ("ms", "ms"), ("s", "ms"), ("ns", "s")
 HABITS = "none", "two streams", "shared lines", "REQUEST_ENTER", "TRYENTER", "traced function", "crash", "only the request"
 JUDGE = """
 import json, pathlib, sys
-from votesync_cli.evidence.reading.checking import check_file, read_for_checker
-from votesync_cli.evidence.reading.evidence import RunEvidence
+if pathlib.Path("votesync_cli/evidence/reading").is_dir():
+    from votesync_cli.evidence.reading.checking import check_file, read_for_checker
+    from votesync_cli.evidence.reading.evidence import RunEvidence
+else:  # up to 0.12.0
+    from votesync_cli.evidence.runs.checking import check_file, read_for_checker
+    from votesync_cli.evidence.runs.evidence import RunEvidence
 statuses = {}
 for path in pathlib.Path(sys.argv[1]).iterdir():
     run = RunEvidence.from_recorded_run(path)
