@@ -45,8 +45,8 @@ def find_mixed_blocks(file: BinaryIO, lone_headers: Iterable[Malformed]) -> Coun
 class SentMessages:
     """The messages of the clients `names`, as the first `size` bytes of a file have them.
 
-    The clients in `counting` are known to number their messages. Any other is taken to do so if most of its numbers follow
-    each other. `missing` has, for each of them that lacks some, the ranges of numbers between its lowest and its highest.
+    The clients in `counting` are known to number their messages. Any other is taken to do so if at least half of its steps
+    are by one. `missing` has, for each of them that lacks some, the ranges of numbers between its lowest and its highest.
     """
 
     def __init__(self, file: BinaryIO, size: int, names: Collection[bytes], counting: Collection[bytes]) -> None:
@@ -63,7 +63,7 @@ class SentMessages:
             parsed = (parse_number(batch.texts[index]) for batch, index in blocks)
             numbers = [number for number in parsed if number is not None]
             steps = [later - earlier for earlier, later in pairwise(numbers) if later != earlier]
-            if len(numbers) == len(blocks) and 2 * steps.count(1) > len(steps):
+            if len(numbers) == len(blocks) and 0 < len(steps) <= 2 * steps.count(1):
                 self._counting.add(name)
             gaps = [range(low + 1, high) for low, high in pairwise(sorted(set(numbers))) if high - low > 1]
             if gaps and name in self._counting and max(steps) > 1:  # without a jump up, they lie between two starts

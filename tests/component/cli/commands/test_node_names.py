@@ -35,6 +35,8 @@ def lab(tmp_path, monkeypatch):
         ("timeline --plain", 0, "sync1 is in the critical section"),
         ("who", None, "sync2 entered its critical section"),
         ("kill sync1", 0, "Killed sync1"),
+        ("status", None, "sync2 exited"),
+        ("report", 0, "sync2 has ended"),
         ("top --once", None, "sync2 exited"),
     ],
 )

@@ -48,7 +48,7 @@ MISTAKES = {
     "a retry": (rounds(0, 1) + rounds(1, time=7), 0, "Client 1 repeats the number 1 at line 7."),
     "three gaps": (rounds(0, 1, 3, 4, 6, 10), 0, "The file lacks 5 messages of client 1 (2, 5, 7 to 9)."),
     "two clients": (rounds(0, 2) + rounds(1, 3, client=2), 0, "lacks 2 messages of client 1 (1), client 2 (2)."),
-    "a gap after a repetition": (rounds(0, 1, 1, 2, 4), 0, "The file lacks 1 message of client 1 (3)."),
+    "a gap after a repetition": (rounds(0, 1, 1, 2, 4, 7), 0, "The file lacks 3 messages of client 1 (3, 5 to 6)."),
     "out of order": (rounds(0, 2, 1, 3), 0, "Client 1 goes from 0 to 2 at line 4. If the client counts its messages, those"),
     "no separator": (rounds(1, 0, 2).replace(END, ""), 1, "The file has 3 messages, but no separator: a line of 56 # has"),
     "no last separator": (rounds(0, 1).removesuffix(END), 1, "with 56 # and a newline"),
