@@ -333,6 +333,8 @@ def test_a_job_completes_before_the_nodes_start_and_does_not_run_again_beside_th
     (project.directory / "compose.yml").write_text(json.dumps({"services": {"a": node, "b": node, "job": job}}), "utf-8")
     project.cli(*UP)
     project.cli(*UP)
+    if role == "other":
+        docker("rm", "lab-job-1")
     docker("kill", "lab-a-1")
     project.cli(*UP)
     assert list_running(project) == ["lab-a-1", "lab-b-1"]

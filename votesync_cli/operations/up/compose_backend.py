@@ -23,7 +23,6 @@ from votesync_cli.cluster.deploy.stopping import list_cluster_dependencies, stop
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, ServiceState
 from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.project import journals
-from votesync_cli.cluster.project.compose.assumed_roles import list_dependencies
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import CommandFailed, TimedOut, VotesyncError
 from votesync_cli.evidence.runs import recorder
@@ -183,7 +182,7 @@ class ComposeBackend(Backend):
         if not needed:
             return []
         active = {each.service for each in self.before if each.role == "node" and each.state in ACTIVE_STATES} - self._stopped
-        finished = self.compose.list_finished_jobs(list_dependencies(active, self._read_depends_on()))
+        finished = self.compose.list_awaited_jobs(active)  # their containers may be gone
         satisfied = {*self.compose.list_running_services(), *finished, *self._started_dependencies}
         missing = [name for name in needed if name not in satisfied]
         if missing:

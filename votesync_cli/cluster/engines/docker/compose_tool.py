@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -218,11 +218,10 @@ class ComposeTool:
         sections = self.read_depends_on(names).values()
         return {name for section in sections for name in section if section[name].get("condition") == condition}
 
-    def list_finished_jobs(self, names: Iterable[str]) -> set[str]:
-        """Return those of these services whose completion another one awaits, and which have exited with 0."""
-        jobs = self._list_awaited(self.services, "service_completed_successfully").intersection(names)
-        summaries = self._containers.list_labelled(self._project) if jobs else []
-        return jobs & {labelled_service(each) for each in summaries if each["Status"].startswith("Exited (0)")}
+    def list_awaited_jobs(self, names: Collection[str]) -> set[str]:
+        """Return the services that have to complete before these start, directly or through others."""
+        started = [*names, *list_dependencies(names, self.read_depends_on(self.services))]
+        return self._list_awaited(started, "service_completed_successfully")
 
     def create(self, names: Sequence[str]) -> None:
         """Create the containers of services outside of the cluster. If a build or a pull fails, an existing image has to do."""

@@ -102,7 +102,8 @@ def is_ours(project: ComposeProject, summary: Mapping[str, Any]) -> bool:
     if other_directory(project, labels) is not None:
         return False
     if labels.get(SERVICE) in project.other_services:
-        return ROLE in labels  # votesync started it while the service was still a node or a client
+        # votesync started it while the service was still a node or a client. An assumed role may have been wrong all along.
+        return ROLE in labels and not project.has_assumed_roles
     is_in_file = labels.get(SERVICE) in {service.name for service in (*project.services, *project.switched_off)}
     return ROLE in labels or is_in_file or names_runtime([str(summary.get("Command", ""))])
 

@@ -119,6 +119,11 @@ def test_a_job_that_has_to_complete_before_the_nodes_start_is_neither_node_nor_c
     assert [(service.name, service.role, service.id) for service in project.services] == [("b", "node", 0), ("a", "node", 1)]
 
 
+def test_the_container_of_a_job_that_was_once_taken_for_a_node_is_left_alone(tmp_path):
+    project = read(tmp_path, {"init": WRITER, "b": after("init"), "a": after("init")})
+    assert not labels.is_ours(project, {"Labels": {labels.SERVICE: "init", labels.ROLE: "node"}})
+
+
 def test_nodes_are_no_jobs_because_a_check_of_their_file_waits_for_them(tmp_path):
     project = read(tmp_path, {"init": WRITER, "b": after("init"), "a": after("init"), "check": after("a", "b")})
     assert [node.name for node in project.nodes] == ["b", "a", "check"]
