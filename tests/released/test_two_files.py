@@ -205,6 +205,19 @@ def test_roles_are_assumed_if_no_other_cluster_is_on_record_or_a_node_is_declare
     ]
 
 
+@pytest.mark.parametrize(("variables", "records"), [({}, "missing"), ({"ID": 0, "PEERS": "0=tool1:6000"}, "overwritten")])
+def test_what_compose_has_run_from_a_second_file_keeps_no_student_from_their_nodes(used, tmp_path, docker, variables, records):
+    directory = tmp_path / "lab"
+    containers = set_up(used, directory, docker, "shared", CLUSTERS[-1], records)
+    tool = APPLICATIONS["shared"]["web"]
+    services = {"tool1": tool | {"environment": variables}, "tool2": tool}
+    (directory / "tools.yml").write_text(yaml.safe_dump({"services": services}), "utf-8")
+    for name in services:
+        containers.add(directory / "tools.yml", name, "exited")
+    votesync(directory, "down")
+    assert sorted(each["Name"] for each in containers.by_id.values()) == ["/tool1", "/tool2"]
+
+
 @pytest.mark.parametrize("members", ["2 2", "4 4"])
 def test_a_cluster_whose_members_were_overwritten_starts_again(used, tmp_path, members):
     directory = tmp_path / "lab"

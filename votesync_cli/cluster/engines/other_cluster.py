@@ -52,19 +52,22 @@ def load_selected_project(
     project = load_project(sources, name, text, starts_over=starts_over)
     if not project.has_assumed_roles:
         return project
-    is_chosen = not sources.is_found or any(node.has_declared_role for node in project.nodes)
-    for other in _find_other_clusters(project):
-        # Services that mount `shared_data` itself may take it over from a cluster that was removed: `up` then asks for --fresh.
-        if not is_chosen and (other.has_services or not _is_meant_as_cluster(project)):
-            raise _refuse_to_assume(project, other.file)
-        if other.shares_services:
+    last_used = read_last_used_file(project)
+    is_chosen = not sources.is_found or _declares_nodes(project)
+    is_meant = _is_meant_as_cluster(project)
+    is_on_record = is_meant and last_used is not None and is_same_path(last_used, project.file)
+    for other in _find_other_clusters(project, last_used):
+        if is_chosen and other.shares_services:
             return replace(project, other_cluster_file=other.file)
+        # Services that mount `shared_data` itself may take it over from a cluster that was removed: `up` then asks for --fresh.
+        is_in_the_way = other.shares_services or not is_meant or (other.has_services and not is_on_record)
+        if is_in_the_way and not is_chosen:
+            raise _refuse_to_assume(project, other.file)
     return project
 
 
-def _find_other_clusters(project: ComposeProject) -> Iterator[OtherCluster]:
+def _find_other_clusters(project: ComposeProject, last_used: Path | None) -> Iterator[OtherCluster]:
     """Yield the clusters of other files that containers, the owner record or journals show to have run here."""
-    last_used = read_last_used_file(project)
     paths = [*filter(None, [last_used]), *sorted(project.directory.glob("*.y*ml"))]
     files = [path for path in dict.fromkeys(paths) if os.path.isfile(path) and not _is_among(path, project.files)]
     if not files:
@@ -79,7 +82,8 @@ def _find_other_clusters(project: ComposeProject) -> Iterator[OtherCluster]:
             continue
         shares_services = is_off_docker or any(matches)
         if shares_services or _is_meant_as_cluster(other):
-            has_services = shares_services or bool(matches) or bool(selection.other_projects(project))
+            has_known_nodes = bool(matches) and _declares_nodes(other)  # those of another guess may be clients or tools
+            has_services = has_known_nodes or bool(selection.other_projects(project))
             yield OtherCluster(file, has_services, shares_services)
 
 
@@ -112,11 +116,14 @@ def _is_variant(other: ComposeProject, project: ComposeProject) -> bool:
     return other.has_assumed_roles and any(service.name in names for service in other.services)
 
 
+def _declares_nodes(project: ComposeProject) -> bool:
+    return not project.has_assumed_roles or any(node.has_declared_role for node in project.nodes)
+
+
 def _is_meant_as_cluster(project: ComposeProject) -> bool:
     """Return whether a file says more about its nodes than that they mount a directory above `shared_data`."""
-    if not project.has_assumed_roles or any(node.has_declared_role for node in project.nodes):
-        return True
-    return any(mount.is_of(project.directory / SHARED_DIR_NAME) for node in project.nodes for mount in node.volumes)
+    mounts = [mount for node in project.nodes for mount in node.volumes]
+    return _declares_nodes(project) or any(mount.is_of(project.directory / SHARED_DIR_NAME) for mount in mounts)
 
 
 def _refuse_to_assume(project: ComposeProject, other_file: Path) -> RolesNotAssumed:
