@@ -134,7 +134,8 @@ class SwarmEngine(Engine):
     def _advise_on_down_host(self, project: ComposeProject, lost: ServiceState, nodes: Sequence[ServiceState]) -> str:
         """Return whether the other hosts have a majority, and both ways to continue."""
         left = len(project.nodes) - sum(node.state in {"dead", "unreachable"} for node in nodes)
-        rest = f"is left: {left} of {plural(len(project.nodes), 'node')}. Bring the host back, and its node starts by itself."
+        outcome = "repeat this command if it has failed by then" if self._has_created else "its node starts by itself"
+        rest = f"is left: {left} of {plural(len(project.nodes), 'node')}. Bring the host back, and {outcome}."
         if 2 * left > len(project.nodes):
             return f"A majority {rest} {self._advise_replacement(project, lost, nodes)}"
         return f"No majority {rest} {add_project_flags(RECOVER_HINT)}"
