@@ -330,9 +330,11 @@ def test_a_job_completes_before_the_nodes_start_and_does_not_run_again_beside_th
     job = {**NODE, "command": "sh -c 'echo ran >> /shared/runs'", "x-votesync": {"role": role}}
     node = {**NODE, "environment": {"PORT": "5000"}, "command": "sh -c 'cat /shared/runs && exec python3 /app/node.py'"}
     node["depends_on"] = {"job": {"condition": "service_completed_successfully"}}
-    (project.directory / "compose.yml").write_text(json.dumps({"services": {"a": node, "b": node, "job": job}}), "utf-8")
-    project.cli(*UP)
-    project.cli(*UP)
+    for command, code in ("sh -c 'echo boom; exit 3'", 1), (job["command"], 0):
+        services = {"a": node, "b": node, "job": job | {"command": command}}
+        (project.directory / "compose.yml").write_text(json.dumps({"services": services}), "utf-8")
+        assert ("job | boom" in project.cli(*UP, code=code).stderr) == bool(code)
+    assert "run it again" not in project.cli(*UP).stdout
     if role == "other":
         docker("rm", "lab-job-1")
     docker("kill", "lab-a-1")

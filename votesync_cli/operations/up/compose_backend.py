@@ -13,9 +13,10 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 
-from votesync_cli.advice import format_command
+from votesync_cli.advice import format_command, format_retry
 from votesync_cli.cluster.deploy.composed_steps import expect_steps, list_changes
-from votesync_cli.cluster.deploy.exits import check_services, explain_timeout
+from votesync_cli.cluster.deploy.exits import ServiceExited, check_services, explain_timeout
+from votesync_cli.cluster.deploy.failures import QUOTED_LINES
 from votesync_cli.cluster.deploy.monitor import StartMonitor
 from votesync_cli.cluster.deploy.plan import Operation, effective_operations
 from votesync_cli.cluster.deploy.rollout import change_state
@@ -26,6 +27,7 @@ from votesync_cli.cluster.project import journals
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import CommandFailed, TimedOut, VotesyncError
 from votesync_cli.evidence.runs import recorder
+from votesync_cli.notes import format_quote
 from votesync_cli.operations.saving import create_service_files
 from votesync_cli.operations.sidecars import warn_of_sidecars
 from votesync_cli.operations.up.backend import Backend, UpOptions
@@ -153,6 +155,7 @@ class ComposeBackend(Backend):
         names = [*(step.service for step in steps if step.kind != "unpause"), *unconfirmed]
         forced = [step.service for step in steps if step.kind == "recreate" and step.service not in self._left_to_compose]
         dependencies = self._create_dependencies([name for name in names if name not in unconfirmed])
+        old_exits = self.compose.map_exits(dependencies)
         planned = [step.service for step in self.steps if step.kind != "remove"]
         timeout = self.monitor.deadline - time.monotonic() + _OVERTIME if self.monitor.patience is None else None
         try:
@@ -161,6 +164,7 @@ class ComposeBackend(Backend):
         except TimedOut as error:
             raise explain_timeout(self.engine, self.project, error) from None
         except VotesyncError:  # Compose only says that a dependency has failed, and that service says why
+            self._check_dependencies(old_exits)
             old_starts = {each.service: each.started_at for each in self.before}
             started = [each for each in self.engine.observe(self.project) if each.started_at != old_starts.get(each.service)]
             has_clients = any(step.role == "client" for step in steps)
@@ -171,6 +175,16 @@ class ComposeBackend(Backend):
             self.monitor.report_end(step)
         renewed = {step.service for step in steps if step.kind in {"recreate", "start"}}
         warn_of_sidecars(self.engine, self.project, [each for each in self.before if each.service in renewed])
+
+    def _check_dependencies(self, old_exits: Mapping[str, tuple[int, str]]) -> None:
+        """Raise ServiceExited, with its last lines, if one of these other services has failed since its exit in `old_exits`."""
+        for name, (code, time_of_exit) in self.compose.map_exits(old_exits).items():
+            if code and (code, time_of_exit) != old_exits[name]:
+                quote = format_quote((name, line) for line in self.compose.read_last_lines(name, QUOTED_LINES))
+                raise ServiceExited(
+                    f"{name} exited with exit code {code}. Its last lines:{quote or ' (none)'}",
+                    f"Fix the cause and run {format_retry(has_started=True)} again.",
+                )
 
     def _create_dependencies(self, names: Sequence[str]) -> list[str]:
         """Create the other services that these need and that do not run, and return them. Compose starts them in order.

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from votesync_cli.advice import format_compose_command
 from votesync_cli.cluster.engines.docker.compose_refusal import describe_refusal
 from votesync_cli.cluster.engines.docker.containers import ContainerFinder, get_container_name
-from votesync_cli.cluster.engines.docker.labels import labelled_service
+from votesync_cli.cluster.engines.docker.labels import is_oneoff, labelled_service
 from votesync_cli.cluster.engines.docker.sdk_errors import known_error
 from votesync_cli.cluster.engines.docker.tool_output import ToolOutput, print_last_lines, run_docker_tool
 from votesync_cli.cluster.project.compose.assumed_roles import list_dependencies
@@ -236,6 +236,17 @@ class ComposeTool:
                 raise
             else:
                 print_progress(f"warning: {error.message} Continuing with the image that exists.")
+
+    def map_exits(self, names: Collection[str]) -> dict[str, tuple[int, str]]:
+        """Return the last exit code of each of these services that has a container, and the time of that exit."""
+        summaries = self._containers.list_labelled(self._project) if names else []
+        own = [summary for summary in summaries if labelled_service(summary) in names and not is_oneoff(summary)]
+        states = {labelled_service(summary): self._containers.inspect(summary)["State"] for summary in own}
+        return {name: (state["ExitCode"], state["FinishedAt"]) for name, state in states.items()}
+
+    def read_last_lines(self, name: str, count: int) -> list[str]:
+        """Return the last lines that a service outside of the cluster has printed."""
+        return self._run("logs", "--no-log-prefix", "--tail", str(count), name, timeout=QUERY_TIMEOUT).list_messages()
 
     def list_running_services(self) -> list[str]:
         """Return the services that run, also those outside of the cluster."""

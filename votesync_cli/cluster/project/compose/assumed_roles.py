@@ -45,7 +45,8 @@ def assume_roles(
     depends_on = {name: _list_needed(source, service) for name, service in services.items()}
     while jobs := _find_first_jobs(nodes, services, depends_on).intersection(writers):
         remaining = [node for node in nodes if node.name not in jobs]
-        if len(remaining) < 2 and "node" not in roles.values():  # they are the nodes, and another service checks their file
+        # If fewer services wait than are awaited, the latter are the nodes, and the others check their file.
+        if len(remaining) < max(2, len(jobs)) and "node" not in roles.values():
             break
         nodes = remaining
     assumed = {

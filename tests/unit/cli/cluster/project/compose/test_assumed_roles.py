@@ -127,6 +127,8 @@ def test_the_container_of_a_job_that_was_once_taken_for_a_node_is_left_alone(tmp
 def test_nodes_are_no_jobs_because_a_check_of_their_file_waits_for_them(tmp_path):
     project = read(tmp_path, {"init": WRITER, "b": after("init"), "a": after("init"), "check": after("a", "b")})
     assert [node.name for node in project.nodes] == ["b", "a", "check"]
+    checks = dict.fromkeys(("check", "plot"), after(*"abc"))
+    assert len(read(tmp_path, dict.fromkeys("abc", WRITER) | checks).nodes) == 5
 
 
 def test_the_rule_does_not_apply_beside_a_declared_node(tmp_path):
