@@ -66,7 +66,7 @@ class RunNews:
         return texts
 
     def _explain_silence(self, nodes: Sequence[ServiceState], *, is_last: bool) -> list[str]:
-        """Return a note if no node has printed anything, or the file has grown while a Python node was silent.
+        """Return a note if no node has printed anything, or the file has grown while all were silent and Python may be why.
 
         Raises: VotesyncError.
         """
@@ -85,15 +85,20 @@ class RunNews:
             is_unbuffered = all(node.environment.get("PYTHONUNBUFFERED") for node in self._project.nodes)
             hint = f" {BUFFERING_HINT}" if any(node.container for node in nodes) and not is_unbuffered else ""
             note = f"note: The nodes have printed nothing{contrast}.{hint}"
-        elif silent := [node.service for node in nodes if written_at and self._may_hold_lines_back(node, written_at)]:
+        elif written_at and (silent := self._list_buffering_suspects(nodes, written_at)):
             note = f"note: There are no new lines from {', '.join(silent)}{contrast}. {BUFFERING_HINT}"
         else:
             return []
         self._may_hide_lines = False
         return [note]
 
-    def _may_hold_lines_back(self, node: ServiceState, written_at: float) -> bool:
-        """Return whether a node runs Python with a buffer, and has printed nothing since a while before the file grew."""
-        if has_ended(node) or not node.container_facts.is_python_buffered:
-            return False
-        return not list(self._engine.logs(self._project, [node.service], follow=False, since=written_at - STALL_SECONDS))
+    def _list_buffering_suspects(self, nodes: Sequence[ServiceState], written_at: float) -> list[str]:
+        """Return the nodes that run Python with a buffer, if no node has printed since a while before the file grew.
+
+        It is not known which node wrote. So if any has printed, that may be the writer, and the others may just be idle.
+        """
+        buffered = [node.service for node in nodes if node.container_facts.is_python_buffered and not has_ended(node)]
+        services = [node.service for node in nodes]
+        if buffered and any(self._engine.logs(self._project, services, follow=False, since=written_at - STALL_SECONDS)):
+            return []
+        return buffered

@@ -235,22 +235,29 @@ def test_tail_says_why_it_is_blank(lab, container):
 
 
 @pytest.mark.parametrize(
-    ("is_buffered", "age", "state", "is_named"),
-    [(True, 60, "running", True), (True, 0, "running", False), (False, 60, "running", False), (True, 60, "exited", False)],
+    ("is_buffered", "ages", "state", "named"),
+    [
+        (True, (60, 60), "running", "node0, node1"),
+        (True, (60, 60), "exited", "node1"),
+        (True, (0, 0), "running", ""),
+        (True, (60, 0), "running", ""),  # node0 is idle
+        (True, (0, 60), "exited", ""),  # node0 wrote last, and has ended
+        (False, (60, 60), "running", ""),
+    ],
 )
-def test_tail_names_a_python_node_that_is_silent_while_the_file_grows(lab, is_buffered, age, state, is_named):
+def test_tail_names_the_python_nodes_if_all_are_silent_while_the_file_grows(lab, is_buffered, ages, state, named):
     change_all(lab, container="0123456789ab", container_facts=ContainerFacts(is_python_buffered=is_buffered))
     lab.services["node0"] = replace(lab.services["node0"], state=state)
     lab.project.output.touch()
     now = time.time()
-    lines = [LogLine("node0", "cannot connect", now - age), LogLine("node1", "my turn", now)]
+    lines = [LogLine("node0", "cannot connect", now - ages[0]), LogLine("node1", "my turn", now - ages[1])]
     lab.logs = lambda _, names, since, **__: (each for each in lines if each.service in names and each.ts >= (since or 0))
     assert "PYTHONUNBUFFERED" not in lab.run("tail", "--no-follow")
     write(lab, 1, 2)
     os.utime(lab.project.output, (now, now))
-    note = "There are no new lines from node0, although output.txt has grown. In a container, Python holds back"
+    note = f"There are no new lines from {named}, although output.txt has grown. In a container, Python holds back"
     said = lab.run("tail", "--no-follow")
-    assert (note in said, "PYTHONUNBUFFERED" in said) == (is_named, is_named)
+    assert (note in said, "PYTHONUNBUFFERED" in said) == (bool(named), bool(named))
 
 
 def test_tail_announces_the_end_of_the_run_once_and_after_its_last_round(lab, monkeypatch):
