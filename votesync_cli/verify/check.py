@@ -234,6 +234,8 @@ class _Checker:
             messages = SentMessages(self._file, size, names, sessions.skipping)
             self._notes += messages.describe_repetitions()
             missing = messages.missing
+            if messages.shares_counter and not missing:
+                return
         if self._framing.has_unread_messages:
             return
         if missing:

@@ -47,27 +47,40 @@ class SentMessages:
 
     The clients in `counting` are known to number their messages. Any other is taken to do so if at least half of its steps
     are by one. `missing` has, for each of them that lacks some, the ranges of numbers between its lowest and its highest.
+    If no two clients have the same number, they may share one counter, so a number is missing only if none of them has it.
     """
 
     def __init__(self, file: BinaryIO, size: int, names: Collection[bytes], counting: Collection[bytes]) -> None:
         self._blocks = defaultdict[bytes, list[tuple[BlockBatch, int]]](list)
+        owners = defaultdict[int | None, set[bytes]](set)  # the clients that have each number
         file.seek(0)
         for batch in read_blocks(file, size):
             if isinstance(batch, BlockBatch):
                 for index, name in enumerate(batch.sessions):
+                    owners[parse_number(batch.texts[index])].add(name)
                     if name in names:
                         self._blocks[name].append((batch, index))
         self.missing: dict[bytes, list[range]] = {}
         self._counting = set(counting)
+        self.shares_counter = False
+        taken = {number for number in owners if number is not None}
+        is_disjoint = all(len(owners[number]) == 1 for number in taken)
         for name, blocks in self._blocks.items():
             parsed = (parse_number(batch.texts[index]) for batch, index in blocks)
             numbers = [number for number in parsed if number is not None]
             steps = [later - earlier for earlier, later in pairwise(numbers) if later != earlier]
             if len(numbers) == len(blocks) and 0 < len(steps) <= 2 * steps.count(1):
                 self._counting.add(name)
-            gaps = [range(low + 1, high) for low, high in pairwise(sorted(set(numbers))) if high - low > 1]
+            gaps = _find_gaps(numbers)
             if gaps and name in self._counting and max(steps) > 1:  # without a jump up, they lie between two starts
                 self.missing[name] = gaps
+                self.shares_counter |= is_disjoint and any(gap.start in taken for gap in gaps)
+        if self.shares_counter:
+            low = min(gaps[0].start for gaps in self.missing.values())
+            high = max(gaps[-1].stop for gaps in self.missing.values())
+            gaps = [gap for gap in _find_gaps(taken) if low <= gap.start < high]
+            senders = sorted({name for number in taken if low - 1 <= number <= high for name in owners[number]})
+            self.missing = {b" or ".join(senders): gaps} if gaps else {}
 
     def describe_repetitions(self) -> Iterator[Note]:
         """Yield a note if a block repeats the client, the time and the text of an earlier one."""
@@ -96,6 +109,10 @@ class SentMessages:
             first = seen.setdefault((time, text), block)
             if first is not block and (is_exact or name in self._counting):
                 yield name, locate_block(*first), locate_block(*block)
+
+
+def _find_gaps(numbers: Iterable[int]) -> list[range]:
+    return [range(low + 1, high) for low, high in pairwise(sorted(set(numbers))) if high - low > 1]
 
 
 def describe_missing(missing: Mapping[bytes, Sequence[range]]) -> Note:

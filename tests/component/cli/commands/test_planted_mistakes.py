@@ -47,7 +47,9 @@ MISTAKES = {
     "a text twice": (rounds("hi", "hi", time=1_700_000_000_000_001), 0, "is in the file twice, at lines 1 and 4."),
     "a retry": (rounds(0, 1) + rounds(1, time=7), 0, "Client 1 repeats the number 1 at line 7."),
     "three gaps": (rounds(0, 1, 3, 4, 6, 10), 0, "The file lacks 5 messages of client 1 (2, 5, 7 to 9)."),
-    "two clients": (rounds(0, 2) + rounds(1, 3, client=2), 0, "lacks 2 messages of client 1 (1), client 2 (2)."),
+    "two clients": (rounds(0, 2) + rounds(0, 1, 3, client=2), 0, "lacks 2 messages of client 1 (1), client 2 (2)."),
+    "one counter": (rounds(0, 2, 5) + rounds(1, 4, 6, client=2), 0, "The file lacks 1 message of client 1 or 2 (3)."),
+    "a range for each": (rounds(100, 101, 103) + rounds(200, 201, client=2), 0, "The file lacks 1 message of client 1 (102)."),
     "a gap after a repetition": (rounds(0, 1, 1, 2, 4, 7), 0, "The file lacks 3 messages of client 1 (3, 5 to 6)."),
     "out of order": (rounds(0, 2, 1, 3), 0, "Client 1 goes from 0 to 2 at line 4. If the client counts its messages, those"),
     "no separator": (rounds(1, 0, 2).replace(END, ""), 1, "The file has 3 messages, but no separator: a line of 56 # has"),
@@ -55,6 +57,8 @@ MISTAKES = {
 }
 CORRECT = {
     "counting": rounds(0, 1, 2) + rounds(1, 2, client=2),
+    "one counter, in turns": "".join(rounds(number, client=number % 3) for number in range(9)),
+    "one counter, and a client with one message": rounds(0, 1) + rounds(2, client=2) + rounds(3, 4),
     "started twice, with a logical clock": rounds(0, 1, 2, 0, 1, 2),
     "started twice, from any number": rounds(50, 51, 52, 10, 11, 12),
     "the same text within a second": rounds("hi", "hi", "hi", time=1_700_000_000),
