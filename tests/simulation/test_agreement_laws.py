@@ -99,6 +99,22 @@ class Story(Lecture):
             self.deeds.append(("kill", [node], begun[node], self.maker.now))
             self.maker.now += SECOND
 
+    def kill_a_node_that_starts(self, seconds):
+        """Two nodes are killed and started, and one of them is killed again before it has logged its start."""
+        maker = self.maker
+        early, late = nodes = self.draw_followers(2)
+        begun = self.kill(*nodes)
+        maker.now += 2 * SECOND
+        self.deeds.append(("kill", nodes, begun, maker.now))
+        killed_again = maker.now + SECOND // 2
+        maker.now += SECOND
+        maker.start(early)
+        maker.elect(early)
+        maker.now += seconds * SECOND
+        maker.start(late)
+        self.deeds.append(("kill", [late], killed_again, maker.now))
+        return early, late
+
     def delay(self):
         begun = self.maker.now
         self.inject("delay 0 5ms")
@@ -145,4 +161,23 @@ def test_the_page_the_report_explain_and_chaos_agree(seed, tmp_path):
         assert longest["text"] == "to be put into a round, while no node had a majority"
         assert longest["us"] == pytest.approx(wait, abs=50_000)
     if story.is_chaos:
+        displays.check_chaos(len(story.deeds))
+
+
+@pytest.mark.parametrize("is_chaos", [True, False])
+@pytest.mark.parametrize("seconds", [1, 5])
+def test_a_node_that_is_killed_while_it_starts_has_a_downtime_for_each_kill(is_chaos, seconds, tmp_path):
+    story = Story(1, is_chaos=is_chaos)
+    early, late = story.kill_a_node_that_starts(seconds)
+    story.maker.round(early)
+    displays = Displays(tmp_path, "--run", str(story.record(tmp_path / "run")))
+    displays.check()
+    spans = {(span["title"], span["ending"]): (span["end"] - span["start"]) / 1e6 for span in displays.report["stretches"][-3:]}
+    expected = {
+        (f"node {early} killed", "started"): 3,
+        (f"node {late} killed", "killed"): 2.5,
+        (f"node {late} killed", "started"): seconds + 0.5,
+    }
+    assert spans == pytest.approx(expected, abs=0.1)
+    if is_chaos:
         displays.check_chaos(len(story.deeds))

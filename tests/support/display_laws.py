@@ -3,10 +3,12 @@
 import json
 import re
 from html import unescape
+from itertools import product
 
 import pytest
 
 from tests.support.cli import votesync
+from votesync_cli.evidence.votelog.incidents import SAME_COMMAND_US
 
 ROUNDING_US = 1000  # of times in texts, and of `began`
 COMMAND_US = 2_000_000  # a command is recorded when it has finished
@@ -31,6 +33,7 @@ class Displays:
         self.check_page_and_report_have_the_same_faults()
         self.check_no_effect_precedes_its_cause()
         if self.report["has_votes"]:
+            self.check_no_node_is_down_when_it_is_elected()
             self.check_all_date_an_election_alike()
             self.check_all_date_a_round_alike()
 
@@ -74,6 +77,11 @@ class Displays:
             assert not re.search("elected at .* started again", outage["ending"])
             assert all(float(t) <= outage["end"] / 1e6 + 0.3 for t in re.findall(r"at ([\d.]+) s", outage["ending"]))
 
+    def check_no_node_is_down_when_it_is_elected(self):
+        for span, reign in product(self.report["stretches"], self.report["votes"]["reigns"]):
+            if span["kind"] == "down" and reign["node"] in span["nodes"]:
+                assert not span["start"] < reign["start"] < span["end"] - SAME_COMMAND_US, span
+
     def check_all_date_an_election_alike(self):
         in_table = {reign["term"]: reign["start"] for reign in self.report["votes"]["reigns"]}
         moments = self.page["states"]["moments"]
@@ -104,7 +112,9 @@ class Displays:
 
     def check_chaos(self, injected):
         """Check that the report has as many faults as `chaos` has injected, and knows the cause of each."""
-        assert len(self.report["stretches"]) == injected
+        assert sum(not span["is_same_fault"] for span in self.report["stretches"]) == injected
+        assert not re.search(r"(kill|stop|pause) on nodes? [\w ,]+ no node logged", self.report_text)
+        assert not re.search(r"Active at first: [^A-Z]*kill client", self.report_text)
         assert f" faults {injected} " in self.report_text
         assert {int(count) for count in re.findall(r"the run had (\d+) fault", self.report_text)} <= {injected}
         assert "went down" not in self.report_text

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from math import inf
 from operator import attrgetter
 from typing import NamedTuple
@@ -74,6 +74,13 @@ class _Silence:
     restarted_at: int | None
     noticed_at: int | None  # when a peer first reported the node as lost
     stop: ManualStop | None = None
+    later_stops: list[ManualStop] = field(default_factory=list)  # of processes that had not logged their start yet
+
+    def contains(self, stop: ManualStop) -> bool:
+        """Return whether another command began it, and the start that ends it fits the end of this one, not its beginning."""
+        if self.stop is None or stop.node != self.stop.node or stop.command == "restart" or stop.was_down:
+            return False
+        return self.restarted_at is None or (stop.until is not None and stop.t + stop.until < 2 * self.restarted_at)
 
     def measure_distance(self, t: int) -> float:
         """Return how far a time lies outside it."""
@@ -97,7 +104,9 @@ def find_node_downtimes(recording: Recording, end: int) -> list[Downtime]:
     downtimes = pauses.copy()
     logging_nodes = {event.node for event in recording.events if isinstance(event, Start)}
     for stop in recording.stops:
-        if not _assign_stop(stop, silences) and stop.node not in logging_nodes:
+        if stop.node in logging_nodes and (running := next((each for each in silences if each.contains(stop)), None)):
+            running.later_stops.append(stop)
+        elif not _assign_stop(stop, silences) and stop.node not in logging_nodes:
             until = max(stop.t, end) if stop.until is None else stop.until
             downtimes.append(Downtime(stop.node, stop.t, until, stop.command, is_open=stop.until is None))
     still_paused = {pause.node for pause in pauses if pause.is_open}  # their peers may report them as lost, too
@@ -112,6 +121,10 @@ def find_node_downtimes(recording: Recording, end: int) -> list[Downtime]:
         since = min(until, silence.last_event.t if start is None else start)
         command = silence.stop.command if silence.stop else ""
         downtime = Downtime(node, since, until, command, is_open, start is not None, isinstance(silence.last_event, Stop))
+        for stop in silence.later_stops:
+            if downtime.start < stop.t < until:
+                downtimes += _split_at_removal(downtime._replace(end=stop.t, is_open=False), removals, end)
+                downtime = Downtime(node, stop.t, until, stop.command, is_open)
         downtimes += _split_at_removal(downtime, removals, end)
     return _drop_repeated_removals(sorted(downtimes, key=lambda downtime: (downtime.start, downtime.node)))
 
@@ -120,8 +133,9 @@ def date_action(action: ManualAction, base: int | None, downtimes: Iterable[Down
     """Return when a command took effect. It is recorded once it has finished, so the logs may show its effect earlier."""
     recorded = action.time_on_axis(base)
     is_remedy = action.command in ("start", "unpause")
-    own = (each for each in downtimes if each.node == action.node and (is_remedy or each.command == action.command))
-    effects = (each.end if is_remedy else each.start for each in own)
+    own = [each for each in downtimes if each.node == action.node and (is_remedy or each.command == action.command)]
+    starts = {each.start for each in own}
+    effects = {each.end for each in own} - starts if is_remedy else starts
     nearest = min(effects, key=lambda t: abs(t - recorded), default=recorded)
     return nearest if 0 < recorded - nearest < RECORDING_DELAY_US else recorded
 

@@ -34,6 +34,7 @@ class FaultSpan(NamedTuple):
     sides: tuple[tuple[int, ...], ...]  # of a partition
     title: str
     ending: str  # as in `FaultPeriod`; for nodes `started`, `resumed`, `added`, `open`, or what they were next
+    is_same_fault: bool = False  # as another span, because the nodes of a fault of `chaos` came back differently
 
     @property
     def is_about_nodes(self) -> bool:
@@ -100,7 +101,7 @@ def list_incidents(
 ) -> list[Incident]:
     """Return an incident for each fault, and for each group of nodes that went down together, in the order of time.
 
-    Each fault of `chaos` is exactly one incident, even if no log shows it.
+    Each fault of `chaos` has exactly one incident without `is_same_fault`, even if no log shows it.
     """
     incidents = []
     for period in periods:
@@ -113,20 +114,26 @@ def list_incidents(
         own = [each for each in others if each.node in injected.targets and _is_part(injected, each.command, each.start)]
         if own:
             others = [each for each in others if each not in own]
-            incidents.append(Incident(_span_downtimes(own, downtimes, names), None, tuple(own)))
+            first, *rest = _group_downtimes(own, downtimes, names)
+            incidents += [first, *(each._replace(span=each.span._replace(is_same_fault=True)) for each in rest)]
         elif logged := next((span for span in unclaimed if _is_part(injected, span.kind, span.start)), None):
             unclaimed.remove(logged)
         else:
             incidents.append(Incident(_span_unlogged_fault(injected)))
-    groups: list[list[Downtime]] = []
-    for downtime in others:
-        recent_groups = (group for group in reversed(groups[-8:]) if all(_is_same_command(other, downtime) for other in group))
-        if group := next(recent_groups, None):
+    return sorted([*incidents, *_group_downtimes(others, downtimes, names)], key=attrgetter("span"))
+
+
+def _group_downtimes(downtimes: Iterable[Downtime], all_downtimes: Sequence[Downtime], names: NodeNames) -> list[Incident]:
+    """Return an incident for each group of nodes that went down together, and came back together and in the same way."""
+    groups: list[tuple[str, list[Downtime]]] = []
+    for downtime in downtimes:
+        ending = _find_ending(downtime, all_downtimes)
+        recent = (group for its_ending, group in reversed(groups[-8:]) if its_ending == ending)
+        if group := next((group for group in recent if all(_is_same_command(other, downtime) for other in group)), None):
             group.append(downtime)
         else:
-            groups.append([downtime])
-    incidents += [Incident(_span_downtimes(group, downtimes, names), None, tuple(group)) for group in groups]
-    return sorted(incidents, key=attrgetter("span"))
+            groups.append((ending, [downtime]))
+    return [Incident(_span_downtimes(group, ending, names), None, tuple(group)) for ending, group in groups]
 
 
 def _is_part(fault: ChaosFault, kind: str, start: int) -> bool:
@@ -144,20 +151,24 @@ def _span_unlogged_fault(fault: ChaosFault) -> FaultSpan:
 
 def _is_same_command(first: Downtime, other: Downtime) -> bool:
     is_simultaneous = abs(first.start - other.start) <= SAME_COMMAND_US and abs(first.end - other.end) <= SAME_COMMAND_US
-    return is_simultaneous and first.node != other.node and (first.verb, first.is_open) == (other.verb, other.is_open)
+    return is_simultaneous and first.node != other.node and first.verb == other.verb
 
 
-def _span_downtimes(downtimes: Sequence[Downtime], all_downtimes: Sequence[Downtime], names: NodeNames) -> FaultSpan:
+def _find_ending(downtime: Downtime, all_downtimes: Sequence[Downtime]) -> str:
+    ending = {"pause": "resumed", "remove": "added"}.get(downtime.command, "started")
+    for later in all_downtimes:
+        if later.node == downtime.node and downtime.start < later.start <= downtime.end:
+            ending = later.verb
+    return "open" if downtime.is_open else ending
+
+
+def _span_downtimes(downtimes: Sequence[Downtime], ending: str, names: NodeNames) -> FaultSpan:
     first = downtimes[0]
     nodes = tuple(sorted(downtime.node for downtime in downtimes))
     kind = "removed" if first.command == "remove" else first.kind
-    ending = {"paused": "resumed", "removed": "added"}.get(kind, "started")
-    for later in all_downtimes:
-        if later.node == first.node and later is not first and first.start < later.start <= first.end:
-            ending = later.verb
     end = max(downtime.end for downtime in downtimes)
     title = f"{names.name(*nodes)} {first.verb}"
-    return FaultSpan(first.start, end, kind, nodes, (), title, "open" if first.is_open else ending)
+    return FaultSpan(first.start, end, kind, nodes, (), title, ending)
 
 
 # --- the end of a leadership ---
@@ -227,7 +238,7 @@ def find_majority_losses(incidents: Sequence[Incident], member_lists: Sequence[M
         elif loss is not None and has_majority:
             yield loss._replace(end=t, remedies=tuple(each.cut_to_ended(t) for each in blocking if t in each.ends))
             loss = None
-        elif loss is not None and not all(cause in active for cause in loss.last_causes):
+        elif loss is not None and leaves_majority([cause for cause in loss.last_causes if cause in active]):
             loss = loss._replace(last_causes=_find_sufficient_causes(active, leaves_majority))
     if loss is not None:
         yield loss

@@ -62,6 +62,7 @@ class ManualStop(NamedTuple):
     until: int | None
     node: int
     command: str
+    was_down: bool = False  # no command had started the node since the last one
 
 
 @dataclass(slots=True)
@@ -323,14 +324,14 @@ def find_stops(actions: Iterable[ManualAction], base: int | None) -> list[Manual
         node = action.node
         if node is None:
             continue
-        if node in unfinished:
+        if was_down := node in unfinished:
             index = unfinished.pop(node)
             stops[index] = stops[index]._replace(until=t)
         if action.command == "restart":
             stops.append(ManualStop(t, t, node, action.command))
         elif action.command in ("kill", "stop"):
             unfinished[node] = len(stops)
-            stops.append(ManualStop(t, None, node, action.command))
+            stops.append(ManualStop(t, None, node, action.command, was_down))
     return stops
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
+from math import inf
 from typing import NamedTuple
 
 from votesync_cli.evidence.votelog.downtimes import Addition, MemberList
@@ -132,7 +133,8 @@ def _describe_causes(outage: Outage, origin: int) -> Iterator[str]:
     if not outage.causes:
         yield from _describe_circumstances(outage, origin)
         return
-    earlier = _name_active(list_active(outage.active, outage.start, outage.start), origin)
+    others = [each for each in outage.active if each not in outage.causes and each.span.kind != "client"]
+    earlier = _name_active(list_active(others, outage.start, outage.start), origin)
     known_since = [*(loss.start for loss in outage.losses), *(cause.span.start for cause in outage.deposed_by[-1:])]
     if earlier and min(known_since) > outage.start + COMMAND_DELAY_US:
         yield f"active at first: {earlier}"
@@ -170,10 +172,11 @@ def _describe_losses(outage: Outage, origin: int) -> Iterator[str]:
     """Yield what took the majority away, and what kept it away in the end."""
     first = outage.losses[0]
     since = f" from {format_seconds(first.start - origin)} on" if first.start > outage.start + MIN_OUTAGE_US else ""
-    yield f"{_join(_describe_start(cause, origin) for cause in first.causes)}, which left no majority{since}"
-    later = [cause for cause in outage.losses[-1].last_causes if cause not in first.causes and cause.span.start < outage.end]
+    yield f"{_join(_describe_start(cause, origin, first.start + 1) for cause in first.causes)}, which left no majority{since}"
+    last = outage.losses[-1]
+    later = [cause for cause in last.last_causes if cause not in first.causes and cause.span.start < outage.end]
     if later:
-        yield f"{_join(_describe_start(cause, origin) for cause in later)}, which left none either"
+        yield f"{_join(_describe_start(cause, origin, last.end) for cause in later)}, which left none either"
 
 
 def _name_active(incidents: Sequence[Incident], origin: int) -> str:
@@ -248,7 +251,7 @@ def _describe_consequence(cause: Incident, leader: LeadershipPeriod, origin: int
 def _count_events(facts: RunFacts) -> str:
     removals = [incident for incident in facts.incidents if incident.span.kind == "removed"]
     counts = {
-        "fault": len(facts.incidents) - len(removals),
+        "fault": sum(not incident.span.is_same_fault for incident in facts.incidents) - len(removals),
         "removal": sum(len(incident.downtimes) for incident in removals),
         "election": len(facts.stats.leaderships),
     }
@@ -257,18 +260,22 @@ def _count_events(facts: RunFacts) -> str:
     return f"In all, the run had {listed}."
 
 
-def _describe_start(incident: Incident, origin: int) -> str:
+def _describe_start(incident: Incident, origin: int, down_until: float = -inf) -> str:
+    """Return how an incident began. It leaves out the nodes that were back before `down_until`."""
     span = incident.span
     when = format_seconds(span.start - origin)
     if not incident.downtimes:
         return f"{_name_fault(incident, 'a')} began at {when}"
     downtime = incident.downtimes[0]
+    down = tuple(sorted(each.node for each in incident.downtimes if each.end >= down_until)) or span.nodes
     if downtime.verb == "down":
-        return f"{format_nodes(span.nodes)} went down at {'' if downtime.is_dated else 'some time after '}{when}"
+        return f"{format_nodes(down)} went down at {'' if downtime.is_dated else 'some time after '}{when}"
     nodes = span.title.removesuffix(f" {downtime.verb}")
-    if nodes != format_nodes(span.nodes):  # the name of a service must not be capitalized at the start of a sentence
+    if nodes == format_nodes(span.nodes) or down != span.nodes:
+        nodes = format_nodes(down)
+    else:  # the name of a service must not be capitalized at the start of a sentence
         nodes = f"{'service' if len(span.nodes) == 1 else 'services'} {nodes}"
-    return f"{nodes} {'was' if len(span.nodes) == 1 else 'were'} {downtime.verb} at {when}"
+    return f"{nodes} {'was' if len(down) == 1 else 'were'} {downtime.verb} at {when}"
 
 
 def _describe_end(incident: Incident, origin: int) -> str:

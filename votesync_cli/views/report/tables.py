@@ -155,7 +155,7 @@ def _vote_facts(model: RunReport) -> Iterator[Fact]:
 def _fault_facts(model: RunReport) -> Iterator[Fact]:
     if not model.votes.nodes and not model.fault_spans:
         return
-    faults = Counter(span.kind for span in model.fault_spans if span.kind != "removed")
+    faults = Counter(span.kind for span in model.fault_spans if span.kind != "removed" and not span.is_same_fault)
     times = Counter(span.kind for span in model.fault_spans for _ in span.nodes)  # one fault may stop several nodes
     down, paused, removed = times["down"], times["paused"], times["removed"]
     yield Fact("faults", f"{faults.total():,}", ", ".join(f"{count} {kind}" for kind, count in faults.items()))

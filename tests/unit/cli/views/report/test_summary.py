@@ -8,11 +8,13 @@ from node_runtime.protocol.faults import FaultRule, Injection
 from tests.support.run_builders import FakeCluster
 from votesync_cli.evidence.votelog.downtimes import Downtime, MemberList
 from votesync_cli.evidence.votelog.fault_intervals import FaultPeriod
-from votesync_cli.evidence.votelog.incidents import list_incidents
+from votesync_cli.evidence.votelog.incidents import find_majority_losses, list_incidents
+from votesync_cli.evidence.votelog.outages import Outage
+from votesync_cli.evidence.votelog.recording import ChaosFault
 from votesync_cli.evidence.votelog.vote_stats import LeadershipPeriod, NodeStats, VoteStats
 from votesync_cli.views.report import tables
 from votesync_cli.views.report.plots import draw_report_plots
-from votesync_cli.views.report.summary import RunFacts, summarize_run
+from votesync_cli.views.report.summary import RunFacts, describe_outage, summarize_run
 
 SECOND = 1_000_000
 ALL_LINKS = ((tuple(range(5)),) * 2,)
@@ -93,6 +95,28 @@ def test_an_election_is_blamed_on_what_stopped_the_leader_or_took_its_majority(i
 def test_an_election_after_a_fault_has_ended_names_that_end():
     (sentence,) = tell([fault("down", node, 19, 20.5) for node in (1, 2, 4)])
     assert sentence.endswith("and node 3 led 2 s later, after nodes 1, 2 and 4 started again at 20.5 s.")
+
+
+def name_cause(downtimes, start, chaos=()):
+    """The cause of the last outage of three nodes, which begins at `start`."""
+    incidents = list_incidents([], [fault("down", *each) for each in downtimes], chaos)
+    *_, loss = find_majority_losses(incidents, [MemberList(0, frozenset(range(3)))], 40 * SECOND)
+    outage = Outage(start * SECOND, loss.end, False, (loss,), None, (), None, None, tuple(incidents))
+    return describe_outage(outage, 0).cause
+
+
+def test_a_cause_names_only_the_nodes_that_are_still_down():
+    cause = name_cause([(1, 5, 10.4), (2, 5, 9), (0, 9.2, 20)], 9.2)
+    assert cause == "Node 1 went down at 5 s and node 0 went down at 9.2 s, which left no majority."
+
+
+def test_the_node_whose_return_ends_an_outage_is_among_its_causes():
+    assert "node 0 went down at 2 s" in name_cause([(0, 2, 9.5), (1, 5, 10), (2, 5, 9)], 5).lower()
+
+
+def test_a_killed_client_is_not_named_before_the_cause():
+    cause = name_cause([(1, 3, 10), (2, 5, 20)], 4, [ChaosFault("client", SECOND, 9 * SECOND, (2,))])
+    assert cause == "Node 1 went down at 3 s and node 2 went down at 5 s, which left no majority."
 
 
 def test_a_majority_is_counted_among_the_voters_of_that_time():
