@@ -111,13 +111,16 @@ def write(text: str) -> None:
 def write_separator() -> None:
     """End the last round of the file with a line of #, unless it has one."""
     text = read()
-    if text and not text.endswith(f"\n{SEPARATOR}"):
+    if text.endswith("\n") and not text.endswith(f"\n{SEPARATOR}"):  # after half a line, it would make that look whole
         write(SEPARATOR)
 
 
 def count_written(session: str) -> int:
     """Return how many messages of a client are in the file, which is the number of its last one."""
-    return read().count("\n" + LINE_START.format(session=session))
+    start = LINE_START.format(session=session)
+    any_start = LINE_START.partition("{")[0]
+    pairs = itertools.pairwise(read().split("\n"))  # half a line is the last one, or runs into the next `Container` line
+    return sum(line.startswith(start) and not following.startswith(any_start) for line, following in pairs)
 
 
 # --- Messages between the nodes, and from the clients: one JSON object per line ---

@@ -74,6 +74,19 @@ def test_a_round_is_written_in_the_order_of_its_timestamps(times, order, late, s
     assert 5 <= cluster.messages / len(order) <= 5 * 5
 
 
+def test_half_a_line_is_not_counted_and_its_message_is_written_after_a_restart(monkeypatch, tmp_path):
+    monkeypatch.chdir(tmp_path)
+    block = blocks((0, 5))
+    for size in range(len(block)):
+        (tmp_path / "output.txt").write_bytes(block[:size].encode())
+        cluster = Cluster(1, 0, monkeypatch)
+        cluster.nodes[0].write_separator()
+        assert cluster.nodes[0].count_written("0") == 0
+        run(cluster.play_round({0: 5}))
+        assert (tmp_path / "output.txt").read_text("utf-8").endswith(block + SEPARATOR)
+        assert cluster.nodes[0].count_written("0") == 1
+
+
 def test_a_node_says_whom_it_is_waiting_for(monkeypatch, tmp_path, capsys):
     monkeypatch.chdir(tmp_path)
     cluster = Cluster(2, 0, monkeypatch)
