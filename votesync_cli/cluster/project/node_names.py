@@ -6,7 +6,7 @@ may count differently. Such a number appears in JSON only: people read the name 
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from node_runtime.protocol.formatting import format_nodes
@@ -44,6 +44,12 @@ class NodeNames:
     def subject(self, *nodes: int) -> str:
         """Return the same for the beginning of a sentence. The name of a service keeps its spelling."""
         return self.name(*nodes) if self._has_services(nodes) else format_nodes(nodes).capitalize()
+
+    def find_writer_offset(self, written: Collection[int]) -> int | None:
+        """Return by how much the numbers in a file's `Container` lines exceed the ids; None if those `written` do not tell."""
+        if not self.services or min(self.services) in written:
+            return 0
+        return 1 if max(self.services) + 1 in written else None
 
     def _has_services(self, nodes: Sequence[int]) -> bool:
         return any(node in self.services for node in nodes)

@@ -16,6 +16,7 @@ from operator import attrgetter
 from pathlib import Path
 
 from votesync_cli.cluster.engines.base import LogLine
+from votesync_cli.cluster.project.node_names import NUMBERED, NodeNames
 from votesync_cli.evidence.reading.growing_file import FileFollower, WrittenMessage
 from votesync_cli.evidence.reading.stall import IDLE_SECONDS
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
@@ -49,7 +50,11 @@ class WrittenRound:
 class RoundReader:
     """Reads the selected rounds of a file: the last `keep` (None: all) that it has now and, with `follow`, all later ones."""
 
-    def __init__(self, file: Path, selection: Selection, keep: int | None, *, follow: bool) -> None:
+    def __init__(
+        self, file: Path, selection: Selection, keep: int | None, *, follow: bool, names: NodeNames = NUMBERED
+    ) -> None:
+        self._names = names
+        self._writers: set[int] = set()  # the numbers in the `Container` lines so far
         self._file = FileFollower(file)
         self._selection = selection
         self._follow = follow
@@ -82,10 +87,11 @@ class RoundReader:
             self._waiting += self._try_to_read()
         if self._sections:
             read_until -= LATE_SECONDS
+        offset = self._names.find_writer_offset(self._writers)
         while self._waiting:
             first = self._waiting[0]
             for message in first.messages:
-                sections = self._sections.get(message.block.node)
+                sections = None if offset is None else self._sections.get(message.block.node - offset)
                 while sections and message.section_us is None and sections[0][0].start <= message.latest:
                     section, left_at = sections.popleft()
                     if section.end >= message.sent_at:
@@ -132,9 +138,12 @@ class RoundReader:
 
     def _read_rounds(self) -> Iterator[WrittenRound]:
         """Yield the new rounds. If the file is followed, a round that has not ended is left for later."""
-        for number, messages in self._file.read_rounds(is_complete=not self._follow):
+        rounds = self._file.read_rounds(is_complete=not self._follow)
+        self._writers.update(each.block.node for _, messages in rounds for each in messages)
+        selected = {node + (self._names.find_writer_offset(self._writers) or 0) for node in self._selection.nodes}
+        for number, messages in rounds:
             ts = max((message.answered_at or message.sent_at for message in messages), default=0) / 1e6 or time.time()
-            has_writer = not self._selection.nodes or any(each.block.node in self._selection.nodes for each in messages)
+            has_writer = not selected or any(each.block.node in selected for each in messages)
             if has_writer and ts >= (self._selection.since or 0):
                 yield WrittenRound(number, messages, ts)
 

@@ -18,6 +18,7 @@ from node_runtime.protocol.fault_tracker import FaultNews
 from votesync_cli.cluster.engines.base import Engine, LogLine
 from votesync_cli.cluster.engines.log_files import read_logs
 from votesync_cli.cluster.project.node_kinds import PRINTED_FILE
+from votesync_cli.cluster.project.node_names import NodeNames
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.reading.following import ClusterFollower
@@ -102,7 +103,7 @@ def read_recorded_lines(evidence: RunEvidence, services: Mapping[str, str]) -> B
 
 
 def print_output(
-    batches: Batches, nodes: Mapping[str, int], file: Path, display: DisplayOptions, take_news: TakeRunNews
+    batches: Batches, nodes: Mapping[str, int], names: NodeNames, file: Path, display: DisplayOptions, take_news: TakeRunNews
 ) -> None:
     """Print the selected lines of the nodes, whose ids `nodes` has by service, the rounds of their file, and the news."""
     selection = display.selection
@@ -127,7 +128,7 @@ def print_output(
     sources: list[NewsSource] = [lambda is_last: take_news(is_last, False)]
     is_on_terminal = sys.stdout.isatty() and not as_json
     if hides_lines or is_on_terminal:
-        rounds = RoundReader(file, selection, display.keep, follow=display.follow)
+        rounds = RoundReader(file, selection, display.keep, follow=display.follow, names=names)
         items = _add_rounds(batches, nodes, rounds)
         sources = [
             lambda _: filter(None, [rounds.explain_overwriting()]),

@@ -17,6 +17,7 @@ from votesync_cli.cluster.engines.idle_clients import idle_clients_hint, idle_cl
 from votesync_cli.cluster.engines.kept_logs import list_kept_logs
 from votesync_cli.cluster.engines.node_status import ask_node, observe_nodes, query_node_statuses
 from votesync_cli.cluster.engines.polling import poll_for
+from votesync_cli.cluster.project.node_names import NodeNames
 from votesync_cli.cluster.project.node_source import LINE_FORM_FILE, find_source_edits
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
@@ -196,6 +197,7 @@ def _show_printed_lines(engine: Engine, project: ComposeProject, display: Displa
         print_output(
             batches,
             {node.name: node.id for node in project.nodes},
+            NodeNames.of_project(project),
             project.output,
             display,
             RunNews(engine, project, shows_lines=display.selection.events != {ROUND}).take_texts,
@@ -220,6 +222,7 @@ def show_recorded_lines(run_evidence: RunEvidence, nodes: Mapping[str, int], dis
         print_output(
             batches,
             {names[log]: node for log, node in nodes.items()},
+            run_evidence.node_names,
             run_evidence.file,
             display,
             lambda *_: [*notes, *map(str, describe_run(run_evidence, ()))],

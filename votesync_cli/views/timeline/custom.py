@@ -108,6 +108,7 @@ def _assign_times(recording: Recording, run: CustomRun) -> tuple[list[RoundSpan]
     unused = defaultdict[int, deque[CriticalSection]](deque)
     for section in run.sections:
         unused[section.node].append(section)
+    offset = run.names.find_writer_offset({block.node for round_ in run.rounds for block in round_.blocks}) or 0
     spans: list[RoundSpan] = []
     round_of_section: dict[CriticalSection, int] = {}
     for round_ in run.rounds:
@@ -116,7 +117,7 @@ def _assign_times(recording: Recording, run: CustomRun) -> tuple[list[RoundSpan]
             sent = messages.get(block_content(block))
             if sent is not None and sent.round is None:
                 sent.round = round_.ordinal
-            if (found := _take_section(unused[block.node], sent)) is not None:
+            if (found := _take_section(unused[block.node - offset], sent)) is not None:
                 round_of_section[found] = round_.ordinal
                 times += [found.start, found.end]
             elif sent is not None:

@@ -219,6 +219,31 @@ def test_without_a_history_only_a_unix_timestamp_tells_the_section(run):
     assert run.list_sections() == [None, 5, None]
 
 
+def write_without_peers(run, first, nodes):
+    """Let these nodes write a round each. Their program numbers them from `first`, and node n stays for n + 1 microseconds."""
+    names = {0: "sync1", 1: "sync2"}
+    store.write_run(store.Run(run.directory, "lab", "docker", 2, 0, store.now(), node_kind="without-peers", node_names=names))
+    for index, node in enumerate(nodes):
+        run.write(first + node, 10 * index + 1, 10 * index + 5)
+        run.end_round()
+        run.print_section(node, 10 * index + 2, node + 1)
+
+
+@pytest.mark.parametrize("first", [0, 1])
+def test_without_peers_the_program_may_number_its_nodes_from_0_or_1(run, first):
+    write_without_peers(run, first, [0, 1, 1, 0])
+    assert run.list_sections() == [1, 2, 2, 1]
+    assert [row["round"] for row in run.list_rounds("--node", "1")] == [2, 3]
+    rows = map(json.loads, votesync(run.directory, "timeline", "--run", ".", "--json").stdout.splitlines())
+    assert [row["round"] for row in rows if row.get("is") == "holds"] == [1, 2, 3, 4]
+
+
+def test_a_writer_that_may_be_either_service_gets_no_section(run):
+    write_without_peers(run, 1, [0])
+    run.print_section(1, 3, 7)
+    assert run.list_sections() == [None]
+
+
 def test_a_followed_round_waits_for_its_end_and_for_its_sections_but_not_for_ever(run):
     reader = RoundReader(run.file, Selection(), 20, follow=True)
     run.write(0, 1, 4)
