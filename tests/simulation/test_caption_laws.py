@@ -156,9 +156,12 @@ class Lecture(Checker):
         for peer in self.list_running():
             self.log(peer, "peer_down", peer=node.id, reason="connection lost")
 
-    def pause(self):
+    def pause_follower(self):
+        self.pause([node for node in self.list_running() if role_name(node.state) == "follower"])
+
+    def pause(self, candidates=()):
         if len(running := self.list_running()) > 1:
-            node = self.random.choice(running)
+            node = self.random.choice(candidates or running)
             node.pause(True)
             self.add(ProcessChange(self.world.now, node.id, "paused"))
 
@@ -231,6 +234,7 @@ CLAIMS = {
     f"{NAMED} (?:is|are) frozen": lambda facts, nodes: nodes <= facts.paused,
     f"{NAMED} (?:is|are) silent": lambda facts, nodes: not nodes & facts.running,
     f"{NAMED} (?:is|are) running(?! again)": lambda facts, nodes: nodes <= facts.running,
+    f"{NAMED} catch(?:es)? up": lambda facts, nodes: bool(facts.running & {*facts.leaders} - nodes),
     f"nodes, {NAMED} leads term": lambda facts, nodes: nodes <= {*facts.leaders},
     "()nodes, two leaders": lambda facts, _: len(facts.leaders) == 2,
     "()so nothing can be decided": lambda facts, _: not any(map(facts.has_majority, NODES)),
@@ -296,6 +300,23 @@ def test_without_a_majority_each_caption_says_so_and_counts_all_nodes_that_are_a
 
 def test_the_lectures_make_every_claim():
     assert {claim for seed in SEEDS for claim, *_ in list_claims(play(seed))} == {*CLAIMS}
+
+
+@pytest.mark.parametrize("stands", [False, True])
+def test_a_node_that_wakes_up_and_reads_the_rounds_of_a_dead_leader_catches_up_with_nobody(stands):
+    lecture = Lecture(1)
+
+    def wake():
+        (node,) = (node for node in lecture.world.nodes if node.paused)
+        lecture.add(ProcessChange(lecture.world.now, node.id, "running"))
+        lecture.wait(MILLI)  # a real process takes a moment to read what has waited
+        node.pause(False)
+        if stands:
+            lecture.log(node, "election", pre=False, forced=True)
+
+    lecture.play([lecture.hold, lecture.pause_follower, lecture.kill_leader, wake])
+    for claim, nodes, facts, text in list_claims(lecture):
+        assert CLAIMS[claim](facts, nodes), f"{text!r} is not true of {facts}"
 
 
 def test_connected_nodes_whose_timers_are_held_have_no_leader():

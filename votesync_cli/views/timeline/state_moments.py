@@ -76,12 +76,12 @@ class Moment:
     end: int
     before: ClusterState
     changes: list[Change]
-    remarks: list[Description] = field(default_factory=list)  # on simultaneous changes of other topics
+    remarks: list[Moment] = field(default_factory=list)  # on simultaneous changes of other topics
 
     def describe(self, state: ClusterState) -> Description:
         """Describe the moment as it appears in a state."""
         description = TOPICS[self.changes[0].topic](self, state)
-        parts = [description, *self.remarks]
+        parts = [description, *(remark.describe(state) for remark in self.remarks)]
         sentences = [sentence for part in parts for sentence in part.sentences]
         return description._replace(sentences=sentences, rounds=[number for part in parts for number in part.rounds])
 
@@ -124,11 +124,16 @@ def _describe_recovery(moment: Moment, state: ClusterState) -> Description:
     return Description("up" if nodes else "heal", nodes, captions.describe_change(moment.before, state))
 
 
-def _describe_logs(moment: Moment, _: ClusterState) -> Description:
+def _describe_logs(moment: Moment, state: ClusterState) -> Description:
     dropped = {change.node: change.dropped for change in moment.changes if change.dropped}
-    caught_up = {change.node for change in moment.changes if not change.dropped}
+    caught_up = {change.node for change in moment.changes if not change.dropped and _has_other_leader(change.node, state)}
     named = sorted({number for rounds in dropped.values() for number in (rounds[0], rounds[-1])})
     return Description("log", sorted({*dropped, *caught_up}), captions.describe_log_changes(dropped, caught_up), rounds=named)
+
+
+def _has_other_leader(node: int, state: ClusterState) -> bool:
+    """Return whether a node has a leader to catch up with. One that wakes up may still read messages of a former leader."""
+    return any(leader != node and state.nodes[leader].process == "running" for leader in state.leaders[:1])
 
 
 def _describe_stuck(moment: Moment, state: ClusterState) -> Description:
@@ -221,7 +226,8 @@ class MomentFinder:
 
     def finish_step(self, t: int, before: ClusterState, after: ClusterState) -> Moment | None:
         """Return the moment that the step began or continued, if any."""
-        changes = [*self.changes, *_compare_states(before, after)]
+        changes = [change for change in self.changes if change.topic != "log" or _has_other_leader(change.node, after)]
+        changes += _compare_states(before, after)
         self.changes = []
         return self._apply_rules(t, before, after, changes)
 
@@ -236,7 +242,7 @@ class MomentFinder:
             major = [change for change in of_topic if not change.is_minor]
             if moment is not None:
                 if major:
-                    moment.remarks.append(Moment(t, t, before, major).describe(after))
+                    moment.remarks.append(Moment(t, t, before, major))
             elif of_topic and self.newest is not None and self.newest.is_continued_by(t, of_topic):
                 moment = self.newest
                 moment.end = t
