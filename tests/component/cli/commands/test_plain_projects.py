@@ -127,6 +127,21 @@ def test_an_overlap_fails_only_nodes_with_peers_also_after_down(tmp_path, monkey
         assert "node{0}1 entered the critical section while node{0}0 was in it".format(" " if code else "") in said
 
 
+@pytest.mark.parametrize(("held", "code", "status"), [(1.5, 1, "FAIL"), (0.5, 3, "PASS")])
+def test_chaos_fails_only_if_critical_sections_overlap(tmp_path, monkeypatch, held, code, status):
+    """Nodes in memory have no client port and no load. So without a violation, the run as a whole is INCONCLUSIVE."""
+    for name in "wait_for_client_ports", "query_node_statuses", "evaluation.wait_for_recovery":
+        monkeypatch.setattr(f"votesync_cli.commands.chaos.{name}", lambda *_: [])
+    (tmp_path / "compose.yml").write_text(COMPOSE, "utf-8")
+    (tmp_path / "shared_data").mkdir()
+    lab = open_nodes(tmp_path, monkeypatch)
+    write(lab, 1, 2)
+    start = time.time() - 100
+    lab.printed = {f"node{n}": [f"ENTER {start + n:.6f}", f"LEAVE {start + n + held:.6f}"] for n in range(2)}
+    said = lab.run("chaos", "--kinds", "pause", "--for", "1s", "--seed", "1", code=code)
+    assert f"one-writer {status}" in said
+
+
 def test_sections_that_are_printed_during_the_check_are_no_surplus(lab):
     write(lab, 1, 2)
     print_sections(lab, 3)
