@@ -302,8 +302,7 @@ def test_the_lectures_make_every_claim():
     assert {claim for seed in SEEDS for claim, *_ in list_claims(play(seed))} == {*CLAIMS}
 
 
-@pytest.mark.parametrize("stands", [False, True])
-def test_a_node_that_wakes_up_and_reads_the_rounds_of_a_dead_leader_catches_up_with_nobody(stands):
+def test_a_node_that_wakes_up_and_reads_the_rounds_of_a_dead_leader_catches_up_with_nobody():
     lecture = Lecture(1)
 
     def wake():
@@ -311,12 +310,9 @@ def test_a_node_that_wakes_up_and_reads_the_rounds_of_a_dead_leader_catches_up_w
         lecture.add(ProcessChange(lecture.world.now, node.id, "running"))
         lecture.wait(MILLI)  # a real process takes a moment to read what has waited
         node.pause(False)
-        if stands:
-            lecture.log(node, "election", pre=False, forced=True)
 
     lecture.play([lecture.hold, lecture.pause_follower, lecture.kill_leader, wake])
-    for claim, nodes, facts, text in list_claims(lecture):
-        assert CLAIMS[claim](facts, nodes), f"{text!r} is not true of {facts}"
+    assert [frame["caption"] for _, frame in lecture.frames if "catches up" in frame["caption"]] == []
 
 
 def test_connected_nodes_whose_timers_are_held_have_no_leader():

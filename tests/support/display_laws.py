@@ -48,6 +48,10 @@ class Displays:
         end = max([self.page["end"] + self.shift, report["busy"][1], *recorded]) + COMMAND_US
         assert [t for t in times if not 0 <= t <= end] == []
         assert not re.search(r"(at|from|since) -\d", " ".join(report["story"]))
+        if report["clients"]:
+            _, when = re.split(" between | at ", report["story"][0])
+            named = [float(t.replace(",", "")) * 1e6 for t in re.findall(r"([\d,.]+) s", when)]
+            assert [named[0], named[-1]] == pytest.approx(report["busy"], abs=51_000)
 
     def check_page_and_report_have_the_same_faults(self):
         spans = self.report["stretches"]

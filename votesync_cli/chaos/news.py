@@ -23,13 +23,13 @@ _STALL_S = MIN_OUTAGE_US / 1e6
 
 
 class ChaosNews:
-    """Prints lines that begin with the seconds since its creation. The caller starts and stops its `follower`."""
+    """Prints lines that begin with the seconds since `started_at`. The caller starts and stops its `follower`."""
 
     def __init__(self, global_options: GlobalOptions, engine: Engine, project: ComposeProject) -> None:
         self.held: list[tuple[float, str]] = []  # Unix time and text; a line waits a moment for its cause in another log
         self._watches_file = not engine.capabilities.has_remote_files
         self._reader = LogReader()
-        self._started_at = self._written_at = now = time.time()
+        self.started_at = self._written_at = now = time.time()
         self._is_stalled = False
         self.follower = ClusterFollower(
             global_options, engine, project, now, None, lambda line: bool(_NEEDED_LINE.search(line))
@@ -49,7 +49,7 @@ class ChaosNews:
         self.held.sort()
         while self.held and (is_last or self.held[0][0] < now - HOLD_BACK_SECONDS):
             ts, text = self.held.pop(0)
-            text = f"{ts - self._started_at:7.2f} s  {text}"
+            text = f"{max(0, ts - self.started_at):7.2f} s  {text}"
             print_progress(textwrap.fill(text, max(40, shutil.get_terminal_size().columns), subsequent_indent=" " * 15))
 
     def _watch_file(self, now: float) -> None:

@@ -90,6 +90,8 @@ class ChaosRun:
 
     def _inject_all(self) -> None:
         start = checked_at = time.monotonic()
+        if self.news is not None:
+            self.news.started_at = self.read_time()
         self._check_services()
         for offset, is_start, fault in starts_and_ends(self.plan):
             while (remaining := start + offset - time.monotonic()) > 0:

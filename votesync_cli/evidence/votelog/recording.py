@@ -292,16 +292,22 @@ def parse_manual_actions(lines: Iterable[bytes], clocks: Clocks | None = None) -
 def parse_chaos_actions(schedule: Iterable[bytes], deeds: Iterable[bytes], base: int) -> Iterator[ManualAction]:
     """Yield what `chaos` did, from two files of its record. These have only wall-clock times.
 
-    A fault that stops no process is a single action with the command `fault`.
+    A fault that stops no process is a single action with the command `fault`. The command `chaos` is the start of the schedule.
     """
-    kinds = {str(row.get("number")): row.get("kind") for row in parse_json_lines(schedule)}
+    steps = {str(row.get("number")): row for row in parse_json_lines(schedule)}
+    starts = []  # a fault may begin later than planned, but never earlier
     for deed in parse_json_lines(deeds):
-        match kinds.get(str(deed.get("step"))), deed:
+        step = steps.get(str(deed.get("step")), {})
+        match step.get("kind"), deed:
             case str(kind), {"begun": float(begun), "ended": float(ended), "nodes": list(ids)} if isfinite(begun + ended):
                 targets = tuple(each for each in ids if isinstance(each, int))
                 fault = ChaosFault(kind, round(begun * 1e6) - base, round(ended * 1e6) - base, targets)
                 if not deed.get("skipped"):
                     yield from _list_chaos_actions(fault, base)
+                if isinstance(planned := step.get("at"), float) and isfinite(planned):
+                    starts.append(begun - planned)
+    if starts:
+        yield ManualAction(round(min(starts) * 1e6) - base, min(starts), "chaos", "")
 
 
 def _list_chaos_actions(fault: ChaosFault, base: int) -> Iterator[ManualAction]:

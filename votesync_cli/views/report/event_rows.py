@@ -27,9 +27,13 @@ class EventRow(NamedTuple):
 def manual_action_rows(
     actions: Iterable[ManualAction], base: int | None, downtimes: Sequence[Downtime], names: NodeNames
 ) -> Iterator[EventRow]:
-    """Yield a row for each command that stopped or started a process, such as `votesync kill`."""
+    """Yield a row for each command that stopped or started a process, such as `votesync kill`, and for `chaos`."""
     for action in actions:
-        if action.command != "fault":  # the nodes log these
+        if action.command == "chaos":
+            yield EventRow(
+                action.time_on_axis(base), "chaos", "event", "chaos began; the times that it printed count from here"
+            )
+        elif action.command != "fault":  # the nodes log these
             what = action.target if action.node is None else names.name(action.node)
             severity = "bad" if action.command in DISRUPTIVE_COMMANDS else "good"
             text = f"{what}, {'by chaos' if action.fault else 'manually'}"

@@ -86,12 +86,12 @@ def summarize_run(facts: RunFacts, verdict: Report | None) -> Iterator[str]:
 
 
 def _describe_load(facts: RunFacts) -> Iterator[str]:
-    """Yield a sentence on who sent how much, and for how long."""
+    """Yield a sentence on who sent how much, and when."""
     if facts.clients is not None and facts.clients.rows:
         sent = plural(sum(row.sent for row in facts.clients.rows), "message")
         recipients = f" to {plural(len(facts.stats.nodes), 'node')}" if facts.stats.nodes else ""
-        duration = format_seconds(facts.busy[1] - facts.busy[0])
-        yield f"{plural(len(facts.clients.rows), 'client')} sent {sent}{recipients} in {duration}."
+        when = _describe_period(*facts.busy, facts.origin)
+        yield f"{plural(len(facts.clients.rows), 'client')} sent {sent}{recipients} {when}."
 
 
 def _describe_additions(facts: RunFacts) -> Iterator[str]:
@@ -101,10 +101,13 @@ def _describe_additions(facts: RunFacts) -> Iterator[str]:
         yield _make_sentence(_join(phrases))
 
 
+def _describe_period(start: int, end: int, origin: int) -> str:
+    first, last = format_seconds(start - origin), format_seconds(end - origin)
+    return f"at {first}" if first == last else f"between {first} and {last}"
+
+
 def _describe_repair(repair: RepairPeriod, origin: int) -> _Statement:
-    first = format_seconds(repair.start - origin)
-    last = format_seconds(repair.end - origin)
-    when = f"at {first}" if first == last else f"between {first} and {last}"
+    when = _describe_period(repair.start, repair.end, origin)
     part = _DAMAGED_PARTS.get(repair.part, "stored data")
     return _Statement(repair.start, f"{part} was damaged, and {format_nodes(repair.nodes)} repaired it {when}")
 

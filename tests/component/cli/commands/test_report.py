@@ -220,7 +220,7 @@ def test_the_kills_and_pauses_of_chaos_are_in_the_report(tmp_path):
         ("stop", [1], 9, 10, "it is down"),
         ("kill", [2], 12, 21, ""),
     ]
-    schedule = [{"number": step, "kind": fault[0]} for step, fault in enumerate(faults)]
+    schedule = [{"number": step, "kind": fault[0], "at": fault[2] - 2 - step / 10} for step, fault in enumerate(faults)]
     deeds = [
         {"step": step, "nodes": nodes, "begun": float(EPOCH + begun), "ended": float(EPOCH + ended), "skipped": skipped}
         for step, (_, nodes, begun, ended, skipped) in enumerate(faults)
@@ -230,5 +230,7 @@ def test_the_kills_and_pauses_of_chaos_are_in_the_report(tmp_path):
     report = json.loads(votesync("report", "--run", run.path, "--json").stdout)
     spans = [(span["title"], round((span["end"] - span["start"]) / 1e6)) for span in report["stretches"]]
     assert spans == [("nodes 0 and 1 paused", 3), ("kill client 0", 1), ("node 2 killed", 9)]
+    (began,) = (row["t"] for row in report["events"] if row["kind"] == "chaos")
+    assert report["stretches"][0]["start"] - began == pytest.approx(3_000_000, abs=1000)  # only the first fault was on time
     assert [outage["cause"] for outage in report["outages"]] == ["Nodes 0 and 1 were paused at 4 s, which left no majority."]
     assert "node 2, by chaos" in [row["text"] for row in report["events"]]
