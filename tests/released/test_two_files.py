@@ -218,6 +218,16 @@ def test_what_compose_has_run_from_a_second_file_keeps_no_student_from_their_nod
     assert sorted(each["Name"] for each in containers.by_id.values()) == ["/tool1", "/tool2"]
 
 
+def test_a_cluster_without_peers_that_votesync_has_used_last_keeps_its_file(used, tmp_path, docker):
+    directory = tmp_path / "lab"
+    containers = set_up(used, directory, docker, "shared", CLUSTERS[-1])
+    services = dict.fromkeys(("ring1", "ring2"), APPLICATIONS["shared"]["web"])
+    (directory / "cluster.yml").write_text(yaml.safe_dump({"services": services}), "utf-8")
+    for name in services:
+        containers.add(directory / "cluster.yml", name, "running")
+    assert "`-f cluster.yml`" in votesync(directory, "up", "--fresh", code=2).stderr
+
+
 @pytest.mark.parametrize("members", ["2 2", "4 4"])
 def test_a_cluster_whose_members_were_overwritten_starts_again(used, tmp_path, members):
     directory = tmp_path / "lab"

@@ -82,7 +82,8 @@ def _find_other_clusters(project: ComposeProject, last_used: Path | None) -> Ite
             continue
         shares_services = is_off_docker or any(matches)
         if shares_services or _is_meant_as_cluster(other):
-            has_known_nodes = bool(matches) and _declares_nodes(other)  # those of another guess may be clients or tools
+            # The containers of a file that is only a guess too, and that votesync has not used, may be clients or tools.
+            has_known_nodes = bool(matches) and (_declares_nodes(other) or file == last_used)
             has_services = has_known_nodes or bool(selection.other_projects(project))
             yield OtherCluster(file, has_services, shares_services)
 

@@ -231,7 +231,7 @@ def _read_member_counts(state_dir: Path) -> list[int]:
         return []
     lists = _read_first_members(state_dir)
     # A journal that has replaced another one does not list its own node, so it proves nothing alone.
-    is_known = len(lists) > 1 or lists == {node_service_name(0): {0}}
+    is_known = len(lists) > 1 or any(name in map(node_service_name, members) for name, members in lists.items())
     return [] if is_known and counts[-1:] != [_count_first_members(lists)] else counts
 
 
