@@ -358,6 +358,12 @@ class ComposeProject:
         return self.node_kind.has_assumed_roles
 
     @property
+    def needs_other_job(self) -> bool:
+        """Whether a node with an assumed role awaits the completion of one of the `other_services`, which only Compose runs."""
+        conditions = [node.depends_on.get(name) for node in self.nodes for name in self.other_services]
+        return self.has_assumed_roles and "service_completed_successfully" in conditions
+
+    @property
     def takes_requests(self) -> bool:
         """Whether votesync may send anything to the nodes. One that declares nothing might write a request into the file."""
         return bool(self.node_protocol) or not self.has_assumed_roles

@@ -196,7 +196,7 @@ class ComposeBackend(Backend):
         if not needed:
             return []
         active = {each.service for each in self.before if each.role == "node" and each.state in ACTIVE_STATES} - self._stopped
-        finished = self.compose.list_awaited_jobs(active)  # their containers may be gone
+        finished = self.compose.list_finished_jobs(active)
         satisfied = {*self.compose.list_running_services(), *finished, *self._started_dependencies}
         missing = [name for name in needed if name not in satisfied]
         if missing:

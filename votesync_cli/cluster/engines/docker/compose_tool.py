@@ -11,9 +11,10 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from votesync_cli.advice import format_compose_command
+from votesync_cli.cluster.engines.base import ACTIVE_STATES
 from votesync_cli.cluster.engines.docker.compose_refusal import describe_refusal
 from votesync_cli.cluster.engines.docker.containers import ContainerFinder, get_container_name
-from votesync_cli.cluster.engines.docker.labels import is_oneoff, labelled_service
+from votesync_cli.cluster.engines.docker.labels import DEPENDS_ON, is_oneoff, labelled_service
 from votesync_cli.cluster.engines.docker.sdk_errors import known_error
 from votesync_cli.cluster.engines.docker.tool_output import ToolOutput, print_last_lines, run_docker_tool
 from votesync_cli.cluster.project.compose.assumed_roles import list_dependencies
@@ -218,10 +219,20 @@ class ComposeTool:
         sections = self.read_depends_on(names).values()
         return {name for section in sections for name in section if section[name].get("condition") == condition}
 
-    def list_awaited_jobs(self, names: Collection[str]) -> set[str]:
-        """Return the services that have to complete before these start, directly or through others."""
-        started = [*names, *list_dependencies(names, self.read_depends_on(self.services))]
-        return self._list_awaited(started, "service_completed_successfully")
+    def list_finished_jobs(self, nodes: Collection[str]) -> set[str]:
+        """Return the jobs that these running nodes await, directly or through others, and that are known to have completed.
+
+        A job's container may have been removed. A container that has waited for it still names it in a label.
+        """
+        started = [*nodes, *list_dependencies(nodes, self.read_depends_on(self.services))]
+        jobs = self._list_awaited(started, "service_completed_successfully")
+        finished = set()
+        for summary in self._containers.list_labelled(self._project) if jobs else ():
+            if summary["Status"].startswith("Exited (0)"):
+                finished.add(labelled_service(summary))
+            elif summary["State"] in ACTIVE_STATES:
+                finished.update(item.partition(":")[0] for item in summary["Labels"].get(DEPENDS_ON, "").split(","))
+        return jobs & finished
 
     def create(self, names: Sequence[str]) -> None:
         """Create the containers of services outside of the cluster. If a build or a pull fails, an existing image has to do."""

@@ -101,7 +101,7 @@ def needs_adaptation(project: ComposeProject, isolation: Isolation) -> bool:
     """Return whether the containers that votesync creates on this engine can do something that Compose's cannot.
 
     That is writing to the project's directories. It is also being reached from this machine, unless votesync would have to
-    ignore a key of the file for that.
+    ignore a key of the file or a job for that.
     """
     services = project.services
     cannot_write = (
@@ -110,7 +110,8 @@ def needs_adaptation(project: ComposeProject, isolation: Isolation) -> bool:
         or (isolation.remaps_users and not all(service.userns_mode for service in services))
     )
     cannot_be_reached = any(_published_ports(service, isolation) != service.ports for service in services)
-    return cannot_write or (cannot_be_reached and not any(service.has_ignored_keys for service in services))
+    needs_compose = project.needs_other_job or any(service.has_ignored_keys for service in services)
+    return cannot_write or (cannot_be_reached and not needs_compose)
 
 
 def engine_path(project: ComposeProject, path: PurePath) -> str:
@@ -260,9 +261,11 @@ def _parse_time(text: str | None) -> float | None:
 def _identify_container(config: Mapping[str, Any], environment: Mapping[str, str], service: Service | None) -> tuple[str, str]:
     """Return the role and the ID of a container, which may be empty. `service` is its service in the compose file."""
     container_labels = config.get("Labels") or {}
+    if service is not None and service.has_assumed_role:  # its labels have what was assumed earlier
+        return service.role, str(service.id)
     if labels.ROLE in container_labels:
         return container_labels[labels.ROLE], container_labels.get(labels.ID) or environment.get("ID", "")
-    if service is not None and (service.has_assumed_role or (service.role == "client" and not service.runs_votesync)):
+    if service is not None and service.role == "client" and not service.runs_votesync:
         return service.role, str(service.id)  # it need not have an ID
     role: str = role_of_command(config.get("Cmd") or ()) or (service.role if service else "")
     if not role and "PEERS" in environment:  # a custom node that Compose has created, and that the file no longer names

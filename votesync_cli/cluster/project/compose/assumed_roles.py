@@ -14,6 +14,7 @@ from pathlib import Path
 from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.parser import count_containers, is_id, read_as_client, read_declared_role
+from votesync_cli.cluster.project.compose.sources import ComposeSources
 from votesync_cli.cluster.project.services import Service
 from votesync_cli.errors import ComposeFileError
 
@@ -26,14 +27,16 @@ WRITING_CLIENT_HINT = (
 def assume_roles(
     source: ComposeDocument,
     names: Sequence[str],
-    directory: Path,
+    sources: ComposeSources,
     environment: Mapping[str, str],
     obstacles: list[ComposeFileError],
 ) -> dict[str, Service]:
     """Return the nodes and clients among these services, which have no role so far. Empty if the rule finds no nodes.
 
-    What cannot be read of them is added to `obstacles`. Raises: ComposeFileError.
+    What cannot be read of them is added to `obstacles`. A job that can write to `shared_data` is left to Compose, or else run
+    as a client. Raises: ComposeFileError.
     """
+    directory = sources.directory
     roles = {name: read_declared_role(source, name) for name in names}
     unread: dict[str, list[ComposeFileError]] = {name: [] for name in names}
     services = {name: read_as_client(source, name, directory, environment, unread[name]) for name in names}
@@ -54,6 +57,8 @@ def assume_roles(
         for node, number in zip(nodes, _number(nodes), strict=True)
     }
     needed = list_dependencies(assumed, depends_on)
+    if not sources.has_compose:
+        assumed |= {name: services[name] for name in writers if name not in assumed}
     for service in undeclared:
         if service.name not in (*assumed, *needed) and source.merge_service(service.name, {"build": True}).get("build"):
             assumed[service.name] = service

@@ -270,7 +270,7 @@ def _build_project(
     author: Authorship,
     no_nodes: Collection[str] = (),
 ) -> ComposeProject:
-    roles = assign_roles(source, sources.directory, environment, is_foreign=author == "foreign", no_nodes=no_nodes)
+    roles = assign_roles(source, sources, environment, is_foreign=author == "foreign", no_nodes=no_nodes)
     start_obstacle, warnings = _check_project(source, name, roles)
     services = [replace(each, has_ignored_keys=bool(roles.unread) or has_ignored_keys(source, each)) for each in roles.services]
     # Beside an obstacle, these notes would bury the reason why votesync cannot start the services.

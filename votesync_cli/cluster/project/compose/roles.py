@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from pathlib import Path
 from typing import NamedTuple
 
 from node_runtime.protocol.layout import STATE_DIR_NAME
@@ -12,6 +11,7 @@ from votesync_cli.cluster.project.compose.document import ComposeDocument, advis
 from votesync_cli.cluster.project.compose.hand_written import mark_custom_nodes
 from votesync_cli.cluster.project.compose.missing_nodes import explain_inactive_nodes, explain_missing_nodes
 from votesync_cli.cluster.project.compose.parser import collect_error, count_containers, is_active, is_node, read_service
+from votesync_cli.cluster.project.compose.sources import ComposeSources
 from votesync_cli.cluster.project.node_kinds import decide_node_kind
 from votesync_cli.cluster.project.services import NodeKind, Service
 from votesync_cli.errors import ComposeFileError
@@ -29,7 +29,12 @@ class Roles(NamedTuple):
 
 
 def assign_roles(
-    source: ComposeDocument, directory: Path, environment: Mapping[str, str], *, is_foreign: bool, no_nodes: Collection[str]
+    source: ComposeDocument,
+    sources: ComposeSources,
+    environment: Mapping[str, str],
+    *,
+    is_foreign: bool,
+    no_nodes: Collection[str],
 ) -> Roles:
     """Read the services of a file. `is_foreign` is True if votesync has not written it.
 
@@ -37,11 +42,12 @@ def assign_roles(
 
     Raises: NoNodeService, ComposeFileError.
     """
+    directory = sources.directory
     unread = _check_top_level(source)
     active, inactive = _split_by_profile(source, environment)
     inactive_nodes = tuple(name for name in inactive if is_node(source, name, directory, environment))
     may_assume_roles = is_foreign and "nodes" not in source.settings and not inactive_nodes
-    by_name = _read_services(source, active, directory, environment, unread, may_assume_roles=may_assume_roles)
+    by_name = _read_services(source, active, sources, environment, unread, may_assume_roles=may_assume_roles)
     members, others = _split_by_membership(by_name, no_nodes)
     kind = decide_node_kind(members, source.settings, directory / STATE_DIR_NAME)
     services, switched_off = _split_by_replicas(source, members, kind)
@@ -104,13 +110,14 @@ def _check_top_level(source: ComposeDocument) -> list[ComposeFileError]:
 def _read_services(
     source: ComposeDocument,
     names: Sequence[str],
-    directory: Path,
+    sources: ComposeSources,
     environment: Mapping[str, str],
     obstacles: list[ComposeFileError],
     *,
     may_assume_roles: bool,
 ) -> dict[str, Service | None]:
     """Return these services by name, with None for each that is neither a node nor a client."""
+    directory = sources.directory
     by_name = {name: read_service(source, name, directory, environment, obstacles) for name in names}
     others = [name for name in names if by_name[name] is None]
     if any(service is not None and service.role != "client" for service in by_name.values()):
@@ -118,5 +125,5 @@ def _read_services(
             name: read_service(source, name, directory, environment, obstacles, has_nodes=True) for name in others
         }
     if may_assume_roles:
-        by_name.update(assume_roles(source, others, directory, environment, obstacles))
+        by_name.update(assume_roles(source, others, sources, environment, obstacles))
     return by_name

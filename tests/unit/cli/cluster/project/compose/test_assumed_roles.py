@@ -1,5 +1,7 @@
 """A file without ID and PEERS: who is taken for a node or a client, and what votesync may do with such a project."""
 
+from dataclasses import replace
+
 import pytest
 import yaml
 
@@ -117,6 +119,19 @@ def after(*jobs, service=WRITER):
 def test_a_job_that_has_to_complete_before_the_nodes_start_is_neither_node_nor_client(tmp_path, services):
     project = read(tmp_path, services)
     assert [(service.name, service.role, service.id) for service in project.services] == [("b", "node", 0), ("a", "node", 1)]
+
+
+def test_without_compose_votesync_runs_such_a_job_as_a_client(tmp_path):
+    assert read(tmp_path, {"init": WRITER, "b": after("init"), "a": after("init")}).needs_other_job
+    project = load(replace(find_sources(tmp_path / "compose.yml", {}), has_compose=False))
+    assert [(service.name, service.role) for service in project.services] == [("b", "node"), ("a", "node"), ("init", "client")]
+
+
+def test_a_container_has_the_number_that_its_service_has_now(tmp_path):
+    project = read(tmp_path, {"init": WRITER, "b": after("init"), "a": after("init")})
+    config = {"Labels": {labels.SERVICE: "b", labels.ROLE: "node", labels.ID: "1"}}
+    inspected = {"Id": "1", "Config": config, "State": {"Status": "exited"}}
+    assert parse_container_state(project, inspected, ContainerFacts(), reachable=False, compose_hashes=()).id == 0
 
 
 def test_the_container_of_a_job_that_was_once_taken_for_a_node_is_left_alone(tmp_path):
