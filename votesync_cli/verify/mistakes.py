@@ -62,9 +62,7 @@ class SentMessages:
                         self._blocks[name].append((batch, index))
         self.missing: dict[bytes, list[range]] = {}
         self._counting = set(counting)
-        self.shares_counter = False
-        taken = {number for number in owners if number is not None}
-        is_disjoint = all(len(owners[number]) == 1 for number in taken)
+        all_gaps: list[range] = []
         for name, blocks in self._blocks.items():
             parsed = (parse_number(batch.texts[index]) for batch, index in blocks)
             numbers = [number for number in parsed if number is not None]
@@ -73,11 +71,14 @@ class SentMessages:
                 self._counting.add(name)
             gaps = _find_gaps(numbers)
             if gaps and name in self._counting and max(steps) > 1:  # without a jump up, they lie between two starts
-                self.missing[name] = gaps
-                self.shares_counter |= is_disjoint and any(gap.start in taken for gap in gaps)
+                all_gaps += gaps
+                if len(steps) == 1 or len(set(steps)) > 1:  # otherwise it may count in steps of that size
+                    self.missing[name] = gaps
+        taken = {number for number in owners if number is not None}
+        self.shares_counter = all(len(owners[number]) == 1 for number in taken) and any(gap.start in taken for gap in all_gaps)
         if self.shares_counter:
-            low = min(gaps[0].start for gaps in self.missing.values())
-            high = max(gaps[-1].stop for gaps in self.missing.values())
+            low = min(gap.start for gap in all_gaps)
+            high = max(gap.stop for gap in all_gaps)
             gaps = [gap for gap in _find_gaps(taken) if low <= gap.start < high]
             senders = sorted({name for number in taken if low - 1 <= number <= high for name in owners[number]})
             self.missing = {b" or ".join(senders): gaps} if gaps else {}
