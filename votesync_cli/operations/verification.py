@@ -21,6 +21,7 @@ from votesync_cli.evidence.reading.evidence import (
     RunEvidence,
     open_run_evidence,
 )
+from votesync_cli.evidence.reading.missing_file import describe_other_files
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.notes import Note, Weight
 from votesync_cli.verify.check import Evidence
@@ -98,6 +99,8 @@ def _check_run(
             report, evidence = check_with_own_votes(run_evidence, evidence, progress)
     if run_evidence.file.exists() and not run_evidence.file.is_file():
         return run_evidence, report  # a pipe cannot be read again
+    if report.is_empty and target is None and isinstance(subject, ComposeProject) and (others := describe_other_files(subject)):
+        report = add_notes(report, Note(others, is_about_run=True))
     can_restore = isinstance(subject, ComposeProject) and evidence.is_project and not is_remote(global_options, subject)
     if report.failed:
         source_dir = subject.source_dir if isinstance(subject, ComposeProject) else None

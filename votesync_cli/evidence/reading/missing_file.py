@@ -5,14 +5,15 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-from pathlib import Path
 
+from node_runtime.file_system import file_size
 from votesync_cli.advice import format_command, format_command_line, quote_word
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.result import shorten_path
 
 _BLOCK = re.compile(rb"Container \d+ ?\r?\nMensagem:")
 _SEARCHED_BYTES = 4096
+_KEPT_FILE = re.compile(r"output-(kept-|\d{8}T)")  # an earlier file that votesync has moved aside
 
 
 def advise_on_missing_output(project: ComposeProject, *, is_running: bool) -> str:
@@ -20,9 +21,8 @@ def advise_on_missing_output(project: ComposeProject, *, is_running: bool) -> st
 
     `send` is advised only for nodes that are declared to understand it: others may hang or crash on its request.
     """
-    if not project.node_kind.is_built_in and (others := _find_other_files(project.output)):
-        command = format_command_line(f"verify {quote_word(others[0])}")
-        return f"There are messages in {', '.join(others[:5])}. To check {'the first' if others[1:] else 'them'}: {command}"
+    if sentence := describe_other_files(project):
+        return sentence
     if project.node_protocol == "json":
         if is_running:
             return f"It appears with the first message: {format_command_line('send hello')}"
@@ -31,15 +31,22 @@ def advise_on_missing_output(project: ComposeProject, *, is_running: bool) -> st
     return hint if is_running else f"{format_command('up')} starts the nodes. {hint}"
 
 
-def _find_other_files(output: Path) -> list[str]:
-    """Return the files that have messages, in the directory that lacks `output`."""
+def describe_other_files(project: ComposeProject, since: float = 0.0) -> str:
+    """Return which other files have messages while the project's has none, or "". They were written `since` that Unix time."""
+    output = project.output
+    if project.node_kind.is_built_in or (os.path.exists(output) and file_size(output)):
+        return ""
     found = []
-    for path in () if os.path.exists(output) else sorted(output.parent.glob("*")):
+    paths = {*output.parent.glob("*"), *output.parent.glob(f"*/{output.name}")}
+    for path in sorted(paths):
         with contextlib.suppress(OSError):  # a container may keep its files private
-            if path.is_file():
+            if not _KEPT_FILE.match(path.name) and path.is_file() and path.stat().st_mtime >= since:
                 with path.open("rb") as file:
                     found += [shorten_path(path)] if _BLOCK.search(file.read(_SEARCHED_BYTES)) else []
-    return found
+    if not found:
+        return ""
+    command = format_command_line(f"verify {quote_word(found[0])}")
+    return f"There are messages in {', '.join(found[:5])}. To check {'the first' if found[1:] else 'them'}: {command}"
 
 
 def _describe_place(project: ComposeProject) -> str:

@@ -13,6 +13,7 @@ from votesync_cli.cluster.engines.idle_clients import describe_ended_clients
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.following import read_file_stamp
+from votesync_cli.evidence.reading.missing_file import describe_other_files
 from votesync_cli.evidence.reading.stall import BUFFERING_HINT, STALL_SECONDS
 from votesync_cli.evidence.reading.watching import RunWatch
 
@@ -30,6 +31,7 @@ class RunNews:
         self._next_look = 0.0
         self._state = ""  # what was last said about the run as a whole
         self._may_hide_lines = shows_lines  # until the silence of some nodes was explained
+        self._has_named_other_files = False
         self._written_at = 0.0  # when the nodes had last written the file, at the last look
         self._checked_for = 0.0  # the same, when their silence was last checked
 
@@ -51,6 +53,10 @@ class RunNews:
         try:
             observed = self._engine.observe(self._project)
             texts = [str(note) for note in self._watch.take_news(observed, time.time(), is_last=is_last)]
+            started_at = min((each.started_at for each in observed if each.started_at), default=math.inf)
+            if not self._has_named_other_files and (others := describe_other_files(self._project, started_at)):
+                self._has_named_other_files = True
+                texts.append(f"note: Nothing was written to {self._project.output.name}. {others}")
             if self._may_hide_lines:
                 texts[:0] = self._explain_silence([each for each in observed if each.role == "node"], is_last=is_last)
             clients = [each for each in observed if each.role == "client"]

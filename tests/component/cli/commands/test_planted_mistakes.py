@@ -1,5 +1,6 @@
 """What `verify` says about the mistakes that a file alone shows, in a project without conventions and for `verify FILE`."""
 
+import os
 import re
 import shlex
 from dataclasses import replace
@@ -100,6 +101,10 @@ def test_a_correct_file_gets_no_warning(verify, name):
     assert not re.search("twice,|lacks|missing|same time", verify(CORRECT[name]))
 
 
+def test_no_messages_are_counted_as_lost_of_a_client_that_counts_in_tens(verify):
+    assert "lacks" not in verify(rounds(0, 10, 20, 30))
+
+
 def test_a_message_in_mixed_lines_is_not_called_missing(verify):
     assert "lacks" not in verify(rounds(0) + rounds(0, client=2) + MIXED + rounds(2) + rounds(2, client=2), code=1)
 
@@ -144,3 +149,22 @@ def test_a_file_with_another_name_is_named_with_a_command_that_works(lab):
     sentence, _, command = lab.run("verify", code=3).partition(" To check them: votesync ")
     assert sentence.endswith("There are messages in shared_data/o resultado.txt.")
     assert "(2 blocks in 2 rounds)" in lab.run(*shlex.split(command))
+
+
+@pytest.mark.parametrize("name", ["saida.txt", "out/output.txt"])
+def test_another_file_is_named_for_as_long_as_the_right_one_is_empty(lab, name):
+    output = lab.project.output
+    output.touch()
+    output.with_name("output-kept-1.txt").write_bytes(rounds(0).encode())
+    assert "There are messages" not in lab.run("verify", code=3)
+    other = output.parent / name
+    other.parent.mkdir(exist_ok=True)
+    other.write_bytes(rounds(0, 1).encode())
+    sentence = f"There are messages in shared_data/{name}."
+    assert sentence in lab.run("verify", code=3)
+    lab.services.update({service: replace(state, started_at=100.0) for service, state in lab.services.items()})
+    assert sentence in lab.run("tail", "--no-follow")
+    os.utime(other, (50, 50))
+    assert sentence not in lab.run("tail", "--no-follow"), "these nodes have not written it"
+    output.write_bytes(rounds(0).encode())
+    assert sentence not in lab.run("verify")
