@@ -16,6 +16,7 @@ from votesync_cli.cluster.project.compose.file import template_file
 from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption
 from votesync_cli.errors import Inconclusive
 from votesync_cli.evidence.reading.checking import add_earlier_failures, check_file, read_for_checker
+from votesync_cli.evidence.reading.custom import read_custom_run
 from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, EvidenceOverrides, RunEvidence, open_run_evidence
 from votesync_cli.evidence.reading.locate import find_evidence_source
 from votesync_cli.evidence.reading.stall import describe_stall
@@ -108,8 +109,10 @@ def compute_report(run_evidence: RunEvidence) -> RunReport:
     violations = locate_violations(scan.round_spans, scan.rounds_by_offset, verdict_rows, run_evidence.file_lines())
     fairness = order.result() if run_evidence.size else None
     actions = run_evidence.manual_actions(recording.clocks, recording.base)
+    printed = read_custom_run(run_evidence, index)  # as the timeline reads it, so that both count from the same time
+    start = (printed.base or 0) + printed.custom.start - (recording.base or 0) if printed and printed.custom else None
     material = ReportEvidence(
-        index, recording, scan, actions, client_stats, verdict, violations, fairness, has_votes, run_evidence.node_names
+        index, recording, scan, actions, client_stats, verdict, violations, fairness, has_votes, run_evidence.node_names, start
     )
     model = build_report(run_evidence.title, material, tuple(_report_notes(run_evidence, recording, client_stats)))
     stall = verdict.stall if verdict else describe_stall(run_evidence, find_unanswered(histories, run_evidence.observed_at))

@@ -3,7 +3,7 @@
 import { data } from "./data.js";
 import { run } from "./run.js";
 import { indexesOf } from "./states.js";
-import { capitalize, countText, joinWords, nameNodes, spellNumber } from "./words.js";
+import { capitalize, countText, joinWords, nameNodes, nameSubject, spellNumber } from "./words.js";
 
 /** @import { Snapshot } from "./animation.js" */
 /** @import { Arrow, Round, Scene } from "./data.js" */
@@ -116,7 +116,7 @@ export function describeWaitingMessage(id, snapshot) {
   if (id === null) return joinWords("A message is on its way.", outlook);
   const node = snapshot.nodes[id];
   const knowsNoLeader = node?.leader === null && node.term !== null;
-  return joinWords(`A message waits at node ${id}${knowsNoLeader ? ", which knows no leader" : ""}.`, outlook);
+  return joinWords(`A message waits at ${nameNodes([id])}${knowsNoLeader ? ", which knows no leader" : ""}.`, outlook);
 }
 
 /**
@@ -142,7 +142,7 @@ export function describeNode(id, snapshot) {
   const { term, leader, last, votedFor, fault } = snapshot.nodes[id];
   const indexes = indexesOf(leader, id, snapshot);
   return [
-    `Node ${id}: ${labelNode(id, snapshot) || "running"}`,
+    `${nameSubject([id])}: ${labelNode(id, snapshot) || "running"}`,
     !data.isCustom && `Term ${term ?? "unknown"}, last round ${last ?? "unknown"}`,
     leader !== null && leader !== id && `Follows node ${leader}`,
     votedFor !== null && `Voted for node ${votedFor} in this term`,
@@ -158,13 +158,13 @@ export function describeNode(id, snapshot) {
  * @param {Arrow[]} [others]
  */
 export function describeArrow(arrow, others = [arrow]) {
-  if (arrow.kind === "printed") return `Node ${arrow.from} prints “${arrow.content}”.`;
-  if (arrow.kind === "send") return `${capitalize(run.lanes[arrow.lane])} sends a message to node ${arrow.to}.`;
-  if (arrow.kind === "ack") return `Node ${arrow.from} answers ${run.lanes[arrow.toLane]}.`;
+  if (arrow.kind === "printed") return `${nameSubject([arrow.from])} prints “${arrow.content}”.`;
+  if (arrow.kind === "send") return `${capitalize(run.lanes[arrow.lane])} sends a message to ${nameNodes([arrow.to])}.`;
+  if (arrow.kind === "ack") return `${nameSubject([arrow.from])} answers ${run.lanes[arrow.toLane]}.`;
   const alike = others.filter(({ from, label, fate }) => from === arrow.from && label === arrow.label && fate === arrow.fate);
   const receivers = nameNodes([...new Set(alike.map(({ to }) => to))].sort((a, b) => Number(a) - Number(b)));
-  if (arrow.fate === "released") return `“${arrow.label}” from node ${arrow.from} to ${receivers} is ${arrow.fateText}.`;
-  return `Node ${arrow.from} sends “${arrow.label}” to ${receivers}${arrow.fate ? `: ${arrow.fateText}` : ""}.`;
+  if (arrow.fate === "released") return `“${arrow.label}” from ${nameNodes([arrow.from])} to ${receivers} is ${arrow.fateText}.`;
+  return `${nameSubject([arrow.from])} sends “${arrow.label}” to ${receivers}${arrow.fate ? `: ${arrow.fateText}` : ""}.`;
 }
 
 /**
@@ -173,12 +173,12 @@ export function describeArrow(arrow, others = [arrow]) {
  */
 function describeExchange(exchange, snapshot) {
   const { writers, started } = snapshot;
-  if (writers.length > 1) return `${capitalize(nameNodes(writers))} are in the critical section at the same time.`;
-  const inSection = writers.length ? `Node ${writers[0]} is in the critical section.` : "";
+  if (writers.length > 1) return `${nameSubject(writers)} are in the critical section at the same time.`;
+  const inSection = writers.length ? `${nameSubject([writers[0]])} is in the critical section.` : "";
   const latest = started.at(-1);
   if (!latest) return exchange.count ? `The file gets ${countText(exchange.count, "more message")}.` : QUIET_CAPTION;
-  if ("node" in latest && !latest.isExact) return `Node ${latest.node} enters the critical section, and prints no LEAVE.`;
-  if ("node" in latest) return inSection || `Node ${latest.node} has left the critical section.`;
+  if ("node" in latest && !latest.isExact) return `${nameSubject([latest.node])} enters the critical section, and prints no LEAVE.`;
+  if ("node" in latest) return inSection || `${nameSubject([latest.node])} has left the critical section.`;
   const together = started.filter((step) => "kind" in step).filter(({ startMs }) => startMs === latest.startMs);
   return joinWords(inSection, describeArrow(latest, together));
 }

@@ -31,8 +31,28 @@ export function joinWords(...texts) {
   return texts.filter(Boolean).join(" ");
 }
 
+/**
+ * Return the services of the nodes, or "" if they are called by their numbers.
+ * @param {(number | null)[]} nodes
+ */
+function nameServices(nodes) {
+  const names = nodes.map((id) => (id === null ? "" : data.services[id]));
+  if (!names.every(Boolean)) return "";
+  return [names.slice(0, -1).join(", "), names.at(-1)].filter(Boolean).join(" and ");
+}
+
+/**
+ * Name nodes at the start of a sentence. The name of a service keeps its spelling.
+ * @param {(number | null)[]} nodes
+ */
+export function nameSubject(nodes) {
+  return nameServices(nodes) || capitalize(nameNodes(nodes));
+}
+
 /** @param {(number | null)[]} nodes */
 export function nameNodes(nodes) {
+  const services = nameServices(nodes);
+  if (services) return services;
   if (nodes.length === 1) return `node ${nodes[0]}`;
   return `nodes ${nodes.slice(0, -1).join(", ")} and ${nodes.at(-1)}`;
 }

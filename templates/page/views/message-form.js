@@ -5,6 +5,7 @@ import { server } from "../control/server.js";
 import { welcome } from "../control/welcome.js";
 import { data } from "../model/data.js";
 import { run } from "../model/run.js";
+import { nameNodes } from "../model/words.js";
 import { $, createElement, findElement, setVisible } from "./dom.js";
 
 /** @import { Draft } from "../control/messages.js" */
@@ -52,7 +53,7 @@ export const messageForm = {
     if (members.join() === this.drawnMembers) return;
     this.drawnMembers = members.join();
     const chosen = recipient.value;
-    recipient.replaceChildren(new Option("any node", ""), ...members.map((id) => new Option(`node ${id}`, String(id))));
+    recipient.replaceChildren(new Option("any node", ""), ...members.map((id) => new Option(nameNodes([id]), String(id))));
     recipient.value = members.map(String).includes(chosen) ? chosen : "";
   },
 
@@ -63,7 +64,7 @@ export const messageForm = {
     this.drawnWaiting = key;
     const rows = waiting.map(({ text, node }) =>
       createElement("li", [
-        createElement("i", node === null ? "sending" : `waits at node ${node}`),
+        createElement("i", node === null ? "sending" : `waits at ${nameNodes([node])}`),
         createElement("span", text),
       ]),
     );

@@ -6,6 +6,7 @@ import { server } from "../control/server.js";
 import { describeMessage, describeNode } from "../model/captions.js";
 import { data } from "../model/data.js";
 import { run } from "../model/run.js";
+import { nameSubject } from "../model/words.js";
 import { closestTo, createShape, moveFocusByKey, setEnds } from "./dom.js";
 import { sendTypedText } from "./message-form.js";
 import { menu, tooltip } from "./popups.js";
@@ -71,7 +72,7 @@ function openNodeMenu(element, x, y) {
     const cutOff = { label: "Cut it off, and send it a message", action: () => sendTypedText(id, true) };
     if (present.leaders[0] === id && isOffered("partition")) choices.push(cutOff);
   }
-  menu.open(`Node ${id}`, choices, x, y, element);
+  menu.open(nameSubject([id]), choices, x, y, element);
 }
 
 /**

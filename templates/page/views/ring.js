@@ -58,7 +58,7 @@ function buildNode(id, parent, signs) {
     body: createShape("circle", { class: "body" }, g),
     timer: createShape("circle", { class: "timer", pathLength: 1, transform: "rotate(-90)" }, g),
     crown: createShape("path", { class: "crown", d: CROWN }, g),
-    id: createShape("text", { class: "id" }, g, id),
+    id: createShape("text", { class: "id" }, g, data.services[id] ? "" : id),
     role: createShape("text", { class: "role" }, g),
     term: createShape("text", { class: "term" }, g),
     timeout: createShape("text", { class: "timeout" }, g),
@@ -307,7 +307,7 @@ export const ring = {
     setVisible(node.crown, leads);
     setVisible(node.halo, writes);
     const isTiny = this.radius < MIN_TEXT_RADIUS;
-    node.role.textContent = isTiny ? "" : joinWords(data.services[id], label);
+    node.role.textContent = joinWords(data.services[id], !isTiny && label);
     const prefix = this.radius < 24 || (term ?? 0) > 999 ? "t" : "term ";
     const hidesTerm = isTiny || data.isCustom || (term === null && data.live?.isForeign);
     node.term.textContent = hidesTerm ? "" : `${prefix}${term ?? "?"}`;
@@ -315,7 +315,7 @@ export const ring = {
     node.timeout.textContent = showsTimeout ? `${Math.round(timeout / 1000)} ms` : "";
     // The name repeats the visible words in their order, so that somebody who controls the page by voice can say them.
     const termText = node.term.textContent || (data.isCustom ? "" : `term ${term ?? "unknown"}`);
-    const words = [`Node ${id}`, data.services[id], label || "running", termText, node.timeout.textContent];
+    const words = [data.services[id] ?? `Node ${id}`, label || "running", termText, node.timeout.textContent];
     node.g.setAttribute("aria-label", words.filter(Boolean).join(", "));
     node.fault.textContent = (fault ? "⚡" : "") + (isHeld ? "❚❚" : "");
     node.badge.replaceChildren();

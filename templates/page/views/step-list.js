@@ -3,6 +3,7 @@
 import { player } from "../control/player.js";
 import { takeControl } from "../control/presenter.js";
 import { describeArrow } from "../model/captions.js";
+import { nameSubject } from "../model/words.js";
 import { explainPeerMessage } from "./detail.js";
 import { $, createButton, createElement, moveFocusByKey } from "./dom.js";
 import { classOfLabel } from "./icons.js";
@@ -17,7 +18,7 @@ import { classOfLabel } from "./icons.js";
  * @param {Scene} scene
  */
 function createStepItem(step, scene) {
-  if ("node" in step) return createElement("li", `Node ${step.node} enters the critical section`, { class: "enters" });
+  if ("node" in step) return createElement("li", `${nameSubject([step.node])} enters the critical section`, { class: "enters" });
   if (step.kind !== "message") return createElement("li", describeArrow(step));
   const content = [
     createElement("span", `${step.from} → ${step.to}`),

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from node_runtime.protocol.faults import FaultRule
+from votesync_cli.cluster.project.node_names import NUMBERED, NodeNames
 from votesync_cli.evidence.votelog import events
 from votesync_cli.evidence.votelog.active_faults import ActiveFault, ActiveFaults, FaultHistory, Link
 from votesync_cli.evidence.votelog.events import Event
@@ -84,6 +85,7 @@ class ClusterState:
     faults: tuple[ActiveFault, ...] = ()
     fault_history: FaultHistory = field(default_factory=FaultHistory)
     stored_faults: tuple[ActiveFault, ...] = ()
+    names: NodeNames = NUMBERED
 
     @property
     def majority(self) -> int:

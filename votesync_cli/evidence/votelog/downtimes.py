@@ -13,6 +13,7 @@ from math import inf
 from operator import attrgetter
 from typing import NamedTuple
 
+from votesync_cli.cluster.project.node_names import NUMBERED, NodeNames
 from votesync_cli.evidence.votelog.events import Event, Fault, Heal, Members, Start, Stop
 from votesync_cli.evidence.votelog.lost_nodes import LostNodes
 from votesync_cli.evidence.votelog.recording import ManualAction, ManualStop, Recording
@@ -51,16 +52,15 @@ class Downtime(NamedTuple):
         """Whether the node shut down for good without a command of its own, as it does in `votesync down`."""
         return self.is_open and self.is_orderly and not self.command
 
-    @property
-    def text(self) -> str:
-        """What happened, as a sentence."""
+    def describe(self, names: NodeNames = NUMBERED) -> str:
+        """Return what happened, as a sentence."""
         if not self.is_dated:
-            return f"node {self.node} went down at an unknown time after its last event"
-        return f"node {self.node} was {self.verb}"
+            return f"{names.name(self.node)} went down at an unknown time after its last event"
+        return f"{names.name(self.node)} was {self.verb}"
 
-    def describe_at(self, t: int) -> str:
+    def describe_at(self, t: int, names: NodeNames = NUMBERED) -> str:
         """Return the sentence for a display that begins at `t`, with how much earlier it began, and its whole length."""
-        text = self.text
+        text = self.describe(names)
         if self.start < t:
             text += f" {format_duration(t - self.start)} earlier" if self.command else " already"
         return text if self.is_open else f"{text}, for {format_duration(self.end - self.start)}"

@@ -30,6 +30,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from operator import attrgetter
 from typing import Any, NamedTuple
 
+from votesync_cli.cluster.project.node_names import NUMBERED, NodeNames
 from votesync_cli.evidence.votelog.clocks import Clocks, measure_zero
 from votesync_cli.evidence.votelog.cluster_state import ClusterState, ProcessState
 from votesync_cli.evidence.votelog.downtimes import RECORDING_DELAY_US
@@ -87,8 +88,8 @@ class FeedUpdate(NamedTuple):
 class RoundFeed:
     """The page's data for the run so far. `now` is in seconds on any clock; page times are in microseconds after `origin`."""
 
-    def __init__(self, read_messages: MessagesBetween, nodes: Sequence[int] = ()) -> None:
-        self.builder = PageBuilder(StateHistory(0, nodes), MAX_CHECKPOINTS, MAX_PROGRESS)
+    def __init__(self, read_messages: MessagesBetween, nodes: Sequence[int] = (), names: NodeNames = NUMBERED) -> None:
+        self.builder = PageBuilder(StateHistory(0, nodes, names=names), MAX_CHECKPOINTS, MAX_PROGRESS)
         self.rows: dict[int, list[Any]] = {}  # by round
         self.diagram = Timeline()  # without rounds
         self.lane_count = max(nodes, default=-1) + 1  # the number of a node is that of its lane

@@ -19,6 +19,7 @@ from node_runtime.protocol.faults import FaultRule
 from votesync_cli import system
 from votesync_cli.chaos.inject import read_stored_faults
 from votesync_cli.cluster.engines.base import Engine
+from votesync_cli.cluster.project.node_names import NodeNames
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.following import (
@@ -63,7 +64,8 @@ class ClusterWatcher(threading.Thread):
         self._start_over()
 
     def _start_over(self) -> None:
-        self.feed = RoundFeed(SharedFileReader(self.project.output).read_messages, [node.id for node in self.project.nodes])
+        nodes = [node.id for node in self.project.nodes]
+        self.feed = RoundFeed(SharedFileReader(self.project.output).read_messages, nodes, NodeNames.of_project(self.project))
         run = store.current_run(self.project)
         self._run_path = run.path if run else None
         if not self._logs_votes:

@@ -63,6 +63,7 @@ class ReportEvidence(NamedTuple):
     order: Overtaking | None
     logs_votes: bool = True
     names: NodeNames = NUMBERED
+    custom_start: int | None = None  # the first thing that is known of nodes which log no votes
 
 
 @dataclass(slots=True)
@@ -187,6 +188,7 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
     actions = evidence.manual_actions
     base = recording.base or 0
     first_times = [*(event.t for event in recording.events[:1]), *(action.time_on_axis(base) for action in actions)]
+    first_times += [evidence.custom_start] if evidence.custom_start and first_times else []
     busy = _find_busy_time(stats, client_stats) or (min(first_times, default=0),) * 2
     incidents, run_end = find_incidents(recording, actions, busy[1], evidence.names)
     member_lists = list_members(recording.events)

@@ -127,7 +127,9 @@ def _may_have_unknown_leader(state: ClusterState) -> bool:
 def describe_change(before: ClusterState, after: ClusterState) -> list[str]:
     """Return one sentence on the processes and the faults that differ between two states, if any do."""
     clauses = [*_describe_processes(before, after), *describe_fault_changes(before, after), *_describe_timers(before, after)]
-    return [f"{capitalize('; '.join(clauses))}."] if clauses else []
+    text = "; ".join(clauses)
+    begins_with_service = text.startswith(tuple(after.names.services.values()))  # its name keeps its spelling
+    return [f"{text if begins_with_service else capitalize(text)}."] if clauses else []
 
 
 def changed_processes(before: ClusterState, after: ClusterState) -> list[int]:
@@ -150,11 +152,11 @@ def _describe_processes(before: ClusterState, after: ClusterState) -> Iterator[s
     for process, (singular, plural_form) in _PROCESS_WORDS.items():
         nodes = [number for number in changed if after.nodes[number].process == process]
         if len(nodes) > 1:
-            yield f"{format_nodes(nodes)} {plural_form}"
+            yield f"{after.names.name(*nodes)} {plural_form}"
         elif nodes and nodes == before.leaders and process != "running":
             yield f"the leader, node {nodes[0]}, {singular}"
         elif nodes:
-            yield f"node {nodes[0]} {singular}"
+            yield f"{after.names.name(*nodes)} {singular}"
 
 
 def _describe_timers(before: ClusterState, after: ClusterState) -> Iterator[str]:

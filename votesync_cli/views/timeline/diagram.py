@@ -421,7 +421,7 @@ class _DiagramBuilder:
             if down.start <= self._end and down.end >= self._start and down.node in self._lanes:
                 start, end = self._clip(down.start, down.end)
                 is_open = down.is_open or (down.kind == "paused" and down.end > self._end)  # no event would end it
-                bands.append(Band(self._lanes[down.node], start, end, down.kind, down.text, (), is_open, down))
+                bands.append(Band(self._lanes[down.node], start, end, down.kind, down.describe(), (), is_open, down))
 
     def _clip(self, start: int, end: int) -> tuple[int, int]:
         """Return the part of a period that the diagram covers, in its times."""

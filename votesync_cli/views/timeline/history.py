@@ -14,6 +14,7 @@ from itertools import chain, product
 from operator import attrgetter
 from typing import Any, NamedTuple
 
+from votesync_cli.cluster.project.node_names import NUMBERED, NodeNames
 from votesync_cli.evidence.votelog import events
 from votesync_cli.evidence.votelog.cluster_state import ClusterState, ClusterTracker, NodeState, ProcessState
 from votesync_cli.evidence.votelog.events import Event
@@ -138,11 +139,13 @@ class StateHistory:
     With `shown_rounds`, progress is kept only around those rounds and before each frame.
     """
 
-    def __init__(self, origin: int, nodes: Iterable[int] = (), shown_rounds: Container[int] | None = None) -> None:
+    def __init__(
+        self, origin: int, nodes: Iterable[int] = (), shown_rounds: Container[int] | None = None, names: NodeNames = NUMBERED
+    ) -> None:
         self.origin = origin
         self.now = 0
         self.changed_at = -1  # when the page last got something new to show
-        self._state = ClusterState()  # as of the last frame
+        self._state = ClusterState(names=names)  # as of the last frame
         self._moment_finder = MomentFinder()
         self._step_time: int | None = None  # `now` on the axis of the events, and not limited to `origin`
         self._previous_now = 0  # of the step before the current one
@@ -205,7 +208,7 @@ class StateHistory:
         """Add the frame of the current step, and before it that of a process or a fault which an election would hide."""
         nodes = {number: self._with_last_round(number, node) for number, node in self._state.nodes.items()}
         before = replace(self._state, nodes=nodes, decided=self._rounds.get(DECIDED, 0))
-        after = self._fold.state()
+        after = replace(self._fold.state(), names=before.names)
         finder = self._moment_finder
         is_time_free = self._previous_now < self.now - 1
         if is_time_free and (between := finder.find_state_before_election(before, after)):

@@ -32,7 +32,7 @@ class RecordedPage:
         self._file_rounds = file_rounds
         # A proposal that was replaced may lie further in the file than the next window's first rounds.
         self._recent_messages: deque[tuple[int, list[page.ShownMessage]]] = deque(maxlen=MAX_LOST_ROUNDS)
-        self._builder = PageBuilder(StateHistory(diagram.origin, shown_rounds=self._shown_rounds))
+        self._builder = PageBuilder(StateHistory(diagram.origin, shown_rounds=self._shown_rounds, names=diagram.names))
         self._builder.add([*events, *_find_process_changes(diagram)])
 
     def build_rows(self, drawn: Timeline, rounds_by_offset: Mapping[int, int]) -> list[list[Any]]:

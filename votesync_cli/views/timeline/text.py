@@ -100,7 +100,7 @@ def list_diagram_items(timeline: Timeline) -> list[DiagramItem]:
     entries += _list_earlier_faults(timeline)
     for band in timeline.bands:
         if band.downtime is not None and band.downtime.command:  # no event of a node tells of a command
-            text = band.downtime.describe_at(timeline.origin)
+            text = band.downtime.describe_at(timeline.origin, timeline.names)
             entries.append(DiagramItem(band.start, 0, band.lane, "✗", text, is_fault=True))
     entries += [
         DiagramItem(violation.start, 0, -1, "", f"{violation.rule}: {violation.text}", violation.round)

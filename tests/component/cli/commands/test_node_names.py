@@ -1,5 +1,6 @@
 """A number that votesync has given a node is no name: the displays call such a node by its service."""
 
+import json
 import re
 import time
 from dataclasses import replace
@@ -71,3 +72,13 @@ def test_the_report_tells_of_a_kill_although_votesync_has_not_started_the_cluste
     lab.services["sync1"] = replace(lab.services["sync1"], state="running", started_at=time.time() + 1)  # by Compose
     lab.run("report", "--markdown", "report.md")
     assert "| sync1 killed | started again |" in (lab.project.directory / "report.md").read_text("utf-8")
+
+
+def test_the_timeline_and_the_report_name_and_date_a_kill_alike(lab):
+    lab.run("kill", "sync1")
+    assert "sync1 was killed" in lab.run("timeline", "--html", "page.html") + lab.run("timeline", "--plain")
+    page = (lab.project.directory / "page.html").read_text("utf-8")
+    assert '"sync1 and sync2 are running."' in page
+    (band,) = json.loads(re.search(r'id="data"[^>]*>(.*?)</script>', page)[1])["between"]["bands"]
+    (span,) = json.loads(lab.run("report", "--json", "--html", "r.html").split(" Wrote ")[0])["stretches"]
+    assert span["start"] == band[1] >= 100_000_000
