@@ -31,6 +31,7 @@ class ChaosNews:
         self._reader = LogReader()
         self.started_at = self._written_at = now = time.time()
         self._is_stalled = False
+        self._seen: set[str] = set()  # a log that is opened again repeats the lines that a skewed clock has dated ahead
         self.follower = ClusterFollower(
             global_options, engine, project, now, None, lambda line: bool(_NEEDED_LINE.search(line))
         )
@@ -40,6 +41,9 @@ class ChaosNews:
         now = time.time()
         try:
             for line in self.follower.take_lines():
+                if line.line in self._seen:
+                    continue
+                self._seen.add(line.line)
                 if isinstance(event := self._reader.read(line.line), Leader | StepDown | Timeout | Start):
                     self.held.append((min(event.ts, now), f"  {event.fill(event.sentence)}"))
         except VotesyncError as error:  # the follower opens the log again

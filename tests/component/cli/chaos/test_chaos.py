@@ -11,12 +11,14 @@ import pytest
 from tests.support.memory_engine import MemoryEngine
 from tests.support.waiting import LIMIT, until
 from votesync_cli.chaos.evaluation import ClientTraffic, describe_progress, timeline_rows, wait_for_recovery
+from votesync_cli.chaos.news import ChaosNews
 from votesync_cli.chaos.plan import PlannedFault
 from votesync_cli.chaos.run import ChaosRun
-from votesync_cli.cluster.engines.base import NodeStatus
+from votesync_cli.cluster.engines.base import LogLine, NodeStatus
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands.chaos import require_all_nodes_running
 from votesync_cli.errors import CommandFailed, Interrupted
+from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import redirect_progress
 
 
@@ -203,3 +205,14 @@ def test_a_failed_stop_is_a_violation_only_if_the_client_still_runs(project):
     failures = wait_for_recovery(engine, project, ClientTraffic.begin(project), LIMIT)
     assert "stop client_5" in engine.calls
     assert failures == ["client_1 could not be stopped: It hangs."]
+
+
+def test_a_line_that_a_reopened_log_repeats_is_printed_once(project, monkeypatch):
+    news = ChaosNews(GlobalOptions(), MemoryEngine(project, project.services), project)
+    event = {"ts": news.started_at + 3600, "mono": 1, "node": 2, "event": "step_down", "term": 2, "reason": "no majority"}
+    monkeypatch.setattr(news.follower, "take_lines", lambda: [LogLine("cluster_sync_3", json.dumps(event))])
+    lines = []
+    with redirect_progress(lines.append):
+        news.update(is_last=True)
+        news.update(is_last=True)
+    assert ["node 2 steps down" in line for line in lines] == [True]
