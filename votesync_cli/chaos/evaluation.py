@@ -81,15 +81,21 @@ def _clock_shift(begin: Mapping[str, Any], local_zero: int) -> int:
 
 
 def wait_for_recovery(
-    engine: Engine, project: ComposeProject, traffic: ClientTraffic, limit: float, on_poll: Callable[[], None] = lambda: None
+    engine: Engine,
+    project: ComposeProject,
+    traffic: ClientTraffic,
+    limit: float,
+    on_poll: Callable[[], None] = lambda: None,
+    *,
+    only_listen: bool = False,
 ) -> list[str]:
     """Wait until all nodes are healthy and write again, then stop the clients and wait until the nodes agree.
 
     Return what did not happen within `limit` seconds, as sentences. Each breaks the promise that a minority may fail.
-    `on_poll` is called now and then until the nodes are healthy.
+    `on_poll` is called now and then until the nodes are healthy. Nodes that `only_listen` are ready when they are for `up`.
     """
     deadline = time.monotonic() + limit
-    statuses = partial(query_node_statuses, engine, project, 2.0)
+    statuses = partial(query_node_statuses, engine, project, 2.0, are_starting=only_listen)
 
     def file_size() -> int:
         engine.fetch_files(project)

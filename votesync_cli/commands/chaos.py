@@ -186,15 +186,14 @@ def _run_chaos(
     engine.fetch_files(project)
     traffic = evaluation.ClientTraffic.begin(project)
     run = ChaosRun(engine, project, steps, record / "deeds.jsonl", news)
+    only_listen = not _reports_health(engine, project)
     since = run.read_time()
     run.execute()
     print_progress("All faults are healed. Waiting for the nodes to write everything.")
-    undrained = evaluation.wait_for_recovery(engine, project, traffic, drain_timeout, run.print_news)
+    undrained = evaluation.wait_for_recovery(engine, project, traffic, drain_timeout, run.print_news, only_listen=only_listen)
     run.print_news(is_last=True)
     print_progress(f"The clients are stopped, the nodes keep running. {format_command('up')} restarts the clients.")
-    run_evidence = RunEvidence.from_project(project, engine, wait_seconds=RESPONSE_TIMEOUT_S)
-    run_evidence.is_original = not project.has_copies and not engine.capabilities.has_remote_files
-    report = _verify(run_evidence)
+    run_evidence, report = _verify(engine, project)
     logs = evaluation.vote_events(run_evidence.logs.lines_by_node(), since, run.clock_zero)
     violations = list(run.unexpected_exits.values())
     if not run.start_errors:  # a cluster with nodes missing cannot be expected to drain
@@ -230,10 +229,19 @@ def _run_chaos(
     return result
 
 
-def _verify(run_evidence: RunEvidence) -> Report:
+def _reports_health(engine: Engine, project: ComposeProject) -> bool:
+    """Return whether any node says that it is healthy. Those with a protocol of their own never do."""
+    if project.node_kind.has_admin_socket:
+        return True
+    return any(node.is_healthy for node in query_node_statuses(engine, project, RESPONSE_TIMEOUT_S))
+
+
+def _verify(engine: Engine, project: ComposeProject) -> tuple[RunEvidence, Report]:
+    run_evidence = RunEvidence.from_project(project, engine, wait_seconds=RESPONSE_TIMEOUT_S)
+    run_evidence.is_original = not project.has_copies and not engine.capabilities.has_remote_files
     report = check_file(run_evidence, read_for_checker(run_evidence, keep_logs=True))
     run_evidence.save_verdict(run_evidence.merge_verdict("verify", report.to_json()))
-    return report
+    return run_evidence, report
 
 
 def _create_record_dir(project: ComposeProject, steps: Sequence[PlannedFault], seed: int) -> Path:

@@ -10,8 +10,10 @@ import pytest
 from tests.support.cli import votesync
 from tests.support.printing_nodes import NODE, ROUNDS, TRACEBACK, open_nodes
 from tests.support.verify_builders import file_of
+from votesync_cli.cluster.engines import node_status
 from votesync_cli.cluster.engines.base import ContainerFacts, LogLine
 from votesync_cli.cluster.engines.idle_clients import idle_clients_hint, idle_clients_line
+from votesync_cli.errors import CommandFailed
 from votesync_cli.evidence.reading.checking import check_file, read_for_checker
 from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.runs import recorder
@@ -131,7 +133,7 @@ def test_an_overlap_fails_only_nodes_with_peers_also_after_down(tmp_path, monkey
 def test_chaos_fails_only_if_critical_sections_overlap(tmp_path, monkeypatch, held, code, status):
     """Nodes in memory have no client port and no load. So without a violation, the run as a whole is INCONCLUSIVE."""
     for name in "wait_for_client_ports", "query_node_statuses", "evaluation.wait_for_recovery":
-        monkeypatch.setattr(f"votesync_cli.commands.chaos.{name}", lambda *_: [])
+        monkeypatch.setattr(f"votesync_cli.commands.chaos.{name}", lambda *_, **__: [])
     (tmp_path / "compose.yml").write_text(COMPOSE, "utf-8")
     (tmp_path / "shared_data").mkdir()
     lab = open_nodes(tmp_path, monkeypatch)
@@ -140,6 +142,19 @@ def test_chaos_fails_only_if_critical_sections_overlap(tmp_path, monkeypatch, he
     lab.printed = {f"node{n}": [f"ENTER {start + n:.6f}", f"LEAVE {start + n + held:.6f}"] for n in range(2)}
     said = lab.run("chaos", "--kinds", "pause", "--for", "1s", "--seed", "1", code=code)
     assert f"one-writer {status}" in said
+
+
+def test_chaos_does_not_wait_for_a_status_that_the_nodes_never_gave(tmp_path, monkeypatch):
+    def refuse(*_):
+        raise CommandFailed("It answers in a protocol of its own.", "")
+
+    (tmp_path / "compose.yml").write_text(COMPOSE, "utf-8")
+    (tmp_path / "shared_data").mkdir()
+    lab = open_nodes(tmp_path, monkeypatch)
+    write(lab, 1, 2)
+    monkeypatch.setattr(node_status, "_ask_for_status", refuse)
+    monkeypatch.setattr(node_status, "_UNSEEN_START_SECONDS", 0)
+    assert "did not recover" not in lab.run("chaos", "--kinds", "pause", "--for", "1s", "--drain", "5s", code=3)
 
 
 def test_sections_that_are_printed_during_the_check_are_no_surplus(lab):
