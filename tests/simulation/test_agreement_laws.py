@@ -22,7 +22,7 @@ class Story(Lecture):
         super().__init__()
         self.random = Random(seed)
         self.is_chaos = is_chaos
-        self.deeds = []  # (kind, nodes, begun, ended)
+        self.faults = []  # (kind, nodes, begun, ended)
         self.waits = {}  # for a majority, by message
         scenes = [self.be_quiet, self.slow_disk, self.kill_leader, self.lose_majority, self.kill_two_in_turn, self.delay]
         if is_chaos:
@@ -68,7 +68,7 @@ class Story(Lecture):
         maker.elect(*self.draw_followers(1))
         maker.now += SECOND
         maker.start(leader)
-        self.deeds.append(("kill", [leader], begun, maker.now))
+        self.faults.append(("kill", [leader], begun, maker.now))
 
     def lose_majority(self):
         """The first node that is back makes the majority. The others take a little longer to start."""
@@ -85,7 +85,7 @@ class Story(Lecture):
         maker.now += 20_000
         for node in others:
             maker.start(node)
-        self.deeds.append(("kill", nodes, begun, maker.now))
+        self.faults.append(("kill", nodes, begun, maker.now))
         maker.round(waiting)
 
     def kill_two_in_turn(self):
@@ -96,7 +96,7 @@ class Story(Lecture):
             self.maker.now += SECOND
         for node in nodes:
             self.maker.start(node)
-            self.deeds.append(("kill", [node], begun[node], self.maker.now))
+            self.faults.append(("kill", [node], begun[node], self.maker.now))
             self.maker.now += SECOND
 
     def kill_a_node_that_starts(self, seconds):
@@ -105,14 +105,14 @@ class Story(Lecture):
         early, late = nodes = self.draw_followers(2)
         begun = self.kill(*nodes)
         maker.now += 2 * SECOND
-        self.deeds.append(("kill", nodes, begun, maker.now))
+        self.faults.append(("kill", nodes, begun, maker.now))
         killed_again = maker.now + SECOND // 2
         maker.now += SECOND
         maker.start(early)
         maker.elect(early)
         maker.now += seconds * SECOND
         maker.start(late)
-        self.deeds.append(("kill", [late], killed_again, maker.now))
+        self.faults.append(("kill", [late], killed_again, maker.now))
         return early, late
 
     def delay(self):
@@ -120,20 +120,20 @@ class Story(Lecture):
         self.inject("delay 0 5ms")
         self.maker.now += SECOND
         self.heal("delay")
-        self.deeds += [("delay", [0], begun, self.maker.now)] if self.is_chaos else []
+        self.faults += [("delay", [0], begun, self.maker.now)] if self.is_chaos else []
 
     def kill_client(self):
-        self.deeds.append(("client", [0, 3], self.maker.now, self.maker.now + SECOND))
+        self.faults.append(("client", [0, 3], self.maker.now, self.maker.now + SECOND))
 
     def inject_unlogged(self):
-        self.deeds.append(("fsync", [1], self.maker.now, self.maker.now + SECOND))
+        self.faults.append(("fsync", [1], self.maker.now, self.maker.now + SECOND))
 
     def record(self, directory):
         self.maker.write_run(directory)
         chaos = ("seed",) if self.is_chaos else ()
         store.write_run(store.Run(directory, "p", "local", len(NODES), 1, datetime.fromtimestamp(EPOCH, UTC), chaos=chaos))
         files = {"chaos/seed/schedule.jsonl": [], "chaos/seed/deeds.jsonl": []} if self.is_chaos else {store.MANUAL_ACTIONS: []}
-        for step, (kind, nodes, begun, ended) in enumerate(self.deeds):
+        for step, (kind, nodes, begun, ended) in enumerate(self.faults):
             if self.is_chaos:
                 times = {"begun": EPOCH + begun / 1e6, "ended": EPOCH + (ended + RECORDING_US) / 1e6}
                 files["chaos/seed/schedule.jsonl"].append({"number": step, "kind": kind})
@@ -161,7 +161,7 @@ def test_the_page_the_report_explain_and_chaos_agree(seed, tmp_path):
         assert longest["text"] == "to be put into a round, while no node had a majority"
         assert longest["us"] == pytest.approx(wait, abs=50_000)
     if story.is_chaos:
-        displays.check_chaos(len(story.deeds))
+        displays.check_chaos(len(story.faults))
 
 
 @pytest.mark.parametrize("is_chaos", [True, False])
@@ -180,4 +180,4 @@ def test_a_node_that_is_killed_while_it_starts_has_a_downtime_for_each_kill(is_c
     }
     assert spans == pytest.approx(expected, abs=0.1)
     if is_chaos:
-        displays.check_chaos(len(story.deeds))
+        displays.check_chaos(len(story.faults))
