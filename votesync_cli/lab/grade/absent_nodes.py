@@ -10,6 +10,7 @@ from collections.abc import Collection
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from dataclasses import replace
+from itertools import islice
 from threading import Event
 
 from node_runtime.protocol.block_parser import BODY_START
@@ -17,7 +18,7 @@ from votesync_cli.errors import EnvironmentFault
 from votesync_cli.lab.capacity import measure_capacity
 from votesync_cli.lab.grade.card import ScoreCard
 from votesync_cli.lab.grade.client_group import ClientGroup
-from votesync_cli.lab.grade.consensus import DECIDING_NODES, explain_needed_node
+from votesync_cli.lab.grade.consensus import DECIDING_NODES, count_needed_lone_writers, explain_needed_node
 from votesync_cli.lab.grade.play import create_client
 from votesync_cli.lab.grade.reader import FileWatcher
 from votesync_cli.lab.grade.retry import retry_run
@@ -39,21 +40,26 @@ def check_consensus(card: ScoreCard) -> ScoreCard:
             card = replace(card, needed_node_finding=finding)
         if card.needs_lone_runs:
             print_progress(f"Checking whether one of {setup.nodes} nodes writes alone …")
-            card = replace(card, lone_writer=find_lone_writer(setup, notes))
+            minimum = count_needed_lone_writers(played.dependence for played in card.played)
+            card = replace(card, lone_writer=find_lone_writer(setup, notes, minimum))
     except EnvironmentFault as error:
         notes.append(f"It is unknown which nodes a write needs. {error.message}")
     return replace(card, notes=tuple(notes))
 
 
-def find_lone_writer(setup: GradeSetup, notes: list[str]) -> int | None:
-    """Start each node in a cluster of its own, and return the first that writes there, if any. Raises: VotesyncError."""
+def find_lone_writer(setup: GradeSetup, notes: list[str], minimum: int = 1) -> int | None:
+    """Start each node in a cluster of its own. If at least `minimum` of them write there, return the first.
+
+    Raises: VotesyncError.
+    """
     nodes = range(setup.nodes)
     stop = Event()
     # A node that waits for a majority needs hardly any processor, so only the memory limits these runs.
     with ThreadPoolExecutor(min(DECIDING_NODES, measure_capacity().count_clusters_in_memory(1, setup.node_memory))) as pool:
         try:
             outcomes = pool.map(lambda node: do_nodes_write(setup, set(nodes) - {node}, stop, notes), nodes)
-            return next((node for node, has_written in enumerate(outcomes) if has_written), None)
+            writers = list(islice((node for node, has_written in enumerate(outcomes) if has_written), minimum))
+            return writers[0] if len(writers) == minimum else None
         finally:
             stop.set()
 

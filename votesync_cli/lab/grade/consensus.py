@@ -31,6 +31,7 @@ class Dependence:
     worked_without: frozenset[int] = frozenset()
     stopped_without: frozenset[int] = frozenset()
     has_each_written_alone: bool = False
+    has_any_written_alone: bool = False
 
 
 def observe_dependence(trial: Trial) -> Dependence:
@@ -42,7 +43,16 @@ def observe_dependence(trial: Trial) -> Dependence:
         worked_without=frozenset(phase.victims[0] for phase in absences if phase.have_others_written),
         stopped_without=frozenset(phase.victims[0] for phase in absences if phase.late and not phase.have_others_written),
         has_each_written_alone=any(len(split.lone_writers) == trial.nodes and not split.has_stopped for split in trial.splits),
+        has_any_written_alone=trial.has_lone_writer,
     )
+
+
+def count_needed_lone_writers(runs: Iterable[Dependence]) -> int:
+    """Return how many nodes have to write although no other has ever run, to show that the program needs no majority.
+
+    If no node has written while it was cut off, a single one may only be founding a cluster that the others then join.
+    """
+    return 1 if any(run.has_any_written_alone for run in runs) else 2
 
 
 def explain_no_majority(runs: Iterable[Dependence], lone_writer: int | None) -> str:

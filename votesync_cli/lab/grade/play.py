@@ -69,6 +69,7 @@ class TrialPlayer:
         self._missed_step = ""  # why a script did not bring about the situation that it aims at
         self._awaited: list[PhaseOutcome] = []
         self._splits: list[SplitWriting] = []
+        self._has_lone_writer = False
         failover_after = None if self._scenario.level == "calm" else setup.failover_after
         self._clients = {
             node: create_client(setup, trial_cluster, self._reader, node, failover_after) for node in trial_cluster.addresses
@@ -132,6 +133,7 @@ class TrialPlayer:
             enter_words=self._trial_cluster.count_enter_words(),
             writes=tuple(self._trial_cluster.writes),
             splits=tuple(self._splits),
+            has_lone_writer=self._has_lone_writer,
             link_delay=self._scenario.link_delay,
             is_contest=self._scenario.is_contest,
             nodes=self._setup.nodes,
@@ -184,9 +186,10 @@ class TrialPlayer:
 
     def _await_client_group(self, group: ClientGroup, phase: Phase, timeout: float, waiter: Waiter) -> None:
         if phase.behavior == "stay":
-            split = SplitSearch(self._trial_cluster, group, self._log, self._reader, self._setup.timeout, self._stop).run()
-            if split is not None:
+            search = SplitSearch(self._trial_cluster, group, self._log, self._reader, self._setup.timeout, self._stop)
+            if (split := search.run()) is not None:
                 self._splits.append(split)
+            self._has_lone_writer |= search.has_lone_writer()
             return
         if phase.behavior == "uneven":  # not for the whole timeout: some algorithms write only when every node has a message
             self._waiter.wait_until(lambda: group.answers >= HEAD_START, timeout / 5, lambda: group.answers)

@@ -51,6 +51,11 @@ class SplitSearch:
         lone_writers = self._await_lone_writers()
         return replace(self._extend_to_network(began), lone_writers=lone_writers)
 
+    def has_lone_writer(self) -> bool:
+        """Return whether a node that is alone on its side has written, whatever the other sides have done."""
+        writers = self._find_writers()
+        return any(len(side) == 1 and side[0] in writers for side in self._trial_cluster.sides)
+
     def _await_lone_writers(self) -> frozenset[int]:
         """Give each node that is alone on its side the time to write too, and return those that have."""
         alone = frozenset(side[0] for side in self._trial_cluster.sides if len(side) == 1)

@@ -175,6 +175,7 @@ class Trial:
     enter_words: int = 0  # how often the nodes printed ENTER; more than there are sections if some lines were garbled
     writes: tuple[SeenWrite, ...] = ()  # some of those while the file was slow
     splits: tuple[SplitWriting, ...] = ()
+    has_lone_writer: bool = False  # a node wrote while a partition cut it off from all others
     link_delay: float = 0.0  # as in `Scenario`
     is_contest: bool = False  # as in `Scenario`
     nodes: int = DEFAULT_NODES

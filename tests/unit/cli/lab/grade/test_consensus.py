@@ -15,7 +15,13 @@ from tests.support.cli import ROOT
 from tests.support.marks import CONSENSUS, DOES_NOT_START, LOCKS, MARKS
 from votesync_cli.lab.grade.card import ScenarioResult, ScoreCard
 from votesync_cli.lab.grade.card_output import CardOutput
-from votesync_cli.lab.grade.consensus import ABSENCE_SCENARIOS, DECIDING_NODES, explain_needed_node, observe_dependence
+from votesync_cli.lab.grade.consensus import (
+    ABSENCE_SCENARIOS,
+    DECIDING_NODES,
+    count_needed_lone_writers,
+    explain_needed_node,
+    observe_dependence,
+)
 from votesync_cli.lab.grade.failure_report import FailureReport
 from votesync_cli.lab.grade.judge import Grade, PromiseGrade
 from votesync_cli.lab.grade.promises import ANSWERED, MINORITY, PROMISES
@@ -101,7 +107,7 @@ def play_scenarios(conduct, leaders):
                 break
     for seed, leader in enumerate(leaders.values(), 1):
         split = SplitWriting(0, 1, lone_writers=frozenset(conduct.writes_alone(leader)))
-        runs.append(build_run(conduct, "majority-cut", seed, Trial(splits=(split,))))
+        runs.append(build_run(conduct, "majority-cut", seed, Trial(splits=(split,), has_lone_writer=bool(split.lone_writers))))
     return ScoreCard(GradeSetup("node"), tuple(runs))
 
 
@@ -161,6 +167,11 @@ def test_nodes_are_tried_alone_only_if_a_majority_is_asked_for_and_nothing_is_de
     for decided in FILE_LOCK, ONE_SERVER:
         assert not build_card(decided, LEADERS[0]).needs_lone_runs
     assert not play_scenarios(BACKUP._replace(peer_messages=0), LEADERS[0]).needs_lone_runs
+
+
+@pytest.mark.parametrize(("conduct", "count"), [(BACKUP, 1), (ONE_SERVER, 1), (Conduct(), 2)])
+def test_one_lone_writer_may_only_found_the_cluster_unless_a_node_has_also_written_when_it_was_cut_off(conduct, count):
+    assert count_needed_lone_writers(run.dependence for run in play_scenarios(conduct, LEADERS[0]).played) == count
 
 
 def test_one_run_in_which_the_others_wrote_shows_that_a_node_is_not_needed():
