@@ -71,7 +71,7 @@ def down(
         text += f"\n{describe_other_containers(project.name, result.other_containers)}"
     if run is not None:
         text += f"\nThe run was recorded: {format_command_line(f'runs show {run.name}')}"
-        text += "".join(f"\nNot recorded: {item}." for item in run.missing)
+        text += "".join(f"\nNot recorded: {item.removesuffix('.')}." for item in run.missing)
     facts = {"project": project.name, "removed": removed, "also": list(result.others)}
     return Said("down", text, facts | {"run": run.name if run is not None else None})
 

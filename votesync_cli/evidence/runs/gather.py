@@ -95,7 +95,7 @@ def gather_evidence(engine: Engine, project: ComposeProject, run: Run, stage: Pa
     histories: Mapping[Path, int] = {}
     if history:
         output, size, histories, problems = measure_extent(project, engine, history)
-        budget.missing += [problem.removesuffix(".") for problem in problems]
+        budget.missing += problems
     else:
         budget.missing.append(f"{OUTPUT_FILE}, the histories and the journals: only a usable compose file says where they are")
     reserved = size if size <= budget.bytes else 0

@@ -32,6 +32,9 @@ class MemoryCompose:
     def check_networks(self, forecast):
         pass
 
+    def map_exits(self, names):
+        return {}
+
     def stop(self, names):
         for name in names:
             self.engine.stop(self.project, name)
