@@ -7,6 +7,7 @@ comes before the roles that are assumed for this one.
 
 from __future__ import annotations
 
+import contextlib
 import os
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
@@ -19,6 +20,7 @@ from votesync_cli.advice import quote_word
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.project.compose.missing_nodes import NoNodeService
 from votesync_cli.cluster.project.compose.sources import ComposeSources, find_sources
+from votesync_cli.cluster.project.compose_reading import find_current_compose
 from votesync_cli.cluster.project.first_members import load_project
 from votesync_cli.cluster.project.journals import has_votesync_data, is_fresh
 from votesync_cli.cluster.project.ownership import read_last_used_file
@@ -52,6 +54,8 @@ def load_selected_project(
     project = load_project(sources, name, text, starts_over=starts_over)
     if not project.has_assumed_roles:
         return project
+    if project.needs_other_job and not _can_compose_start(project):
+        project = load_project(replace(sources, is_composed=False), name, text, starts_over=starts_over)
     last_used = read_last_used_file(project)
     is_chosen = not sources.is_found or _declares_nodes(project)
     is_meant = _is_meant_as_cluster(project)
@@ -64,6 +68,17 @@ def load_selected_project(
         if is_in_the_way and not is_chosen:
             raise _refuse_to_assume(project, other.file)
     return project
+
+
+def _can_compose_start(project: ComposeProject) -> bool:
+    """Return whether Compose 2 exists, and its containers would work on this engine. If none answers, assume that they do."""
+    if not find_current_compose():
+        return False
+    try:
+        with contextlib.closing(selection.connect_docker()) as docker:
+            return not docker.needs_own_containers(project)
+    except EnvironmentFault:
+        return True
 
 
 def _find_other_clusters(project: ComposeProject, last_used: Path | None) -> Iterator[OtherCluster]:

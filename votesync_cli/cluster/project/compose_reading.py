@@ -53,8 +53,6 @@ def load_with_compose(sources: ComposeSources, name: str | None, text: str | Non
             raise
         error.is_left_to_compose = True
         return replace(whole, start_obstacle=error)
-    if project.needs_other_job and not find_current_compose():
-        return load(replace(sources, has_compose=False), name, text)
     obstacle = project.start_obstacle
     may_have_more = obstacle is not None or bool(project.other_services)
     key = _EXTENDS if obstacle is None else _UNREAD_KEY

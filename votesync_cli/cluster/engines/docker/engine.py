@@ -179,7 +179,7 @@ class DockerEngine(Engine):
             is_refused = compose.refusal is not None
             if is_refused and project.has_assumed_roles:  # the roles were read from a file that has a mistake
                 return compose
-            is_suited = has_composed or not (needs_adaptation(project, self._isolation) or is_refused)
+            is_suited = has_composed or not (self.needs_own_containers(project) or is_refused)
             self._is_starter[compose] = is_suited and not self._needs_takeover(project)
         return compose if self._is_starter[compose] else None
 
@@ -187,6 +187,10 @@ class DockerEngine(Engine):
         """Return whether votesync knows all keys, and podman-compose has started the project, whose labels Compose misses."""
         is_foreign = any(labels.NETWORK not in each["Labels"] for each in self._list_networks(project, only_default=True))
         return is_foreign and not any(service.has_ignored_keys for service in project.services)
+
+    def needs_own_containers(self, project: ComposeProject) -> bool:
+        """Return whether only containers that votesync creates would work for a project on this engine."""
+        return needs_adaptation(project, self._isolation)
 
     def _find_compose_tool(self, project: ComposeProject) -> ComposeTool | None:
         if self._compose_tool is None or self._compose_tool[0] is not project:

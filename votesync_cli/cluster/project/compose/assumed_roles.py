@@ -57,7 +57,7 @@ def assume_roles(
         for node, number in zip(nodes, _number(nodes), strict=True)
     }
     needed = list_dependencies(assumed, depends_on)
-    if not sources.has_compose:
+    if not sources.is_composed:
         assumed |= {name: services[name] for name in writers if name not in assumed}
     for service in undeclared:
         if service.name not in (*assumed, *needed) and source.merge_service(service.name, {"build": True}).get("build"):

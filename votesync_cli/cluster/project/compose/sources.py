@@ -43,7 +43,7 @@ class ComposeSources:
     note: str = ""
     is_in_parent: bool = False
     is_found: bool = False
-    has_compose: bool = True  # False if Compose 2 is known to be missing, so that votesync has to run the nodes' jobs
+    is_composed: bool = True  # False if votesync is known to create the containers itself, and so has to run the nodes' jobs
 
     @property
     def main(self) -> Path:

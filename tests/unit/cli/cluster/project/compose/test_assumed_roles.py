@@ -123,7 +123,7 @@ def test_a_job_that_has_to_complete_before_the_nodes_start_is_neither_node_nor_c
 
 def test_without_compose_votesync_runs_such_a_job_as_a_client(tmp_path):
     assert read(tmp_path, {"init": WRITER, "b": after("init"), "a": after("init")}).needs_other_job
-    project = load(replace(find_sources(tmp_path / "compose.yml", {}), has_compose=False))
+    project = load(replace(find_sources(tmp_path / "compose.yml", {}), is_composed=False))
     assert [(service.name, service.role) for service in project.services] == [("b", "node"), ("a", "node"), ("init", "client")]
 
 
