@@ -103,7 +103,8 @@ def wait_for_recovery(
 
     def is_healthy() -> bool:
         on_poll()
-        return not unmet_conditions(statuses())
+        # `up` also goes on without a port that it only expects, such as a second one of a node that has one for everything.
+        return all(node.port_wait != "required" for condition in unmet_conditions(statuses()) for node in condition.nodes)
 
     failures = []
     running = _list_running_clients(engine, project)
