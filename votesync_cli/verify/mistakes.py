@@ -63,6 +63,7 @@ class SentMessages:
         self.missing: dict[bytes, list[range]] = {}
         self._counting = set(counting)
         all_gaps: list[range] = []
+        has_uneven_steps = False
         for name, blocks in self._blocks.items():
             parsed = (parse_number(batch.texts[index]) for batch, index in blocks)
             numbers = [number for number in parsed if number is not None]
@@ -72,16 +73,19 @@ class SentMessages:
             gaps = _find_gaps(numbers)
             if gaps and name in self._counting and max(steps) > 1:  # without a jump up, they lie between two starts
                 all_gaps += gaps
-                if len(steps) == 1 or len(set(steps)) > 1:  # otherwise it may count in steps of that size
+                has_equal_steps = len(steps) > 1 and len(set(steps)) == 1  # it may count in steps of that size
+                is_sparse = sum(gap.stop - gap.start for gap in gaps) > len(numbers)  # the numbers may be those of a clock
+                has_uneven_steps |= not has_equal_steps
+                if not (has_equal_steps or is_sparse):
                     self.missing[name] = gaps
         taken = {number for number in owners if number is not None}
         self.shares_counter = all(len(owners[number]) == 1 for number in taken) and any(gap.start in taken for gap in all_gaps)
-        if self.shares_counter:
+        if self.shares_counter and has_uneven_steps:
             low = min(gap.start for gap in all_gaps)
             high = max(gap.stop for gap in all_gaps)
             gaps = [gap for gap in _find_gaps(taken) if low <= gap.start < high]
             senders = sorted({name for number in taken if low - 1 <= number <= high for name in owners[number]})
-            self.missing = {b" or ".join(senders): gaps} if gaps else {}
+            self.missing = {b" or ".join(senders): gaps} if 0 < sum(gap.stop - gap.start for gap in gaps) <= len(taken) else {}
 
     def describe_repetitions(self) -> Iterator[Note]:
         """Yield a note if a block repeats the client, the time and the text of an earlier one."""

@@ -101,8 +101,13 @@ def test_a_correct_file_gets_no_warning(verify, name):
     assert not re.search("twice,|lacks|missing|same time", verify(CORRECT[name]))
 
 
-def test_no_messages_are_counted_as_lost_of_a_client_that_counts_in_tens(verify):
-    assert "lacks" not in verify(rounds(0, 10, 20, 30))
+@pytest.mark.parametrize(
+    "text",
+    [rounds(0, 10, 20, 30), rounds(1, 4, 9, 11, 20), rounds(0, 2, 4, 6, 8, 10, 12) + rounds(1, 3, 5, client=2)],
+    ids=["in tens", "a logical clock", "a stride for each client"],
+)
+def test_no_messages_are_counted_as_lost_of_a_client_that_does_not_count_by_one(verify, text):
+    assert "lacks" not in verify(text)
 
 
 def test_a_message_in_mixed_lines_is_not_called_missing(verify):
