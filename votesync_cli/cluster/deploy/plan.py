@@ -88,16 +88,8 @@ def list_steps(
         step = _plan_service(service, existing, host, recreations.get(service.name))
         if step.kind == "nothing" and _loses_its_node(service, existing, operations):
             step = plan_recreation(service, Recreation(Cause.CHANGED, "nodes are recreated, which ends its connection"))
-        if step.kind == "create" and _is_job_of_running_nodes(project, service, operations):
-            step = Operation("nothing", service.name, service.role, "the nodes that await it run already")
         operations.append(step)
     return tuple(operations)
-
-
-def _is_job_of_running_nodes(project: ComposeProject, service: Service, earlier: Iterable[Operation]) -> bool:
-    """Return whether nodes await the completion of a client, and all of them stay as they are. It may empty their file."""
-    waiting = {node.name for node in project.nodes if node.depends_on.get(service.name) == "service_completed_successfully"}
-    return bool(waiting) and waiting <= {step.service for step in earlier if step.kind == "nothing"}
 
 
 def _loses_its_node(service: Service, existing: ServiceState | None, earlier: Iterable[Operation]) -> bool:

@@ -203,11 +203,3 @@ def test_a_service_is_in_a_later_wave_than_what_it_depends_on(depends_on, runs_v
     services = [replace(each, depends_on=sections.get(each.name, {}), runs_votesync=runs_votesync) for each in TWO.services[:3]]
     edited = replace(TWO, services=tuple(services))
     assert [" ".join(step.service for step in wave) for wave in split_into_waves(edited, plan(edited, []))] == waves
-
-
-def test_a_job_without_a_container_runs_only_if_a_node_that_awaits_it_is_started():
-    nodes = [replace(node, depends_on={"client_1": "service_completed_successfully"}) for node in TWO.nodes]
-    with_job = replace(TWO, services=(*nodes, TWO.clients[0]))
-    running = [seen(node.name) for node in nodes]
-    assert not effective_operations(plan(with_job, running))
-    assert [step.service for step in effective_operations(plan(with_job, running[:1]))] == ["cluster_sync_2", "client_1"]
