@@ -151,7 +151,7 @@ class ChaosRun:
         services = self.project.nodes
         roles: dict[str, int] = {}
         if fault.kind == "client":
-            services = self.project.clients
+            services = self.project.repeatable_clients
         elif fault.target in TARGET_ROLES:
             matching = nodes_with_role(fault.target, query_node_statuses(self.engine, self.project, 2.0))
             roles = {fault.target: matching[0]} if matching else {}
@@ -227,7 +227,7 @@ class ChaosRun:
     def _check_services(self) -> None:
         """Restart clients that have finished or died; record nodes that exited unexpectedly."""
         # Other services were added by an `up` during the run, and another `up` may remove them.
-        planned = {service.name for service in self.project.services}
+        planned = {service.name for service in (*self.project.nodes, *self.project.repeatable_clients)}
         for observed in self.engine.observe(self.project):
             if observed.state not in EXITED_STATES or observed.service in self._down or observed.service not in planned:
                 continue

@@ -115,7 +115,7 @@ def chaos(
             fault_kinds = tuple(kind for kind in fault_kinds if kind not in LOCAL_KINDS)
             if not fault_kinds:
                 raise UsageError(f"--kinds {kinds} works only on votesync's own nodes.", "Choose others, or omit --kinds.")
-        steps = draw_chaos_plan(seed, for_, len(project.nodes), len(project.clients), fault_kinds)
+        steps = draw_chaos_plan(seed, for_, len(project.nodes), len(project.repeatable_clients), fault_kinds)
         wait_for_client_ports(engine, project)
         statuses = query_node_statuses(engine, project, RESPONSE_TIMEOUT_S)
         if all(node.report.role_name is None for node in statuses):
@@ -211,7 +211,7 @@ def _run_chaos(
     counts = evaluation.count_activity(traffic, outcomes, events)
     stuck = [f"{name} could not be restarted: {reason}" for name, reason in run.start_errors.items()]
     unchecked = evaluation.rules_without_evidence(report) if project.node_kind.is_built_in else []
-    doubts = (*stuck, *find_inconclusive_reasons(outcomes, counts, len(project.clients), unchecked))
+    doubts = (*stuck, *find_inconclusive_reasons(outcomes, counts, len(project.repeatable_clients), unchecked))
     result = ChaosResult(
         seed,
         seconds,

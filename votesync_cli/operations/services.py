@@ -154,7 +154,7 @@ def _select_services(engine: Engine, project: ComposeProject, text: str) -> list
     Raises: UsageError, which suggests a similar role.
     """
     if text == _CLIENTS:
-        return list(project.clients)
+        return list(project.repeatable_clients)
     if text in ROLES:
         return [project.find_service(str(node)) for node in resolve_role(engine, project, text)]
     is_known = text in project.other_services or any(service.name == text for service in project.services)

@@ -80,10 +80,8 @@ def _choose_fresh_start(engine: str) -> str:
 
 def _advise_on_ended_clients(started: StartResult) -> list[str]:
     """Return how to run the user's clients that have exited with 0. They may have finished, or been stopped."""
-    clients = started.project.clients
-    ended = [client.name for client in clients if client.name in started.ended and not client.runs_votesync]
-    # A job that a node depends on may empty the file if it runs again.
-    names = [name for name in ended if not any(name in node.depends_on for node in started.project.nodes)]
+    clients = started.project.repeatable_clients
+    names = [client.name for client in clients if client.name in started.ended and not client.runs_votesync]
     if not names:
         return []
     if len(names) == 1:

@@ -338,6 +338,15 @@ class ComposeProject:
         return tuple(service for service in self.services if service.role == "client")
 
     @property
+    def repeatable_clients(self) -> tuple[Service, ...]:
+        """The clients, without the jobs that have to complete before a node starts. Such a job may empty the file."""
+        waiting = list(self.nodes)
+        for service in waiting:
+            jobs = [name for name, condition in service.depends_on.items() if condition == "service_completed_successfully"]
+            waiting += [client for client in self.clients if client.name in jobs and client not in waiting]
+        return tuple(client for client in self.clients if client not in waiting)
+
+    @property
     def own_clients(self) -> tuple[Service, ...]:
         """The clients that run votesync's program, without those that the user has declared as clients."""
         return tuple(client for client in self.clients if client.runs_votesync)

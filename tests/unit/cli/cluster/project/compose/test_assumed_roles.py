@@ -127,6 +127,12 @@ def test_without_compose_votesync_runs_such_a_job_as_a_client(tmp_path):
     assert [(service.name, service.role) for service in project.services] == [("b", "node"), ("a", "node"), ("init", "client")]
 
 
+def test_chaos_and_the_group_of_clients_repeat_no_job_that_the_nodes_await_even_through_another(tmp_path):
+    jobs = {"init": declare("client", WRITER), "seed": declare("client", after("init"))}
+    project = read(tmp_path, {**jobs, "b": after("seed"), "a": WRITER, "c": after("init", service=BUILT)})
+    assert [client.name for client in project.repeatable_clients] == ["c"]
+
+
 def test_a_container_has_the_number_that_its_service_has_now(tmp_path):
     project = read(tmp_path, {"init": WRITER, "b": after("init"), "a": after("init")})
     config = {"Labels": {labels.SERVICE: "b", labels.ROLE: "node", labels.ID: "1"}}
