@@ -163,7 +163,8 @@ export function describeArrow(arrow, others = [arrow]) {
   if (arrow.kind === "ack") return `${nameSubject([arrow.from])} answers ${run.lanes[arrow.toLane]}.`;
   const alike = others.filter(({ from, label, fate }) => from === arrow.from && label === arrow.label && fate === arrow.fate);
   const receivers = nameNodes([...new Set(alike.map(({ to }) => to))].sort((a, b) => Number(a) - Number(b)));
-  if (arrow.fate === "released") return `“${arrow.label}” from ${nameNodes([arrow.from])} to ${receivers} is ${arrow.fateText}.`;
+  if (arrow.fate === "released")
+    return `“${arrow.label}” from ${nameNodes([arrow.from])} to ${receivers} is ${arrow.fateText}.`;
   return `${nameSubject([arrow.from])} sends “${arrow.label}” to ${receivers}${arrow.fate ? `: ${arrow.fateText}` : ""}.`;
 }
 
@@ -177,7 +178,8 @@ function describeExchange(exchange, snapshot) {
   const inSection = writers.length ? `${nameSubject([writers[0]])} is in the critical section.` : "";
   const latest = started.at(-1);
   if (!latest) return exchange.count ? `The file gets ${countText(exchange.count, "more message")}.` : QUIET_CAPTION;
-  if ("node" in latest && !latest.isExact) return `${nameSubject([latest.node])} enters the critical section, and prints no LEAVE.`;
+  if ("node" in latest && !latest.isExact)
+    return `${nameSubject([latest.node])} enters the critical section, and prints no LEAVE.`;
   if ("node" in latest) return inSection || `${nameSubject([latest.node])} has left the critical section.`;
   const together = started.filter((step) => "kind" in step).filter(({ startMs }) => startMs === latest.startMs);
   return joinWords(inSection, describeArrow(latest, together));

@@ -18,7 +18,8 @@ import { classOfLabel } from "./icons.js";
  * @param {Scene} scene
  */
 function createStepItem(step, scene) {
-  if ("node" in step) return createElement("li", `${nameSubject([step.node])} enters the critical section`, { class: "enters" });
+  if ("node" in step)
+    return createElement("li", `${nameSubject([step.node])} enters the critical section`, { class: "enters" });
   if (step.kind !== "message") return createElement("li", describeArrow(step));
   const content = [
     createElement("span", `${step.from} → ${step.to}`),
