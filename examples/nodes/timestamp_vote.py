@@ -118,7 +118,7 @@ def write_separator() -> None:
 def count_written(session: str) -> int:
     """Return how many messages of a client are in the file, which is the number of its last one."""
     start = LINE_START.format(session=session)
-    any_start = LINE_START.partition("{")[0]
+    any_start = LINE_START.partition("{")[0] or start
     pairs = itertools.pairwise(read().split("\n"))  # half a line is the last one, or runs into the next `Container` line
     return sum(line.startswith(start) and not following.startswith(any_start) for line, following in pairs)
 
