@@ -182,7 +182,7 @@ pictures: $(TESTS) ## Redraw the pictures of the README from a real run
 
 $(BENCHES): $(RUNS)
 	@echo "Installing what the benchmarks need (once)" >&2
-	@$(PIP) --editable '.[fast,bench]'
+	@$(PIP) --editable '.[bench]'
 	@touch $@
 
 bench: $(BENCHES) ## Compare with etcd, PySyncObj, Redis and NATS, and update the published figures (BENCH=compare|nodes|…)

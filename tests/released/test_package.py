@@ -4,9 +4,11 @@ import os
 import subprocess
 import sys
 import tarfile
+import tomllib
 import zipfile
 
 import pytest
+from packaging.requirements import Requirement
 
 from tests.released.replay import HERE
 from tests.support.cli import votesync
@@ -27,6 +29,33 @@ def test_the_version_names_the_commit(tmp_path):
     )
     if (ROOT / ".git").exists():
         assert version[2].strip("()").partition("-")[0] == run("git", "rev-parse", "--short=7", "HEAD", directory=ROOT)
+
+
+def has_uvloop(requirements, environment):
+    return any(each.name == "uvloop" and each.marker.evaluate(environment) for each in map(Requirement, requirements))
+
+
+@pytest.mark.parametrize(
+    ("platform", "has_wheel"),
+    [
+        ("cpython 3.11 linux x86_64", True),
+        ("cpython 3.15 linux aarch64", True),
+        ("cpython 3.13 darwin arm64", True),
+        ("cpython 3.13 darwin x86_64", True),
+        ("cpython 3.16 linux x86_64", False),
+        ("cpython 3.13 linux armv7l", False),
+        ("cpython 3.13 freebsd14 arm64", False),
+        ("cpython 3.13 cygwin x86_64", False),
+        ("cpython 3.13 win32 AMD64", False),
+        ("pypy 3.11 linux x86_64", False),
+    ],
+)
+def test_uvloop_is_installed_where_it_has_a_wheel_and_the_extra_adds_it_elsewhere(platform, has_wheel):
+    names = "implementation_name", "python_version", "sys_platform", "platform_machine"
+    environment = dict(zip(names, platform.split(), strict=True))
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]
+    assert has_uvloop(project["dependencies"], environment) == has_wheel
+    assert has_uvloop(project["optional-dependencies"]["fast"], environment) == ("win32" not in platform)
 
 
 @pytest.mark.skipif(not (ROOT / ".git").exists(), reason="this is no checkout")

@@ -36,9 +36,9 @@ if [[ ! -f $dir/python/python.exe ]]; then
   rm -f "$dir/python/DLLs/_wmi.pyd" # asks for the version of Windows in a way that ends in Wine
 fi
 if [[ ! -f $dir/ready || $root/pyproject.toml -nt $dir/ready ]]; then
-  # pip asks this machine, not Windows, whether a dependency is for Windows only: so colorama and pywin32 are named.
+  # pip asks this machine, not Windows, whether a dependency applies: so colorama and pywin32 are named, and uvloop is left out.
   read_needs='import sys, tomllib; print(*tomllib.load(open(sys.argv[1], "rb"))["project"]["dependencies"], sep="\n")'
-  mapfile -t needs < <("$python" -c "$read_needs" "$root/pyproject.toml")
+  mapfile -t needs < <("$python" -c "$read_needs" "$root/pyproject.toml" | grep -v ^uvloop)
   "$python" -m pip install -q --disable-pip-version-check --root-user-action ignore --upgrade --target "$site" \
     --platform win_amd64 --python-version 3.12 --only-binary=:all: "${needs[@]}" colorama pywin32 >/dev/null ||
     die "the packages for Windows could not be fetched"
