@@ -12,6 +12,7 @@ from pathlib import Path
 
 from benchmarks import compare, curves, jetstream, machine, report, round_cost, single, start, store, tables, watching, writers
 from benchmarks.docker_up import compare_sizes, compare_with_compose
+from benchmarks.loops import compare_loops
 from benchmarks.procs import BenchmarkError
 from benchmarks.send_latency import measure_send
 from benchmarks.store import Result
@@ -36,6 +37,7 @@ RUNS: Mapping[str, Run] = {
     "writers": lambda o: writers.writers(o.dir, o.lines, o.repetitions or 1),
     **{name: curve(name) for name in curves.CURVES},
     "leader": lambda o: curves.compare_leader_with_all(o.dir, span(o, 2.0), o.repetitions or 3),
+    "loops": lambda o: compare_loops(o.dir, o.seconds or 0.5, o.repetitions or 20),
     "round-cost": lambda _: {"text": round_cost.all_tables()},
     "long-log": lambda o: curves.long_log(o.dir, o.messages),
     "start": lambda o: start.start(o.dir, o.repetitions or 3),
@@ -49,7 +51,11 @@ RUNS: Mapping[str, Run] = {
     "live": lambda o: watching.live(o.seconds or 3.0, o.repetitions or 6),
 }
 NEED_DOCKER = ("send", "docker-up", "docker-sizes")  # the engine has to be stopped for the others
-GROUPS: Mapping[str, Sequence[str]] = {"all": tuple(name for name in RUNS if name not in NEED_DOCKER), "report": ()}
+GROUPS: Mapping[str, Sequence[str]] = {
+    "all": tuple(name for name in RUNS if name not in NEED_DOCKER),
+    "docker": NEED_DOCKER,
+    "report": (),
+}
 
 
 def parser() -> argparse.ArgumentParser:

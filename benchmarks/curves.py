@@ -16,10 +16,10 @@ from benchmarks.systems.base import CLOSED, MEMBERS, PIPELINED, Mode, Span
 from benchmarks.systems.votesync import BareCluster, formed
 from node_runtime.net.peers.outbound import STABLE_TICKS
 
-# Five nodes with five sessions and texts of 16 bytes are left out, because `compare` measures them.
-NODES = (3, 9, 15)
-SIZES = (256, 1024, 16384)
-SESSIONS = (100, 1000)
+# Each curve measures the setup of `compare` again, because the speed of a virtual machine changes from minute to minute.
+NODES = (3, MEMBERS, 9, 15)
+SIZES = (16, 1024, 16384)
+SESSIONS = (CLOSED.clients, 100, 1000)
 IN_ALL = CLOSED.clients * PIPELINED.in_flight  # messages under way when pipelined, whatever the number of sessions
 MARKS = (100_000, 1_000_000, 3_000_000, 6_000_000, 12_000_000)
 CHUNK_S = 3.0
@@ -89,7 +89,7 @@ def compare_leader_with_all(directory: Path, span: Span, repetitions: int) -> Re
     """Sessions with one message in flight that all use the leader, as the library's do, beside ones that use all nodes."""
     facts = []
     with formed(directory, MEMBERS, "turns") as cluster:
-        for count in (CLOSED.clients, *SESSIONS):
+        for count in SESSIONS:
             mode = Mode("closed", count, 1)
             ratios = []
             for _ in range(repetitions):

@@ -45,7 +45,7 @@ START_S = 0.4  # for the clients to connect and warm up, before the time counts
 class Order:
     """What one client process does: it uses server number `server` from `begin` to `end` on the monotonic clock."""
 
-    directory: Path
+    place: Path | str  # what the library opens: a project, or the address of a node
     text: str
     server: int
     port: int  # where a client of NATS or a plain one connects
@@ -88,20 +88,20 @@ class Meter:
 
 
 def append_each(order: Order, meter: Meter) -> None:
-    with votesync.open(order.directory) as log:
+    with votesync.open(order.place) as log:
         while meter.add(1):
             log.append(order.text)
 
 
 def append_batches(order: Order, meter: Meter) -> None:
-    with votesync.open(order.directory) as log:
+    with votesync.open(order.place) as log:
         while meter.add(BATCH):
             log.append_all([order.text] * BATCH)
 
 
 def read_log(order: Order, meter: Meter) -> None:
     """Read the first messages again and again. A log that is opened by address is read over the network."""
-    log = votesync.open(str(locate(order.directory).access.nodes[order.server][1]))
+    log = votesync.open(str(locate(order.place).access.nodes[order.server][1]))
     while True:
         with contextlib.closing(log.read()) as entries:
             for _ in range(order.stored // BATCH):
@@ -232,7 +232,8 @@ def _run_client(client: Client, order: Order) -> Meter:
     return meter
 
 
-def _measure(client: Client, orders: list[Order]) -> list[Meter]:
+def run_clients(client: Client, orders: list[Order]) -> list[Meter]:
+    """Run a client process for each order, all at once, and return what each has counted."""
     with ProcessPoolExecutor(len(orders), mp_context=multiprocessing.get_context("fork")) as pool:
         return list(pool.map(_run_client, [client] * len(orders), orders))
 
@@ -295,7 +296,7 @@ def jetstream(directory: Path, seconds: float, repetitions: int) -> Result:
                         Order(cluster.directory, load.text, server, ports[server], readable, begin, begin + seconds, pids)
                         for server in servers
                     ]
-                    meters = _measure(client, orders)
+                    meters = run_clients(client, orders)
                     count = sum(meter.count for meter in meters)
                     if client not in (read_log, read_stream):
                         stored[name] += count

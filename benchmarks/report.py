@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import statistics
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
@@ -16,7 +17,7 @@ LINKED_RESULTS = ("start", "send", "top", "live")  # the page gives their conclu
 SHOWN_PARTS = tuple(name for name in tables.RENDERERS if name not in LINKED_RESULTS)
 PAGES: Mapping[Path, Sequence[str]] = {
     ROOT / "docs/reference/performance.md": HEADLINE_PARTS,
-    ROOT / "benchmarks/README.md": ["machines", *(name for name in SHOWN_PARTS if name not in HEADLINE_PARTS)],
+    ROOT / "benchmarks/README.md": ["run", *(name for name in SHOWN_PARTS if name not in HEADLINE_PARTS)],
 }
 
 
@@ -63,20 +64,19 @@ def placed(page: str, name: str, text: str) -> str:
 
 
 def part(name: str) -> str:
-    """Return one part of a page: the list of the machines, or a result below its commit and its machine's number."""
-    machines = _list_machines()
-    if name == "machines":
-        return "\n".join(f"{number}. {machine}" for number, machine in enumerate(machines, 1))
+    """Return one part of a page: the commit and the machine of the run, or a result. One from another run names its own."""
+    if name == "run":
+        return f"The figures are from one run of {_find_usual_setup()}."
     benchmark = tables.FURTHER_PARTS.get(name, name)
     result = store.load(benchmark)
     if result is None:
         return f"_Not measured yet: `python -m benchmarks {benchmark}`._"
-    about = result["machine"]
-    number = machines.index(tables.describe_machine(result)) + 1
-    return f"_Commit {about['commit']}, machine {number}, {about['file_system']}._\n\n{tables.RENDERERS[name](result)}"
+    setup = tables.describe_setup(result)
+    text = tables.RENDERERS[name](result)
+    return text if setup == _find_usual_setup() else f"_From another run, of {setup}._\n\n{text}"
 
 
-def _list_machines() -> list[str]:
-    """Return the machines of the results that the pages show, each once."""
-    results = filter(None, map(store.load, SHOWN_PARTS))
-    return list(dict.fromkeys(map(tables.describe_machine, results)))
+def _find_usual_setup() -> str:
+    """Return the commit and the machine that most of the stored results have."""
+    results = filter(None, map(store.load, tables.RENDERERS))
+    return statistics.mode(map(tables.describe_setup, results))

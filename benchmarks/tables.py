@@ -13,21 +13,19 @@ from benchmarks.store import Result
 MODES = {"closed": "5 × 1", "alone": "1 × 1", "pipelined": "5 × 256"}
 
 
-def describe_machine(result: Result) -> str:
-    """Return the hardware and the software on which a result was measured."""
+def describe_setup(result: Result) -> str:
+    """Return the commit, the hardware and the software with which a result was measured."""
     about = result["machine"]
     loop = f"uvloop {about['uvloop']}" if about.get("uvloop") else "asyncio"
     hardware = f"{about['processor']}, {about['cores']} cores, {about['memory_gib']} GiB"
-    return f"{hardware}, {about['kernel']}, Python {about['python']}, {loop}"
+    software = f"{about['kernel']}, {about['file_system']}, Python {about['python']}, {loop}"
+    return f"commit {about['commit']}: {hardware}, {software}"
 
 
 def machine_line(result: Result) -> str:
     """The machine and the settings of a run, as one paragraph."""
     about = result["machine"]
-    return (
-        f"_{about['when'][:10]}, commit {about['commit']}: {describe_machine(result)}, {about['file_system']};"
-        f" load before: {about['load_before']}._"
-    )
+    return f"_{about['when'][:10]}, {describe_setup(result)}; load before: {about['load_before']}._"
 
 
 def describe_runs(count: int) -> str:
@@ -223,6 +221,7 @@ RENDERERS: Mapping[str, Callable[[Result], str]] = {
     "jetstream": jetstream,
     "systems": all_systems,
     "append": split_append,
+    "loops": facts,
     "round-cost": round_totals,
     "nodes": curve,
     "sizes": curve,

@@ -135,7 +135,7 @@ def test_the_pages_show_the_stored_results():
         page = path.read_text("utf-8")
         assert re.findall(r"<!-- begin ([a-z-]+) -->", page) == list(names)
         assert [name for name in names if report.part(name) not in page] == [], "python -m benchmarks report"
-    assert {name for names in report.PAGES.values() for name in names} == {"machines", *report.SHOWN_PARTS}
+    assert {name for names in report.PAGES.values() for name in names} == {"run", *report.SHOWN_PARTS}
 
 
 def test_a_result_without_a_table_has_a_link():
