@@ -62,7 +62,7 @@ class SentMessages:
                         self._blocks[name].append((batch, index))
         self.missing: dict[bytes, list[range]] = {}
         self._counting = set(counting)
-        all_gaps: list[range] = []
+        present_count = 0
         has_uneven_steps = False
         for name, blocks in self._blocks.items():
             parsed = (parse_number(batch.texts[index]) for batch, index in blocks)
@@ -72,20 +72,22 @@ class SentMessages:
                 self._counting.add(name)
             gaps = _find_gaps(numbers)
             if gaps and name in self._counting and max(steps) > 1:  # without a jump up, they lie between two starts
-                all_gaps += gaps
-                has_equal_steps = len(steps) > 1 and len(set(steps)) == 1  # it may count in steps of that size
-                is_sparse = sum(gap.stop - gap.start for gap in gaps) > len(numbers)  # the numbers may be those of a clock
-                has_uneven_steps |= not has_equal_steps
-                if not (has_equal_steps or is_sparse):
-                    self.missing[name] = gaps
+                self.missing[name] = gaps
+                present_count += len(numbers)
+                has_uneven_steps |= len(steps) == 1 or len(set(steps)) > 1
+        all_gaps = [gap for gaps in self.missing.values() for gap in gaps]
         taken = {number for number in owners if number is not None}
         self.shares_counter = all(len(owners[number]) == 1 for number in taken) and any(gap.start in taken for gap in all_gaps)
-        if self.shares_counter and has_uneven_steps:
+        if self.shares_counter:
             low = min(gap.start for gap in all_gaps)
             high = max(gap.stop for gap in all_gaps)
             gaps = [gap for gap in _find_gaps(taken) if low <= gap.start < high]
             senders = sorted({name for number in taken if low - 1 <= number <= high for name in owners[number]})
-            self.missing = {b" or ".join(senders): gaps} if 0 < sum(gap.stop - gap.start for gap in gaps) <= len(taken) else {}
+            self.missing = {b" or ".join(senders): gaps} if gaps else {}
+            present_count = len(taken)
+        # The clients may count in larger steps, or send a clock. That is decided for all of them, so that no total is partial.
+        if not has_uneven_steps or _count_missing(self.missing) > present_count:
+            self.missing = {}
 
     def describe_repetitions(self) -> Iterator[Note]:
         """Yield a note if a block repeats the client, the time and the text of an earlier one."""
@@ -120,9 +122,13 @@ def _find_gaps(numbers: Iterable[int]) -> list[range]:
     return [range(low + 1, high) for low, high in pairwise(sorted(set(numbers))) if high - low > 1]
 
 
+def _count_missing(missing: Mapping[bytes, Sequence[range]]) -> int:
+    return sum(gap.stop - gap.start for gaps in missing.values() for gap in gaps)
+
+
 def describe_missing(missing: Mapping[bytes, Sequence[range]]) -> Note:
     """Return the note on the numbers that the file lacks, which are given by client."""
-    count = sum(gap.stop - gap.start for gaps in missing.values() for gap in gaps)
+    count = _count_missing(missing)
     clauses = []
     for name, gaps in missing.items():
         numbers = [str(gap.start) if gap.start == gap[-1] else f"{gap.start} to {gap[-1]}" for gap in gaps]

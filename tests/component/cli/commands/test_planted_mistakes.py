@@ -49,6 +49,17 @@ MISTAKES = {
     "a retry": (rounds(0, 1) + rounds(1, time=7), 0, "Client 1 repeats the number 1 at line 7."),
     "three gaps": (rounds(0, 1, 3, 4, 6, 10), 0, "The file lacks 5 messages of client 1 (2, 5, 7 to 9)."),
     "two clients": (rounds(0, 2) + rounds(0, 1, 3, client=2), 0, "lacks 2 messages of client 1 (1), client 2 (2)."),
+    "most of one client's": (
+        rounds(0, 1, 3, 4, 5, 6) + rounds(0, 1, 6, client=2),
+        0,
+        "The file lacks 5 messages of client 1 (2), client 2 (2 to 5).",
+    ),
+    "every second of one client's": (
+        rounds(0, 1, 3, 4) + rounds(0, 2, 4, client=2),
+        0,
+        "The file lacks 3 messages of client 1 (2), client 2 (1, 3).",
+    ),
+    "too many to count": (rounds(0, 1, 3) + rounds(0, 1, 40, client=2), 0, "Client 1 goes from 1 to 3 at line 7"),
     "one counter": (rounds(0, 2, 5) + rounds(1, 4, 6, client=2), 0, "The file lacks 1 message of client 1 or 2 (3)."),
     "a range for each": (rounds(100, 101, 103) + rounds(200, 201, client=2), 0, "The file lacks 1 message of client 1 (102)."),
     "a gap after a repetition": (rounds(0, 1, 1, 2, 4, 7), 0, "The file lacks 3 messages of client 1 (3, 5 to 6)."),
