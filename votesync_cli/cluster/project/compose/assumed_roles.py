@@ -18,6 +18,7 @@ from votesync_cli.cluster.project.compose.sources import ComposeSources
 from votesync_cli.cluster.project.services import Service
 from votesync_cli.errors import ComposeFileError
 
+_COMPLETED = "service_completed_successfully"
 WRITING_CLIENT_HINT = (
     f"A service that can write to ./{SHARED_DIR_NAME} counts as a node. If one of these is a client,"
     " add `x-votesync: {role: client}` to it."
@@ -52,6 +53,8 @@ def assume_roles(
         if len(remaining) < max(2, len(jobs)) and "node" not in roles.values():
             break
         nodes = remaining
+    writing_jobs = set(writers).difference(node.name for node in nodes)
+    nodes = [_await_jobs(node, writing_jobs & _find_awaited_jobs([node.name], services, depends_on)) for node in nodes]
     assumed = {
         node.name: replace(node, role="node", id=number, has_declared_role=node.name not in writers)
         for node, number in zip(nodes, _number(nodes), strict=True)
@@ -83,10 +86,21 @@ def _find_first_jobs(
 ) -> set[str]:
     """Return those of the `nodes` that have to complete before another one starts, and that wait for no such job themselves."""
     names = [node.name for node in nodes]
-    waiting = [services[name] for name in (*names, *list_dependencies(names, depends_on))]
-    conditions = [item for service in waiting for item in service.depends_on.items()]
-    jobs = {name for name in names if (name, "service_completed_successfully") in conditions}
+    jobs = _find_awaited_jobs(names, services, depends_on).intersection(names)
     return {name for name in jobs if jobs.isdisjoint(list_dependencies([name], depends_on))}
+
+
+def _find_awaited_jobs(
+    names: Sequence[str], services: Mapping[str, Service], depends_on: Mapping[str, Iterable[str]]
+) -> set[str]:
+    """Return the services whose completion these await, directly or through others."""
+    waiting = [services[name] for name in (*names, *list_dependencies(names, depends_on))]
+    return {name for service in waiting for name, condition in service.depends_on.items() if condition == _COMPLETED}
+
+
+def _await_jobs(node: Service, jobs: Iterable[str]) -> Service:
+    """Return the node with a direct dependency on these jobs, since a project does not keep the services in between."""
+    return replace(node, depends_on={**node.depends_on, **dict.fromkeys(sorted(jobs), _COMPLETED)})
 
 
 def _list_needed(source: ComposeDocument, service: Service) -> list[str]:

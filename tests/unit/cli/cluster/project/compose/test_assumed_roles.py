@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 import yaml
 
+from votesync_cli.cluster.deploy.plan import plan, split_into_waves
 from votesync_cli.cluster.engines.base import ContainerFacts
 from votesync_cli.cluster.engines.context import read_project_or_empty
 from votesync_cli.cluster.engines.docker import labels
@@ -125,6 +126,17 @@ def test_without_compose_votesync_runs_such_a_job_as_a_client(tmp_path):
     assert read(tmp_path, {"init": WRITER, "b": after("init"), "a": after("init")}).needs_other_job
     project = load(replace(find_sources(tmp_path / "compose.yml", {}), is_composed=False))
     assert [(service.name, service.role) for service in project.services] == [("b", "node"), ("a", "node"), ("init", "client")]
+
+
+@pytest.mark.parametrize("key", ["depends_on", "links"])
+def test_a_job_that_the_nodes_await_through_another_service_runs_before_them(tmp_path, key):
+    node = {**WRITER, key: ["broker"]}
+    services = {"init": WRITER, "broker": after("init", service=BUILT), "b": node, "a": node}
+    assert read(tmp_path, services).needs_other_job
+    project = load(replace(find_sources(tmp_path / "compose.yml", {}), is_composed=False))
+    waves = split_into_waves(project, plan(project, []))
+    assert [[step.service for step in wave] for wave in waves] == [["init"], ["b", "a"]]
+    assert project.repeatable_clients == ()
 
 
 def test_chaos_and_the_group_of_clients_repeat_no_job_that_the_nodes_await_even_through_another(tmp_path):
