@@ -1,7 +1,7 @@
 """What the displays call a node. Does no I/O.
 
 A node has the number that its compose file declares. Without ID and PEERS, votesync numbers the nodes itself, and their program
-may count differently. Such a number appears in JSON only: people read the name of the service.
+may count differently. So messages and captions call such a node by the name of its service.
 """
 
 from __future__ import annotations
