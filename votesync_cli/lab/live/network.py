@@ -103,5 +103,8 @@ def serve_page(app: ASGIApp, server_socket: socket.socket, on_exit: Callable[[],
                 on_exit()
             await super().shutdown(sockets)
 
-    config = uvicorn.Config(app, log_level="warning", access_log=False, timeout_graceful_shutdown=1, server_header=False)
+    # The application has no lifespan handler, and a second Ctrl-C would end uvicorn's task for it with a traceback.
+    config = uvicorn.Config(
+        app, lifespan="off", log_level="warning", access_log=False, timeout_graceful_shutdown=1, server_header=False
+    )
     Server(config).run(sockets=[server_socket])
