@@ -88,8 +88,17 @@ def list_steps(
         step = _plan_service(service, existing, host, recreations.get(service.name))
         if step.kind == "nothing" and _loses_its_node(service, existing, operations):
             step = plan_recreation(service, Recreation(Cause.CHANGED, "nodes are recreated, which ends its connection"))
+        elif step.state == "finished" and _prepares_new_start(project, service, operations):
+            step = Operation("start", service.name, service.role, "all nodes are started, and they await it")
         operations.append(step)
     return tuple(operations)
+
+
+def _prepares_new_start(project: ComposeProject, client: Service, earlier: Iterable[Operation]) -> bool:
+    """Return whether a client is a job that votesync runs in place of Compose, and no node keeps running."""
+    if not client.has_assumed_role or client in project.repeatable_clients:
+        return False
+    return not any(step.role == "node" and step.kind in {"nothing", "unpause"} for step in earlier)
 
 
 def _loses_its_node(service: Service, existing: ServiceState | None, earlier: Iterable[Operation]) -> bool:

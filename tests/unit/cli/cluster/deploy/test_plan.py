@@ -203,3 +203,15 @@ def test_a_service_is_in_a_later_wave_than_what_it_depends_on(depends_on, runs_v
     services = [replace(each, depends_on=sections.get(each.name, {}), runs_votesync=runs_votesync) for each in TWO.services[:3]]
     edited = replace(TWO, services=tuple(services))
     assert [" ".join(step.service for step in wave) for wave in split_into_waves(edited, plan(edited, []))] == waves
+
+
+@pytest.mark.parametrize(
+    ("state", "has_assumed_role", "started"),
+    [("exited", True, ["client_1"]), ("running", True, []), ("paused", True, []), ("exited", False, [])],
+)
+def test_the_job_of_assumed_nodes_runs_again_only_if_no_node_keeps_running(state, has_assumed_role, started):
+    nodes = [replace(node, depends_on={"client_1": "service_completed_successfully"}) for node in TWO.nodes]
+    clients = [replace(client, has_assumed_role=has_assumed_role) for client in TWO.clients]
+    observed = [seen("cluster_sync_1", "exited"), seen("cluster_sync_2", state), *all_seen()[2:]]
+    steps = effective_operations(plan(replace(TWO, services=(*nodes, *clients)), observed))
+    assert [step.service for step in steps if step.role == "client"] == started
