@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from votesync_cli.evidence.votelog.events import ClusterEvent, Event, Follow, Leader, LogPosition, LogReader, Start
-from votesync_cli.evidence.votelog.rounds import RoundAssembler, StreamItem
+from votesync_cli.evidence.votelog.rounds import ROUND, RoundAssembler, StreamItem
 
 HOLD_BACK_SECONDS = 0.3
 MAX_BUFFERED = 4096
@@ -34,6 +34,11 @@ class Selection:
     nodes: frozenset[int] = frozenset()
     events: frozenset[str] = frozenset()
     since: float | None = None
+
+    @property
+    def wants_rounds(self) -> bool:
+        """Whether rounds are among the selected kinds of items."""
+        return not self.events or ROUND in self.events
 
     def matches(self, item: StreamItem) -> bool:
         """Return whether `item` is selected."""

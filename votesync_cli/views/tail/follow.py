@@ -130,13 +130,17 @@ class TailPipeline:
     fault_news: FaultNews = field(default_factory=FaultNews)
 
     def print_selected(self, items: Iterable[StreamItem]) -> None:
-        """Print the items that are selected, unless the backlog holds them back."""
+        """Print the items that are selected, unless the backlog holds them back. Any new item releases the backlog."""
         wanted = []
+        has_new_item = False
         for item in items:
+            has_new_item |= item.ts >= self.live_from
             self.voters.observe(item)
             if self.selection.matches(item) and not self._is_told(item):
                 wanted.append(item)
         self._write(self.backlog.filter_items(wanted, self.live_from))
+        if has_new_item:
+            self.release_backlog()
 
     def _is_told(self, item: StreamItem) -> bool:
         """Return whether an item repeats what another node reported of a fault. JSON has the reports of all nodes."""
@@ -227,7 +231,7 @@ def follow_logs(
         if sample and pipeline.backlog.is_released:
             has_changed = sampler.update_rate(now)
             is_note_due = sampler.interval > 1 and now - last_sampling_note_at > SAMPLING_NOTE_SECONDS
-            if has_changed or is_note_due:
+            if (has_changed or is_note_due) and pipeline.selection.wants_rounds:
                 last_sampling_note_at = now
                 pipeline.output.print_sampling_note(sampler)
         is_quiet = now - max(last_line_at, last_asked_at) > QUIET_SECONDS

@@ -105,7 +105,7 @@ def show_cluster(engine: Engine, project: ComposeProject, display: DisplayOption
     if global_options.json:
         return follow_logs(follower, pipeline, sampler, sample=False)
     if reason := idle_clients_reason(engine, project):
-        print_progress(f"{reason} These were the last {'rounds' if _wants_rounds(display.selection) else 'matching events'}:")
+        print_progress(f"{reason} These were the last {'rounds' if display.selection.wants_rounds else 'matching events'}:")
     with _open_display(global_options, pipeline, engine, follower, nodes) as status_line:
         follow_logs(
             follower,
@@ -164,13 +164,9 @@ def _find_start(engine: Engine, project: ComposeProject, display: DisplayOptions
     """Return the Unix time from which the logs have to be read, or None for all of them."""
     selection = display.selection
     start = selection.since or 0.0
-    if display.keep is not None and not selection.nodes and _wants_rounds(selection):
+    if display.keep is not None and not selection.nodes and selection.wants_rounds:
         start = max(start, start_of_last_rounds(engine, project, _rounds_to_read(display.keep)))
     return start or None
-
-
-def _wants_rounds(selection: Selection) -> bool:
-    return not selection.events or ROUND in selection.events
 
 
 def _add_current_voters(voters: VoterHistory, engine: Engine, project: ComposeProject, nodes: Sequence[NodeStatus]) -> None:
@@ -258,7 +254,7 @@ def show_recorded_run(run_evidence: RunEvidence, display: DisplayOptions) -> int
 
 def _build_pipeline(display: DisplayOptions, nodes: Sequence[int], read_file: ByteReader) -> TailPipeline:
     """Return the pipeline that turns log lines into output. If no rounds are selected, `keep` counts the other events."""
-    last_rounds = Backlog(display.keep, RoundView if _wants_rounds(display.selection) else ClusterEvent)
+    last_rounds = Backlog(display.keep, RoundView if display.selection.wants_rounds else ClusterEvent)
     voters = VoterHistory()
     output = JsonOutput() if display.global_options.json else _build_output(display, nodes, voters, read_file)
     return TailPipeline(VoteStream(nodes), display.selection, output, last_rounds, voters)

@@ -8,14 +8,16 @@ import pytest
 
 from node_runtime.protocol.sentences import VOTE_EXPLANATION
 from tests.support.run_builders import EPOCH, FakeCluster
+from tests.support.tail_pipeline import Kept
 from tests.support.vote_logs import make_cluster_event, make_round_view, read_stream
 from votesync_cli.commands.options import parse_point_in_time
 from votesync_cli.commands.tail import _parse_events, _parse_last
 from votesync_cli.errors import UsageError
 from votesync_cli.evidence.votelog.events import ClusterEvent
 from votesync_cli.evidence.votelog.rounds import RoundView, StreamItem
+from votesync_cli.evidence.votelog.stream import Selection, VoteStream
 from votesync_cli.evidence.votelog.voters import VoterHistory
-from votesync_cli.views.tail.follow import Backlog
+from votesync_cli.views.tail.follow import Backlog, TailPipeline
 from votesync_cli.views.tail.printer import TailPrinter
 from votesync_cli.views.terminal import create_console
 
@@ -41,6 +43,16 @@ def test_where_only_other_events_are_asked_for_the_last_of_them_are_kept():
     past = Backlog(2, ClusterEvent)
     assert past.filter_items([lost(0), lost(1), lost(3)], until=EPOCH + 10) == []
     assert past.release() == [lost(1), lost(3)]
+
+
+def test_earlier_events_are_shown_although_only_unselected_rounds_follow():
+    shown = Kept()
+    selection = Selection(events=frozenset({"peer_down"}))
+    pipeline = TailPipeline(VoteStream(range(3)), selection, shown, Backlog(2, ClusterEvent), live_from=EPOCH + 10)
+    pipeline.print_selected([lost(0), make_round_view(1)])
+    assert shown == []
+    pipeline.print_selected([make_round_view(2, EPOCH + 10)])
+    assert shown == [lost(0)]
 
 
 def test_a_clock_that_is_ahead_does_not_end_the_past():
