@@ -123,13 +123,22 @@ def read_failures(
 
 
 def await_cause(engine: Engine, project: ComposeProject, observed: Sequence[ServiceState]) -> list[Failure]:
-    """Return the same, but if a client has only just failed, give a node of the user's the time to print its error and exit."""
+    """Return the same, but if a client has only just failed, give a node of the user's the time to print its error and exit.
+
+    A node that is not among the `observed` does not count if it had ended before that client started.
+    """
+    names = {each.service for each in observed}
     failures = read_failures(engine, project, observed)
     while not project.node_kind.is_built_in and may_lack_cause(failures, time.time()):
         time.sleep(_CAUSE_POLL_SECONDS)
         others = [each for each in engine.observe(project) if each.role != "client"]
+        others = [each for each in others if each.service in names or not _has_ended_before(each, failures[0].service)]
         failures = read_failures(engine, project, [*others, *(each for each in observed if each.role == "client")])
     return failures
+
+
+def _has_ended_before(node: ServiceState, client: ServiceState) -> bool:
+    return has_ended(node) and node.ended_at is not None and client.started_at is not None and node.ended_at < client.started_at
 
 
 def check_services(

@@ -92,6 +92,16 @@ def test_a_node_that_is_still_exiting_is_awaited(lab):
     assert take_news(now + 2) == ""
 
 
+def test_a_job_that_fails_before_the_nodes_start_is_not_blamed_on_their_last_exit(lab):
+    now = time.time()
+    end(lab, "node0", now - 60, code=137)
+    end(lab, "client0", now, TRACEBACK)
+    change(lab, "client0", started_at=now - 1)
+    said = fail_up(lab, [lab.services["client0"]])
+    assert said.startswith("client0 exited with exit code 1.")
+    assert "node0" not in said
+
+
 def test_an_error_of_running_nodes_comes_before_their_clients_and_is_quoted_once(lab):
     lab.printed = dict.fromkeys(["node0", "node1"], UNCAUGHT)
     assert "NameError" in explain_timeout(lab, lab.project, TimedOut("Late.", "")).message
