@@ -61,7 +61,7 @@ GROUPS: Mapping[str, Sequence[str]] = {
 def parser() -> argparse.ArgumentParser:
     """The options; those that a benchmark has no use for are not looked at."""
     options = argparse.ArgumentParser(prog="python -m benchmarks", description="Measure votesync, and others beside it.")
-    options.add_argument("name", choices=[*RUNS, *GROUPS], help="what to measure; `all` takes about half an hour")
+    options.add_argument("name", choices=[*RUNS, *GROUPS], help="what to measure; `all` takes about 40 minutes")
     options.add_argument(
         "--dir", type=Path, default=Path(tempfile.gettempdir()), help="where files go: on a disk, not in memory"
     )

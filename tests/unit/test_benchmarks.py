@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from benchmarks import grpc_wire, report, tables
-from benchmarks.__main__ import Run, measure, parser
+from benchmarks import grpc_wire, report, store, tables
+from benchmarks.__main__ import RUNS, Run, measure, parser
 from benchmarks.procs import ROOT, BenchmarkError
 from benchmarks.ratios import COMPARISONS, Medians
 from benchmarks.stats import Spread, short, spread, spread_text, table
@@ -136,6 +136,23 @@ def test_the_pages_show_the_stored_results():
         assert re.findall(r"<!-- begin ([a-z-]+) -->", page) == list(names)
         assert [name for name in names if report.part(name) not in page] == [], "python -m benchmarks report"
     assert {name for names in report.PAGES.values() for name in names} == {"run", *report.SHOWN_PARTS}
+
+
+def test_all_published_results_are_from_one_commit_and_machine():
+    assert len({tables.describe_setup(store.load(name)) for name in RUNS}) == 1, "make bench, and make bench BENCH=docker"
+
+
+def test_the_readme_repeats_the_measured_figures():
+    rates = Medians(store.load("compare")["repetitions"])
+    starts = store.load("docker-up")["projects"]["five generated nodes"]["votesync"]
+    measured = [
+        rates.of("votesync-turns", "closed").median,
+        rates.of("votesync-turns", "pipelined").median,
+        spread(store.load("failover")["facts"][0]["values"]).median,
+        spread([start["the first `up`"] for start in starts]).median,
+    ]
+    figures = re.findall(r"(?m)\| ([\d,.]+)(?: s)? \|$", (ROOT / "README.md").read_text("utf-8"))
+    assert [float(figure.replace(",", "")) for figure in figures] == pytest.approx(measured, rel=0.02)
 
 
 def test_a_result_without_a_table_has_a_link():
