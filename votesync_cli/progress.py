@@ -8,6 +8,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextvars import ContextVar
+from dataclasses import dataclass
 from typing import Literal, NamedTuple, TypeVar
 
 from votesync_cli.escapes import escape_codes
@@ -31,6 +32,17 @@ class Step(NamedTuple):
     id: int | None = None  # of a service
 
 
+@dataclass(frozen=True, slots=True)
+class Notice:
+    """A note or a warning, for code that decides on one and leaves the printing to its caller."""
+
+    weight: Literal["note", "warning"]
+    text: str
+
+    def __str__(self) -> str:
+        return f"{self.weight}: {self.text}"
+
+
 def _print(text: str) -> None:
     _write((escape_codes(text) if sys.stderr.isatty() else text) + "\n")
 
@@ -42,21 +54,40 @@ def _write(text: str) -> None:
 
 
 _listener: ContextVar[Callable[[str], None]] = ContextVar("listener", default=_print)
+_warning_listener: ContextVar[Callable[[str], None]] = ContextVar("warning_listener", default=_print)
 _step_listener: ContextVar[Callable[[Step], None] | None] = ContextVar("step_listener", default=None)
 
 
-def print_progress(text: str) -> None:
+def print_progress(line: str | Notice) -> None:
     """Print a line of progress to stderr, since stdout is for data. A closed stderr is ignored."""
-    _listener.get()(text)
+    listener = _warning_listener if isinstance(line, Notice) and line.weight == "warning" else _listener
+    listener.get()(str(line))
+
+
+def print_warning(text: str) -> None:
+    """Print something that the user should act on."""
+    print_progress(Notice("warning", text))
+
+
+def print_note(text: str) -> None:
+    """Print something that the user may want to know."""
+    print_progress(format_note(text))
+
+
+def format_note(text: str) -> str:
+    """Return a note as a line, for a display that shows it among other lines."""
+    return str(Notice("note", text))
 
 
 @contextlib.contextmanager
-def redirect_progress(listener: Callable[[str], None]) -> Iterator[None]:
-    """Send progress messages to `listener` instead of stderr, inside the `with` block."""
+def redirect_progress(listener: Callable[[str], None], warn: Callable[[str], None] | None = None) -> Iterator[None]:
+    """Send progress messages to `listener` instead of stderr, inside the `with` block. Warnings go to `warn` if it is given."""
     token = _listener.set(listener)
+    warning_token = _warning_listener.set(warn or listener)
     try:
         yield
     finally:
+        _warning_listener.reset(warning_token)
         _listener.reset(token)
 
 

@@ -15,7 +15,7 @@ from votesync_cli.evidence.votelog.events import Leader, LogReader, Start, StepD
 from votesync_cli.evidence.votelog.outages import MIN_OUTAGE_US
 from votesync_cli.evidence.votelog.stream import HOLD_BACK_SECONDS
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import format_note, print_progress
 
 # The reader needs the faults to correct the times of a node whose clock is skewed.
 _NEEDED_LINE = re.compile(r'"event": ?"(leader|step_down|timeout|start|fault|heal)"')
@@ -47,7 +47,7 @@ class ChaosNews:
                 if isinstance(event := self._reader.read(line.line), Leader | StepDown | Timeout | Start):
                     self.held.append((min(event.ts, now), f"  {event.fill(event.sentence)}"))
         except VotesyncError as error:  # the follower opens the log again
-            self.held.append((now, f"note: {error.message}"))
+            self.held.append((now, format_note(error.message)))
         if self._watches_file and (self._is_stalled or not is_last):
             self._watch_file(now)
         self.held.sort()

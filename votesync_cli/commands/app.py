@@ -17,7 +17,7 @@ from votesync_cli.cluster.engines.selection import ENGINES
 from votesync_cli.commands import completions
 from votesync_cli.commands.typer_adapter import CommandApp, VotesyncGroup
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_note
 
 # Each command has the module that defines it, and its summary for `votesync --help` and TAB completion.
 COMMANDS = {
@@ -172,8 +172,8 @@ def _store_file_option(ctx: typer.Context, param: typer.CallbackParam, value: An
     files = [Path(file) for file in (ctx.obj.file, *value) if file is not None]
     if not ctx.resilient_parsing and (ignored := [str(file) for file in dict.fromkeys(files) if file != files[-1]]):
         merged = quote_word(os.pathsep.join([*ignored, str(files[-1])]))
-        print_progress(
-            f"note: Only the last --file counts, so votesync ignores {', '.join(ignored)}."
+        print_note(
+            f"Only the last --file counts, so votesync ignores {', '.join(ignored)}."
             f" To merge the files, set COMPOSE_FILE={merged} instead."
         )
     _store_option(ctx, param, files[-1])

@@ -16,7 +16,7 @@ from votesync_cli.cluster.project.services import ComposeProject, describe_other
 from votesync_cli.errors import UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.remove import remove_project
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_note
 from votesync_cli.result import Said, plural
 from votesync_cli.views.steps import show_steps
 
@@ -41,11 +41,11 @@ def down(
     warn_of_project_above(global_options)
     project = read_project_or_empty(global_options)
     if roles := describe_assumed_roles(project.services):
-        print_progress(f"note: {roles}")
+        print_note(roles)
     with show_steps(global_options):
         result = remove_project(global_options, project, record=keep, volumes=volumes)
     if project.other_services:
-        print_progress(f"note: {describe_other_services(project.other_services)}")
+        print_note(describe_other_services(project.other_services))
     keeps_data = volumes and not project.services and any(project.state_dir.glob("data/*/*"))
     removed = result.services
     run = result.run

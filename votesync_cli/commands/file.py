@@ -27,7 +27,7 @@ from votesync_cli.escapes import escape_codes
 from votesync_cli.evidence.reading.missing_file import advise_on_missing_output
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.jsonlines import pick_attributes
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_note
 from votesync_cli.streams import stop_if_output_is_closed
 
 Chunks = Generator[bytes, None, None]
@@ -155,7 +155,7 @@ def _read_project_file(global_options: GlobalOptions, project: ComposeProject, c
             try:
                 engine = stack.enter_context(open_engine(global_options, project))
             except VotesyncError as error:
-                print_progress(f"note: this is only what was copied to this machine: {error.message}")
+                print_note(f"this is only what was copied to this machine: {error.message}")
         complete_at = time.monotonic()
         while True:
             end = yield from _read_local_file(project, cursor, whole_lines=follow)

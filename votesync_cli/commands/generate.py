@@ -18,7 +18,7 @@ from votesync_cli.operations.draft import draft_compose_file
 from votesync_cli.operations.saving import save_draft, write_compose_file
 from votesync_cli.operations.standalone import check_portable, write_standalone_files
 from votesync_cli.operations.survey import warn_of_unfit_journals
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_note
 from votesync_cli.result import Said, plural, shorten_path
 
 StandaloneOption = Annotated[
@@ -51,7 +51,7 @@ def generate(
         write_standalone_files(project, project.source_dir)
     if draft.reset:
         flags = " ".join(format_option(name, value) for name, value in draft.reset.items())
-        print_progress(f"note: `generate` starts from the defaults, so these stored settings were reset: {flags}")
+        print_note(f"`generate` starts from the defaults, so these stored settings were reset: {flags}")
     count = len(project.nodes)
     lines = [f"{project.file.name} describes {plural(count, 'node')} and {plural(len(project.clients), 'client')}."]
     lines += _suggest_next_steps(global_options, project)

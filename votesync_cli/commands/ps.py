@@ -10,7 +10,7 @@ from votesync_cli.cluster.project.services import describe_other_services
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.inspection import list_services
 from votesync_cli.operations.rows import build_service_row, sort_services
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_note
 from votesync_cli.result import CommandResult, Table
 
 _COLUMNS = ("service", "role", "id", "state", "health", "address")
@@ -25,15 +25,15 @@ def ps(global_options: GlobalOptions) -> CommandResult:
     """
     listing = list_services(global_options)
     if listing.other_services:
-        print_progress(f"note: {describe_other_services(listing.other_services)}")
+        print_note(describe_other_services(listing.other_services))
     if listing.other_containers:
         description = describe_other_containers(listing.project, listing.other_containers)
         if not listing.services:
             return CommandResult((description,), [])
-        print_progress(f"note: {description}")
+        print_note(description)
     for service in listing.services:
         if service.remedy:
-            print_progress(f"note: {service.service} does not run: {service.problem} {service.remedy}")
+            print_note(f"{service.service} does not run: {service.problem} {service.remedy}")
     return service_table(listing.project, listing.engine, listing.services)
 
 

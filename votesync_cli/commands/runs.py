@@ -25,7 +25,7 @@ from votesync_cli.evidence.runs.results import RunSummary, prune_result, run_det
 from votesync_cli.evidence.runs.verdicts import read_verdict
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.jsonlines import parse_json_lines
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_note, print_progress
 from votesync_cli.result import CommandResult, Said, format_size
 
 runs = CommandApp(
@@ -52,7 +52,7 @@ def list_runs(global_options: GlobalOptions) -> CommandResult:
     runs_dir = find_runs_directory(compose_sources(global_options))
     newest = store.latest_run(runs_dir)
     if notice := size_notice(runs_dir):
-        print_progress(f"note: {notice}")
+        print_note(notice)
     return run_listing(str(runs_dir), [RunSummary.from_run(run, newest) for run in store.all_runs(runs_dir)])
 
 
@@ -130,7 +130,7 @@ def pack(
         record = store.read_run(record.path) or record
     archive = pack_run(record, output if output is not None else Path(archive_name(record)), force=force)
     for name in archive.left_out:
-        print_progress(f"note: {name} was skipped: its name is not valid on every system.")
+        print_note(f"{name} was skipped: its name is not valid on every system.")
     text = f"Wrote {archive.path}: {archive.files} files, {archive.size:,} bytes, sha256 {archive.sha256}."
     facts = {
         "run": record.name,

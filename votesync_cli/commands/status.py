@@ -31,7 +31,7 @@ def status(global_options: GlobalOptions, timeout: TimeoutOption = STATUS_TIMEOU
       votesync status
     """
     project, nodes, diagnosis = query_cluster(global_options, timeout)
-    warnings = [describe_kept_files(project), project.insecure_warning]
+    warnings = [str(describe_kept_files(project) or ""), project.insecure_warning]
     problem = ""
     if diagnosis.state is ProjectState.ELECTIONS_HELD and any(node.has_answered for node in nodes):
         problem = f"{diagnosis.explanation} {advise_on_cluster(nodes) or diagnosis.next_step}"

@@ -17,7 +17,7 @@ from votesync_cli.operations.draft import draft_compose_file
 from votesync_cli.operations.survey import diagnose_project
 from votesync_cli.operations.up.data_check import choose_intent
 from votesync_cli.operations.up.steps import plan_start, start_cluster
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_note, print_progress
 from votesync_cli.result import CommandResult, Said
 from votesync_cli.views.start_summary import describe_plan, summarize_start
 from votesync_cli.views.steps import show_steps
@@ -99,8 +99,8 @@ def _show_plan(
         if diagnosis.state is ProjectState.OTHER_ENGINE:  # the plan would be for the wrong engine
             diagnosis.require(Intent.DISCARD)
         engine.check_start(project)
-        if draft.notice:
-            print_progress(draft.notice)
+        for notice in draft.notices:
+            print_progress(notice)
         if diagnosis.prevents(choose_intent(engine, fresh=fresh, wait=wait)):
-            print_progress(f"note: `up` would refuse. {diagnosis}")
+            print_note(f"`up` would refuse. {diagnosis}")
         return describe_plan(project.name, engine.name, plan_start(engine, global_options, draft))

@@ -23,7 +23,7 @@ from votesync_cli.commands.options import parse_timeout
 from votesync_cli.errors import Inconclusive, TimedOut
 from votesync_cli.evidence.reading.watching import RunWatch
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_note, print_progress
 from votesync_cli.result import CommandResult, plural
 
 REQUEST_TIMEOUT = 30.0  # seconds for starting a Python process next to a client
@@ -61,8 +61,8 @@ def wait(global_options: GlobalOptions, timeout: TimeoutOption = None) -> Comman
         failed = [client.service for client in ended if client.exit_code != 0]
         last_output = {name: add_project_flags("".join(last_lines(engine, project, name, 1))) for name in failed}
         if not project.node_kind.is_built_in and (resent := sum(map(_count_resent_messages, project.own_clients))):
-            print_progress(
-                f"note: The clients got no answer to {plural(resent, 'message')}, which they sent again, perhaps to another"
+            print_note(
+                f"The clients got no answer to {plural(resent, 'message')}, which they sent again, perhaps to another"
                 " node. If your nodes are only slow, raise ANSWER_TIMEOUT in the clients' environment (default: 3 seconds)."
             )
         return client_summary(ended, last_output, are_ours=project.own_clients == project.clients)

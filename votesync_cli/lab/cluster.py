@@ -68,7 +68,7 @@ Node = int | str
 
 __tracebackhide__ = True  # pytest shows the line of the test, not of this module
 PROGRESS = logging.getLogger("votesync")
-"""The logger that gets, at the level INFO, the progress that the command line prints on stderr."""
+"""The logger that gets what the command line prints on stderr: warnings at the level WARNING, and all else at INFO."""
 _MAX_ROUND_DIGITS = 12
 
 
@@ -90,7 +90,7 @@ class _OperationScope:
         self._stack = contextlib.ExitStack()
 
     def __enter__(self) -> GlobalOptions:
-        self._stack.enter_context(redirect_progress(PROGRESS.info))
+        self._stack.enter_context(redirect_progress(PROGRESS.info, PROGRESS.warning))
         self._stack.enter_context(advise_for(self._global_options.project_flags))
         return self._global_options
 

@@ -61,7 +61,7 @@ from votesync_cli.operations import lost_settings
 from votesync_cli.operations.lost_settings import LostFile
 from votesync_cli.operations.rendering import render_project
 from votesync_cli.operations.standalone import warn_if_clone_cannot_start
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import Notice, print_note, print_warning
 from votesync_cli.result import plural
 
 _USER = re.compile(r'^  user: "(\d+):(\d+)"$', re.MULTILINE)
@@ -81,7 +81,7 @@ class _ReplacementRefused(UsageError):
 class ComposeDraft:
     """The text of a compose file, and the project it describes. `old_text` is in the file now, and `author` wrote that.
 
-    `reset` has the old values of the options that went back to their defaults. `notice` says what becomes of the settings of
+    `reset` has the old values of the options that went back to their defaults. `notices` say what becomes of the settings of
     a file that was lost.
     """
 
@@ -90,7 +90,7 @@ class ComposeDraft:
     old_text: str | None
     author: Authorship | None
     reset: Mapping[str, Any] = field(default_factory=dict)
-    notice: str = ""
+    notices: tuple[Notice, ...] = ()
 
     @property
     def needs_write(self) -> bool:
@@ -233,7 +233,7 @@ def _keep_for_same_options(global_options: GlobalOptions, facts: DraftFacts) -> 
     if facts.author != "edited" or not is_repeated or reset:
         raise _refuse_to_replace(_format_flags(facts.options.keys() & OPTIONS), path, facts.old_text or "")
     draft = _keep_users_file(global_options, facts, facts.options)
-    print_progress(f"note: Kept your edits in {path.name}, which was generated with the same options.")
+    print_note(f"Kept your edits in {path.name}, which was generated with the same options.")
     return draft
 
 
@@ -249,8 +249,8 @@ def _restore_edited_copy(global_options: GlobalOptions, facts: DraftFacts) -> Co
     with contextlib.suppress(_ReplacementRefused, ComposeFileError):  # the copy may need a file that is gone too
         if facts.lost.is_described_by(load_project(compose_sources(global_options), global_options.project, text)):
             project = _read_unchanged(global_options, text, facts.lost.settings, facts.requested, fresh=False)
-            notice = "note: The compose file of the cluster was lost, so the copy in its run is used, which has your edits."
-            return ComposeDraft(text, project, None, None, notice=notice)
+            note = "The compose file of the cluster was lost, so the copy in its run is used, which has your edits."
+            return ComposeDraft(text, project, None, None, notices=(Notice("note", note),))
     return None
 
 
@@ -265,12 +265,14 @@ def _render_draft(global_options: GlobalOptions, facts: DraftFacts, settings: Ma
     _print_notes(project)
     _warn_of_overridden_options(project, spec, facts.requested)
     if facts.old_text is None and (warning := describe_different_images(project)):
-        print_progress(warning)
+        print_warning(warning)
     if spec.first not in (None, spec.nodes) and text != facts.old_text:
         warn_if_clone_cannot_start(project)
     reset = _find_reset_settings(facts.stored, spec, facts.requested) if facts.from_defaults else {}
     author = facts.author if project.file.exists() else None
-    return ComposeDraft(text, project, facts.old_text, author, reset, facts.lost.describe_settings(spec, facts.requested))
+    return ComposeDraft(
+        text, project, facts.old_text, author, reset, tuple(facts.lost.describe_settings(spec, facts.requested))
+    )
 
 
 def _make_spec(global_options: GlobalOptions, facts: DraftFacts, settings: Mapping[str, Any]) -> ClusterSpec:
@@ -370,7 +372,7 @@ def _warn_of_unmet_options(project: ComposeProject, names: Collection[str], caus
     if names:
         cause = " or ".join(causes)
         size = f" The cluster has {plural(len(project.nodes), 'node')}." if "nodes" in names else ""
-        print_progress(f"warning: Not all services follow {_format_flags(names)}, because {cause} takes precedence.{size}")
+        print_warning(f"Not all services follow {_format_flags(names)}, because {cause} takes precedence.{size}")
 
 
 def _warn_of_overridden_options(project: ComposeProject, spec: ClusterSpec, requested: Mapping[str, Any]) -> None:
@@ -391,8 +393,8 @@ def _choose_file_beside(global_options: GlobalOptions, sources: ComposeSources) 
     """Return the sources with compose.yml in place of a pinned file, if later commands will find that file first."""
     if not _yields_to_default_file(global_options, sources):
         return sources
-    print_progress(
-        f"note: {sources.main.name} stays as it is. These settings go into {DEFAULT_FILE}, which takes precedence until you"
+    print_note(
+        f"{sources.main.name} stays as it is. These settings go into {DEFAULT_FILE}, which takes precedence until you"
         f" delete it (docker-compose 1.29 needs -f {DEFAULT_FILE})."
     )
     return replace(sources, files=(sources.directory / DEFAULT_FILE, *sources.files[1:]))
@@ -440,8 +442,8 @@ def warn_of_other_version(engine: Engine, project: ComposeProject) -> None:
     """Print a note if an edited file names another version's image, and the engine has only that name to compare."""
     named = find_shared_name(project.image)
     if not engine.capabilities.builds_images and named is not None and named != (current := image_name(project.base_image)):
-        print_progress(
-            f"note: {project.file.name} names the image of another votesync."
+        print_note(
+            f"{project.file.name} names the image of another votesync."
             f" To upgrade running nodes, replace each {named} in it with {current}."
         )
 
@@ -517,4 +519,4 @@ def _working_directory_from(directory: Path) -> str:
 def _print_notes(project: ComposeProject) -> None:
     for note in project.notes:
         if note not in project.start_notes:
-            print_progress(f"note: {note}")
+            print_note(note)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -30,7 +30,7 @@ from votesync_cli.cluster.project.spec import (
 )
 from votesync_cli.errors import UsageError
 from votesync_cli.evidence.runs import store
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import Notice, print_warning
 from votesync_cli.result import plural
 
 
@@ -56,12 +56,12 @@ class LostFile:
         hashes = {each.name: each.config_hash for each in project.services}
         return hashes == {each.service: each.config_hash for each in self.services}
 
-    def describe_settings(self, spec: ClusterSpec, requested: Collection[str]) -> str:
-        """Return what becomes of the cluster's settings in a new file for `spec`, or "" if there is nothing to say."""
+    def describe_settings(self, spec: ClusterSpec, requested: Collection[str]) -> Iterator[Notice]:
+        """Yield what becomes of the cluster's settings in a new file for `spec`."""
         if self.settings:
-            return _describe_continued_settings(self, spec, requested)
-        changes = "; ".join(_list_reset_settings(self, spec, requested)) if self.members else ""
-        return changes and f"warning: The compose file of the existing data is gone, so the defaults apply: {changes}."
+            yield from _describe_continued_settings(self, spec, requested)
+        elif self.members and (changes := "; ".join(_list_reset_settings(self, spec, requested))):
+            yield Notice("warning", f"The compose file of the existing data is gone, so the defaults apply: {changes}.")
 
     def refuse(self, path: Path) -> UsageError:
         """Return the error for an `up` that would replace the user's services with generated ones."""
@@ -83,7 +83,7 @@ def find_lost_file(project: ComposeProject, existing: ExistingServices, *, is_no
         lost = replace(lost, last_settings=read_run_settings(runs[-1]), last_clients=_count_last_clients(runs[-1]))
     if not existing.services:
         if existing.other_containers:
-            print_progress(f"warning: {describe_other_containers(project.name, existing.other_containers)}")
+            print_warning(describe_other_containers(project.name, existing.other_containers))
         return lost
     run = store.current_run(project)
     recorded = read_run_settings(run)
@@ -180,16 +180,18 @@ def _read_client_settings(creation: Creation) -> dict[str, Any]:
     return settings
 
 
-def _describe_continued_settings(lost: LostFile, spec: ClusterSpec, requested: Collection[str]) -> str:
-    """Return the note for a file that is written again for the services that exist."""
+def _describe_continued_settings(lost: LostFile, spec: ClusterSpec, requested: Collection[str]) -> Iterator[Notice]:
+    """Yield the notices for a file that is written again for the services that exist."""
     names = [name for name in OPTIONS if name in ("nodes", "clients") or getattr(spec, name) != OPTIONS[name].default]
     flags = _format_settings({name: getattr(spec, name) for name in names if name not in requested})
-    note = f"note: The compose file of the cluster was lost, so the settings of its services continue{flags and ': '}{flags}."
+    note = f"The compose file of the cluster was lost, so the settings of its services continue{flags and ': '}{flags}."
     if spec.standalone:
         note += " They still run the project's own source."
+    yield Notice("note", note)
     if lost.copy is not None and lost.edited_text:
-        note += f"\nwarning: The new file lacks your other edits of the lost one, which are in {relative_to_cwd(lost.copy)}."
-    return note
+        yield Notice(
+            "warning", f"The new file lacks your other edits of the lost one, which are in {relative_to_cwd(lost.copy)}."
+        )
 
 
 def _list_reset_settings(lost: LostFile, spec: ClusterSpec, requested: Collection[str]) -> list[str]:

@@ -21,7 +21,7 @@ from votesync_cli.operations.saving import create_mounted_directories, require_m
 from votesync_cli.operations.survey import diagnose_project
 from votesync_cli.operations.up.backend import find_misplaced_nodes
 from votesync_cli.operations.up.run import choose_backend
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_note
 
 _LOCK_WAIT = 10.0  # seconds that `start` waits for another command that changes the project
 
@@ -48,7 +48,7 @@ def prepare_start(engine: Engine, project: ComposeProject, names: Collection[str
     recreated = {step.service for step in steps}
     outdated = [name for name, found in recreations.items() if found.is_update and name not in recreated]
     if outdated and project.source_dir is not None:
-        print_progress(f"note: {describe_older_than_edit(outdated)} To apply it everywhere, run {format_command('up')}.")
+        print_note(f"{describe_older_than_edit(outdated)} To apply it everywhere, run {format_command('up')}.")
     announce_client_group(engine, project, names)
     if not recreated:
         create_mounted_directories(project)

@@ -23,7 +23,7 @@ from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.operations.draft import NOT_OURS, ComposeDraft
 from votesync_cli.operations.standalone import require_source
-from votesync_cli.progress import Step, print_progress, report_step
+from votesync_cli.progress import Step, print_note, print_progress, report_step
 from votesync_cli.result import plural
 
 
@@ -44,8 +44,8 @@ def write_compose_file(draft: ComposeDraft) -> None:
     project = draft.project
     require_own_data(project)
     path = project.file
-    if draft.notice:
-        print_progress(draft.notice)
+    for notice in draft.notices:
+        print_progress(notice)
     if draft.needs_write:
         if draft.author in NOT_OURS:
             backup = draft.backup
@@ -69,7 +69,7 @@ def create_service_files(project: ComposeProject) -> None:
     if project.source_dir is not None:
         require_source(project.source_dir)
     if note := ensure_state_dir(project.state_dir):
-        print_progress(f"note: {note}")
+        print_note(note)
     _make_certificates(project)
     create_mounted_directories(project)
     if project.has_managed_context:

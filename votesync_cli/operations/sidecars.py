@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from votesync_cli.advice import format_compose_command, quote_word
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_warning
 
 
 def warn_of_sidecars(engine: Engine, project: ComposeProject, renewed: Iterable[ServiceState]) -> None:
@@ -18,7 +18,7 @@ def warn_of_sidecars(engine: Engine, project: ComposeProject, renewed: Iterable[
     for old in renewed:
         if names := [name for name in engine.list_sidecars(project, old) if name in others]:
             command = format_compose_command(f"up -d --no-deps --force-recreate {' '.join(map(quote_word, names))}")
-            print_progress(
-                f"warning: {old.service} has a new network namespace, and the old one is still used by {', '.join(names)}."
+            print_warning(
+                f"{old.service} has a new network namespace, and the old one is still used by {', '.join(names)}."
                 f" To join the new one, run {command}."
             )

@@ -23,7 +23,7 @@ from votesync_cli.cluster.project.project_files import (
 )
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import UsageError
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_note, print_progress, print_warning
 
 _README = "README.md"
 _DOCKERIGNORE = f"""\
@@ -72,8 +72,8 @@ def warn_if_clone_cannot_start(project: ComposeProject) -> None:
     """Warn if a resized project has the source of version 0.7.0, whose nodes do not read FRESH_PEERS."""
     package = project.source_dir and project.source_dir / PACKAGE
     if package and package.is_dir() and not (package / "first_members.py").exists():
-        print_progress(
-            f"warning: With this older {PACKAGE}, a clone of the resized project would not start all nodes."
+        print_warning(
+            f"With this older {PACKAGE}, a clone of the resized project would not start all nodes."
             f" Before you hand it in, run {format_command('down')} and {format_command('up --fresh')}."
         )
 
@@ -98,9 +98,7 @@ def write_standalone_files(project: ComposeProject, directory: Path) -> None:
         _write_package(directory, {**source, f"{PACKAGE}/LICENSE": license_text})
         print_progress(f"Wrote {PACKAGE}, the source of the nodes and clients. It is yours to edit.")
     elif not source.items() <= read_source(directory).items():
-        print_progress(
-            f"note: Kept your {PACKAGE}, which differs from votesync's. To replace it, move it away and repeat this."
-        )
+        print_note(f"Kept your {PACKAGE}, which differs from votesync's. To replace it, move it away and repeat this.")
 
 
 def _warn_of_missing_scripts(project: ComposeProject, directory: Path) -> None:
@@ -109,7 +107,7 @@ def _warn_of_missing_scripts(project: ComposeProject, directory: Path) -> None:
     words = () if project.nodes[0].runs_votesync else project.nodes[0].command
     for script in (word for word in words if word.endswith(".py") and " " not in word):
         if not ((node_dir / script).is_file() and is_inside(node_dir / script, directory)):
-            print_progress(f"warning: The nodes run {script}, which is not in this project. Copy it here first.")
+            print_warning(f"The nodes run {script}, which is not in this project. Copy it here first.")
 
 
 def _render_readme(project: ComposeProject) -> str:

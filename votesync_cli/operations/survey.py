@@ -29,7 +29,7 @@ from votesync_cli.cluster.project.state import Intent, ProjectDiagnosis, Survey,
 from votesync_cli.errors import VotesyncError
 from votesync_cli.operations.draft import read_last_run_settings
 from votesync_cli.operations.hard_links import has_hard_linked_journals
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_warning
 from votesync_cli.result import plural
 
 if TYPE_CHECKING:
@@ -77,11 +77,11 @@ def warn_of_unfit_journals(project: ComposeProject) -> set[Literal["votesync", "
     diagnosis = decide_state(replace(_survey_files(project, ()), available=len(project.nodes)))
     members = journals.count_present_members(project)
     if diagnosis.prevents(Intent.WAIT):
-        print_progress(f"warning: {diagnosis}")
+        print_warning(str(diagnosis))
         return set()
     if members not in {0, len(project.nodes)}:
-        print_progress(
-            f"warning: The journals belong to a cluster of {plural(members, 'node')}, and `docker compose up` cannot change its"
+        print_warning(
+            f"The journals belong to a cluster of {plural(members, 'node')}, and `docker compose up` cannot change its"
             f" members. Run {format_command('up')} once, which does, or start over with {format_command('up --fresh')}."
         )
         return {"votesync"}

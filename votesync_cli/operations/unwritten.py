@@ -19,7 +19,7 @@ from votesync_cli.cluster.project.project_files import (
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
 from votesync_cli.operations.recovery.remains import Remains, convert_recovery_errors, read_remains
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_progress, print_warning
 from votesync_cli.result import plural
 
 
@@ -43,7 +43,7 @@ def save_unwritten_messages(engine: Engine, project: ComposeProject) -> None:
             with convert_recovery_errors(project):
                 _complete_output(project, remains, size)
     except VotesyncError as error:
-        print_progress(f"warning: The journals may have had messages that the file lacks. {error.message}")
+        print_warning(f"The journals may have had messages that the file lacks. {error.message}")
 
 
 def _find_acknowledged_size(remains: Remains) -> int:

@@ -9,7 +9,7 @@ from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_note
 
 
 def announce_client_group(engine: Engine, project: ComposeProject, names: Collection[str]) -> None:
@@ -23,4 +23,4 @@ def announce_client_group(engine: Engine, project: ComposeProject, names: Collec
             if path.parent.is_dir():  # otherwise no client has run yet, and all of them start now
                 write_file(path, f"{len(group)}\n")
     except EnvironmentFault as error:
-        print_progress(f"note: The clients may wait a few seconds for clients that do not start. {error.message}")
+        print_note(f"The clients may wait a few seconds for clients that do not start. {error.message}")

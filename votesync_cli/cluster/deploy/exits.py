@@ -35,7 +35,7 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut, VotesyncError
 from votesync_cli.notes import format_quote
 from votesync_cli.printed_errors import excerpt_output
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_progress, print_warning
 
 _ENVIRONMENT_EXIT_CODE = EnvironmentFault.exit_code  # a node exits with this code too: a full disk, a port in use
 _ANSWER_SECONDS = 15.0  # after this, a node that runs but does not answer yet counts as started
@@ -157,7 +157,7 @@ def check_services(
     if any(not with_clients or (each.role == "client" and each.exit_code) for each in exited):
         raise _explain_failures(await_cause(engine, project, services), "up")
     if any(map(has_crashed, exited)):
-        print_progress(f"warning: {_describe_failures(read_failures(engine, project, exited))}")
+        print_warning(_describe_failures(read_failures(engine, project, exited)))
 
 
 def explain_timeout(engine: Engine, project: ComposeProject, error: TimedOut) -> TimedOut:
@@ -224,4 +224,4 @@ def save_output(engine: Engine, project: ComposeProject, names: Collection[str])
             write_chunks(path, chain([first], lines))
             print_progress(f"Saved what the services printed in {relative_to_cwd(path)}")
     except VotesyncError as error:
-        print_progress(f"warning: What the services printed is not saved. {error.message}")
+        print_warning(f"What the services printed is not saved. {error.message}")

@@ -22,7 +22,7 @@ from votesync_cli.cluster.project.node_kinds import names_runtime
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import parse_node_service_name
 from votesync_cli.errors import CheckFailed, TimedOut
-from votesync_cli.progress import Phase, Step, print_progress, report_activity, report_step
+from votesync_cli.progress import Phase, Step, print_note, print_warning, report_activity, report_step
 
 _SHORTEST_PAUSE = 0.1  # seconds between two polls
 _LONGEST_PAUSE = 1.0
@@ -114,7 +114,7 @@ class StartMonitor:
             if not unmet or self._give_up_on_undeclared_ports(unmet, began):
                 report_activity("")
                 if finished:
-                    print_progress(f"note: {', '.join(node.service for node in finished)} finished with exit code 0.")
+                    print_note(f"{', '.join(node.service for node in finished)} finished with exit code 0.")
                 self._warn_of_loopback(nodes)
                 self._are_nodes_ready = True
                 return nodes
@@ -148,7 +148,7 @@ class StartMonitor:
             return False
         if expected := [name for name, wait in waits.items() if wait == "expected"]:
             hint = WRITING_CLIENT_HINT if self.project.has_assumed_roles else "If a node has a port for them, set its PORT."
-            print_progress(f"note: Nothing listens for clients in {', '.join(expected)}. {hint}")
+            print_note(f"Nothing listens for clients in {', '.join(expected)}. {hint}")
         self.deadline += waited
         return True
 
@@ -164,7 +164,7 @@ class StartMonitor:
         if hidden:
             first, *others = hidden
             also = f" The same holds for {', '.join(others)}." if others else ""
-            print_progress(f"warning: {first} {describe_hidden(hidden[first])}.{also} Listen on 0.0.0.0 instead.")
+            print_warning(f"{first} {describe_hidden(hidden[first])}.{also} Listen on 0.0.0.0 instead.")
 
     def wait_for_dependencies(self, steps: Sequence[Operation]) -> None:
         """Wait until the conditions are met under which the services of these steps depend on the rest of the cluster.

@@ -10,7 +10,7 @@ from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, ServiceStat
 from votesync_cli.cluster.engines.polling import query_in_parallel
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
-from votesync_cli.progress import Phase, Step, print_progress, report_step
+from votesync_cli.progress import Phase, Step, print_note, print_progress, report_step
 
 if TYPE_CHECKING:
     from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool
@@ -55,7 +55,7 @@ def try_to_stop(compose: ComposeTool, names: Sequence[str]) -> bool:
     try:
         compose.stop(names)
     except VotesyncError as error:
-        print_progress(f"note: {error.message} Continuing without it.")
+        print_note(f"{error.message} Continuing without it.")
         return False
     return True
 

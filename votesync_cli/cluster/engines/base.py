@@ -20,7 +20,7 @@ from votesync_cli.cluster.engines.open_ports import OpenPorts, PortWait
 from votesync_cli.cluster.project.node_names import NodeNames
 from votesync_cli.cluster.project.services import BUILT_IN, ComposeProject, Mount, NodeKind, Port, Role, Service
 from votesync_cli.errors import CommandFailed, TimedOut
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_note
 
 # Docker's states, and `absent` for a service of the compose file that the engine does not have.
 State = Literal["created", "running", "paused", "restarting", "unreachable", "exited", "dead", "absent"]
@@ -203,7 +203,7 @@ class Engine(Protocol):
         """Refuse a project whose services the engine could not create. Change nothing."""
         project.require_startable()
         for note in project.start_notes:
-            print_progress(f"note: {note}")
+            print_note(note)
 
     def prepare(self, project: ComposeProject) -> None:
         """Create what all services need, unless it exists: an image and a network, or ports."""

@@ -23,7 +23,7 @@ from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import BASE_IMAGE_VARIABLE, DEFAULT_BASE_IMAGE
 from votesync_cli.errors import CommandFailed, UsageError, VotesyncError
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_note, print_progress
 from votesync_cli.result import plural
 
 
@@ -51,7 +51,7 @@ def in_current_directory(global_options: GlobalOptions) -> GlobalOptions:
     sources = compose_sources(global_options)
     if not sources.is_in_parent:
         return global_options
-    print_progress(f"note: This is about a project in the current directory, not the one in {sources.directory}.")
+    print_note(f"This is about a project in the current directory, not the one in {sources.directory}.")
     return replace(global_options, file=Path(DEFAULT_FILE))
 
 
@@ -62,7 +62,7 @@ def warn_of_project_above(global_options: GlobalOptions) -> None:
     """
     sources = compose_sources(global_options)
     if sources.is_in_parent:
-        print_progress(f"note: Using the project in {sources.directory}, above this directory.")
+        print_note(f"Using the project in {sources.directory}, above this directory.")
 
 
 def find_base_image(global_options: GlobalOptions) -> str:
@@ -127,7 +127,7 @@ def read_project_or_empty(global_options: GlobalOptions) -> ComposeProject:
     except UsageError as error:
         project = make_empty_project(global_options)
         if isinstance(error, NoNodeService):
-            print_progress(f"note: {error.message} {error.hint}")
+            print_note(f"{error.message} {error.hint}")
             return replace(project, other_services=error.other_services, inactive_services=error.inactive_services)
         if project.file.exists():
             print_progress(f"{error.message} Continuing without the file.")
@@ -163,7 +163,7 @@ def open_project(global_options: GlobalOptions) -> Iterator[tuple[Engine, Compos
             if not (project.state_dir / "data" / MEMBERS_FILE).exists() and engine.restore_records(project):
                 project = read_project(global_options)
         except VotesyncError as error:  # commands that create nodes refuse, but the others can go on
-            print_progress(f"note: {error.message} {error.hint}")
+            print_note(f"{error.message} {error.hint}")
         yield engine, project
 
 

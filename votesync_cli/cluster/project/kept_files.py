@@ -10,6 +10,7 @@ from node_runtime.file_system import file_size
 from node_runtime.protocol.blocks import KEPT_PREFIX
 from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
+from votesync_cli.progress import Notice
 
 _OFFSET = re.compile(re.escape(KEPT_PREFIX) + r"(\d+)-")
 _MAX_NAMED_FILES = 3
@@ -18,26 +19,27 @@ _MARGIN_BYTES = 256 * 1024  # an edit moves the lines after it
 _MAX_QUOTED_CHARACTERS = 100
 
 
-def describe_kept_files(project: ComposeProject) -> str:
-    """Return a note that names the kept files, and says whether they have anything that the file lacks. Empty without any."""
+def describe_kept_files(project: ComposeProject) -> Notice | None:
+    """Return a note that names the kept files, and says whether they have anything that the file lacks. None without any."""
     paths = sorted(path for folder in ("", "node_*/") for path in project.shared_dir.glob(f"{folder}{KEPT_PREFIX}*"))
     if not paths:
-        return ""
+        return None
     names = ", ".join(str(relative_to_cwd(path)) for path in paths[:_MAX_NAMED_FILES])
     if len(paths) > _MAX_NAMED_FILES:
         names += f" and {len(paths) - _MAX_NAMED_FILES:,} more {KEPT_PREFIX}* files"
     repair = f"The nodes repaired the file with the messages that their journals hold. What they replaced is kept in {names}."
     lines = _find_other_lines(paths)
     if lines is None:
-        return f"warning: {repair} That was not compared with the file: delete it if you do not need it."
+        return Notice("warning", f"{repair} That was not compared with the file: delete it if you do not need it.")
     if not lines:
-        return f"note: {repair} Every line of that is in the file, so you can delete it."
+        return Notice("note", f"{repair} Every line of that is in the file, so you can delete it.")
     first = lines[0].decode(errors="replace")
     quoted = repr(first[:_MAX_QUOTED_CHARACTERS]) + ("…" if len(first) > _MAX_QUOTED_CHARACTERS else "")
     count = "one line" if len(lines) == 1 else f"{len(lines):,} lines, such as"
-    return (
-        f"note: {repair} It differs from the file in {count}: {quoted}. That is an edit or damage, and no message is lost, so"
-        " you can delete it. Only after restoring a backup could it be a message that these journals never had."
+    return Notice(
+        "note",
+        f"{repair} It differs from the file in {count}: {quoted}. That is an edit or damage, and no message is lost, so"
+        " you can delete it. Only after restoring a backup could it be a message that these journals never had.",
     )
 
 

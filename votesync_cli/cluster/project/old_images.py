@@ -58,7 +58,7 @@ def describe_different_images(project: ComposeProject) -> str:
     files = " or ".join(file.name for file in project.overrides)
     more = f" and {len(different) - 1} more" if len(different) > 1 else ""
     return (
-        f"warning: With {files}, {first.name} runs another image than {different[0]}{more}."
+        f"With {files}, {first.name} runs another image than {different[0]}{more}."
         " If they are to run the same one, give each of them that `build` or `image`."
     )
 

@@ -31,7 +31,7 @@ from votesync_cli.cluster.project.project_files import (
 )
 from votesync_cli.cluster.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject
 from votesync_cli.errors import CheckFailed, EnvironmentFault, VotesyncError
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_warning
 
 _FORMAT = 1
 # Commands use these directories in `.votesync` even if they start no node.
@@ -112,7 +112,7 @@ def record_owner(project: ComposeProject) -> None:
         try:
             write_file(record, text)
         except EnvironmentFault as error:
-            print_progress(f"warning: A copy of this project might not notice whose data this is. {error.message}")
+            print_warning(f"A copy of this project might not notice whose data this is. {error.message}")
 
 
 def read_last_used_file(project: ComposeProject) -> Path | None:

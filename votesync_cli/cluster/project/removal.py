@@ -33,7 +33,7 @@ from votesync_cli.cluster.project.project_files import (
 from votesync_cli.cluster.project.recovery import RECOVERIES_FILE, RecoveryDir, is_installation_begun
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import CheckFailed, EnvironmentFault
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_note, print_progress
 
 Move = tuple[Path, Path]  # a source and its target
 _NODE_FILE_STEMS = {"state", "promised", "journal", "lock", "faults", "votes", "admin"}  # in a data directory
@@ -224,16 +224,16 @@ def _list_parts_without(path: Path, protected: Sequence[Path]) -> Iterator[Path]
 
 def _report_protected_paths(project: ComposeProject, paths: Sequence[Path]) -> None:
     if names := dict.fromkeys(_display_path(path, project) for path in paths):
-        print_progress(
-            f"note: Left as it is, since another service mounts it: {', '.join(names)}."
+        print_note(
+            f"Left as it is, since another service mounts it: {', '.join(names)}."
             " If your nodes keep anything there, remove that yourself."
         )
         if any(is_same_path(path, directory) for path in paths for directory in _list_data_dirs(project).values()):
-            print_progress("note: If that service has no files of its own there, give it the same DATA_DIR as the node.")
+            print_note("If that service has no files of its own there, give it the same DATA_DIR as the node.")
     unused = [*(service.name for service in project.switched_off), *project.inactive_services]
     if unused and project.node_kind.is_hand_written and _list_data_dirs(project):
-        print_progress(
-            f"note: The data of services that are switched off was left as it is: {', '.join(unused)}."
+        print_note(
+            f"The data of services that are switched off was left as it is: {', '.join(unused)}."
             " Remove that of a node before you switch it on."
         )
 
@@ -321,8 +321,8 @@ def start_fresh(project: ComposeProject, moves: list[Move]) -> None:
     protected = _map_protected_paths(project)
     _report_protected_paths(project, [path for paths in protected.values() for path in paths])
     if kept := _list_kept_places(project, [directory for directory, paths in protected.items() if paths]):
-        print_progress(
-            f"note: Left as it is, since it is not declared as the cluster's data: {', '.join(kept)}."
+        print_note(
+            f"Left as it is, since it is not declared as the cluster's data: {', '.join(kept)}."
             " If your nodes keep anything there, remove that yourself."
         )
 
@@ -402,7 +402,7 @@ def remove_markers(project: ComposeProject) -> None:
     try:
         delete_data(project, journals.find_markers_dir(project))
     except EnvironmentFault as error:
-        print_progress(f"note: The marker files were kept. {error.message}")
+        print_note(f"The marker files were kept. {error.message}")
 
 
 def clear_member_count(project: ComposeProject) -> None:

@@ -36,7 +36,7 @@ from votesync_cli.evidence.runs.gather import CopyBudget, copy_logs, gather_evid
 from votesync_cli.evidence.runs.recorded_services import add_services, recorded_log_path
 from votesync_cli.evidence.runs.results import size_notice
 from votesync_cli.evidence.runs.sharing import share_files
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_note
 from votesync_cli.system import sync_path
 from votesync_cli.version import full_version
 
@@ -281,7 +281,7 @@ def record_run(engine: Engine, project: ComposeProject, *, end: bool = False, bu
         now = store.now()
         run = store.write_run(replace(gathered, gathering=False, kept=now, ended=now if end else None, final=end))
     if notice := size_notice(run.path.parent):
-        print_progress(f"note: {notice}")
+        print_note(notice)
     return run
 
 

@@ -28,7 +28,7 @@ from votesync_cli.cluster.project.recovery import current_generation
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.errors import UsageError, VotesyncError, check_format
 from votesync_cli.jsonlines import parse_json_object
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_note
 
 RUNS = "runs"
 LATEST = "latest"
@@ -367,10 +367,10 @@ def warn_on_failure(what: str) -> Iterator[None]:
     try:
         yield
     except VotesyncError as error:
-        print_progress(f"note: {what}: {error.message}")
+        print_note(f"{what}: {error.message}")
     except OSError as error:
         filename = f" ({error.filename})" if error.filename else ""
-        print_progress(f"note: {what}: {error.strerror or error}{filename}.")
+        print_note(f"{what}: {error.strerror or error}{filename}.")
 
 
 def node_copy_path(run: Path, node: int) -> Path:

@@ -22,7 +22,7 @@ from votesync_cli.operations.sending.account import RepeatedOptions, SendAccount
 from votesync_cli.operations.sending.input_lines import ArgumentLines, InputLines
 from votesync_cli.operations.sending.routes import ProjectRoute, Route
 from votesync_cli.operations.sending.stop_signals import StopRequest
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_note, print_progress
 from votesync_cli.result import CommandResult, plural
 from votesync_cli.streams import has_dropped_output
 
@@ -96,7 +96,7 @@ def _send_batches(route: Route, source: InputLines, account: SendAccount, stop: 
         yield result
         if not has_reported_output and has_dropped_output():
             has_reported_output = True
-            print_progress("note: Nothing reads the output. Lines are still sent, but their acknowledgements are not shown.")
+            print_note("Nothing reads the output. Lines are still sent, but their acknowledgements are not shown.")
 
 
 def _count_missing(count: int, account: SendAccount) -> str:

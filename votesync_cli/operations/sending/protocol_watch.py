@@ -13,7 +13,7 @@ from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import CommandFailed
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.printed_errors import find_error
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_warning
 
 _TEXT_HINT = "Let the project's clients send the messages."
 _RETRY_NOTE = (
@@ -108,7 +108,7 @@ class ProtocolWatch:
     def _warn(self, sign: str) -> None:
         if not self._has_warned:
             self._has_warned = True
-            print_progress(f"warning: The nodes may speak a protocol of their own. {sign}\n{_RETRY_NOTE}")
+            print_warning(f"The nodes may speak a protocol of their own. {sign}\n{_RETRY_NOTE}")
 
 
 def list_new_lines(before: Sequence[str], after: Sequence[str]) -> Sequence[str]:

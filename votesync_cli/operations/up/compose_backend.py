@@ -31,7 +31,7 @@ from votesync_cli.notes import format_quote
 from votesync_cli.operations.saving import create_service_files
 from votesync_cli.operations.sidecars import warn_of_sidecars
 from votesync_cli.operations.up.backend import Backend, UpOptions
-from votesync_cli.progress import print_progress, report_activity
+from votesync_cli.progress import print_note, print_progress, report_activity
 
 if TYPE_CHECKING:
     from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool
@@ -64,14 +64,14 @@ class ComposeBackend(Backend):
         forecast = self.compose.forecast() if self.before else None
         self._is_guess = bool(self.before) and forecast is None
         if self._is_guess and dry_run:
-            print_progress("note: Compose's own dry run has failed, so this plan only compares settings and images.")
+            print_note("Compose's own dry run has failed, so this plan only compares settings and images.")
         if forecast is not None:
             try:
                 self.compose.check_networks(forecast)
             except CommandFailed as error:
                 if not dry_run:
                     raise
-                print_progress(f"note: `up` would refuse. {error.message} {error.hint}")
+                print_note(f"`up` would refuse. {error.message} {error.hint}")
             # The others are recreated too: their logs belong to the run that ends, and their network may be gone.
             self._left_to_compose = frozenset() if forecast.networks else forecast.recreated
         return expect_steps(self.project, self.before, None if forecast is None else forecast.services, image_ids)
@@ -230,7 +230,7 @@ class ComposeBackend(Backend):
         """Clients that were stopped are only named, since they would send their messages again."""
         stop_dependencies(self.compose, self._started_dependencies)
         if clients := [client.name for client in self.project.clients if client.name in self._stopped]:
-            print_progress(f"note: These clients stay stopped until the next {format_command('up')}: {', '.join(clients)}.")
+            print_note(f"These clients stay stopped until the next {format_command('up')}: {', '.join(clients)}.")
 
     def list_done(self) -> Sequence[Operation]:
         """Return what has changed so far, including the nodes that were stopped and then not replaced."""

@@ -14,7 +14,7 @@ from votesync_cli.errors import CommandFailed
 from votesync_cli.operations.saving import require_mounted_paths
 from votesync_cli.operations.standalone import require_source
 from votesync_cli.operations.survey import diagnose_project
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_note
 
 
 def choose_intent(engine: Engine, *, fresh: bool, wait: bool) -> Intent:
@@ -38,7 +38,7 @@ def check_data(engine: Engine, project: ComposeProject, before: Sequence[Service
         for name in sorted(leaving) if project.members_changed else ():
             removal.plan_retirement(project, name)
         if diagnosis.state is ProjectState.FAULTS_STORED:
-            print_progress(f"note: {diagnosis}")
+            print_note(str(diagnosis))
         return []
     if before:
         raise CommandFailed(

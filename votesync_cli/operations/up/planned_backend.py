@@ -40,7 +40,7 @@ from votesync_cli.operations.faults import record_fault
 from votesync_cli.operations.saving import create_service_files
 from votesync_cli.operations.survey import diagnose_project
 from votesync_cli.operations.up.backend import Backend, UpOptions
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_progress, print_warning
 
 
 class _Phases(NamedTuple):
@@ -250,7 +250,6 @@ def _warn_of_frozen_outputs(project: ComposeProject) -> None:
         return
     current = relative_to_cwd(project.outputs[project.nodes[0].id])
     reason = "each node has its own copy" if project.has_copies else "the nodes share one file"
-    print_progress(
-        f"warning: No node writes {', '.join(frozen)} any more, because {reason}."
-        f" Read {current} or {format_command('file')} instead."
+    print_warning(
+        f"No node writes {', '.join(frozen)} any more, because {reason}. Read {current} or {format_command('file')} instead."
     )

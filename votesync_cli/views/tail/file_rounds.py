@@ -24,7 +24,7 @@ from votesync_cli.evidence.votelog.rounds import ROUND
 from votesync_cli.evidence.votelog.stream import Selection
 from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.notes import format_quote
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import format_note, print_note
 from votesync_cli.sections.markers import Marker, find_markers
 from votesync_cli.sections.reader import CriticalSection, SectionFollower
 
@@ -106,8 +106,8 @@ class RoundReader:
         if self._has_explained_overwriting or not self._file.was_overwritten:
             return ""
         self._has_explained_overwriting = True
-        return (
-            f"note: {self._name} was overwritten or cut, so the table begins again with round 1, and may miss rounds.\n"
+        return format_note(
+            f"{self._name} was overwritten or cut, so the table begins again with round 1, and may miss rounds.\n"
             'To keep earlier messages, a node has to open the file for appending: in Python with "a", not "w".'
         )
 
@@ -125,7 +125,7 @@ class RoundReader:
         else:
             return ""
         self._has_explained_form = True
-        return f"note: {problem}\n{_EXPECTED_FORM}"
+        return format_note(f"{problem}\n{_EXPECTED_FORM}")
 
     def _try_to_read(self) -> Iterator[WrittenRound]:
         """Yield the new rounds. A container may keep its files private, which is no reason to hide its lines."""
@@ -133,7 +133,7 @@ class RoundReader:
             yield from self._read_rounds()
         except OSError as error:
             if not self._has_failed:
-                print_progress(f"note: Rounds are missing, because {error.filename} cannot be read: {error.strerror}.")
+                print_note(f"Rounds are missing, because {error.filename} cannot be read: {error.strerror}.")
             self._has_failed = True
 
     def _read_rounds(self) -> Iterator[WrittenRound]:

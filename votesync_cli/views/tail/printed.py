@@ -29,7 +29,7 @@ from votesync_cli.evidence.votelog.rounds import ROUND
 from votesync_cli.evidence.votelog.voters import VoterHistory
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.jsonlines import pick_attributes
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_note, print_progress
 from votesync_cli.streams import stop_if_output_is_closed
 from votesync_cli.views import terminal
 from votesync_cli.views.tail.file_rounds import LATE_SECONDS, RoundReader, WrittenRound
@@ -87,7 +87,7 @@ def _note_missing_times(batches: Iterable[Iterable[LogLine]]) -> Batches:
     for batch in map(list, batches):
         if not has_said_so and not all(line.ts for line in batch):
             has_said_so = True
-            print_progress("note: No times were recorded for these lines, so they are in order only for each node.")
+            print_note("No times were recorded for these lines, so they are in order only for each node.")
         yield batch
 
 

@@ -16,6 +16,7 @@ from votesync_cli.evidence.reading.following import read_file_stamp
 from votesync_cli.evidence.reading.missing_file import describe_other_files
 from votesync_cli.evidence.reading.stall import BUFFERING_HINT, STALL_SECONDS
 from votesync_cli.evidence.reading.watching import RunWatch
+from votesync_cli.progress import format_note
 
 LOOK_SECONDS = 1.0  # between two looks at up to ten services
 
@@ -56,7 +57,7 @@ class RunNews:
             started_at = min((each.started_at for each in observed if each.started_at), default=math.inf)
             if not self._has_named_other_files and (others := describe_other_files(self._project, started_at)):
                 self._has_named_other_files = True
-                texts.append(f"note: Nothing was written to {self._project.output.name}. {others}")
+                texts.append(format_note(f"Nothing was written to {self._project.output.name}. {others}"))
             if self._may_hide_lines:
                 texts[:0] = self._explain_silence([each for each in observed if each.role == "node"], is_last=is_last)
             clients = [each for each in observed if each.role == "client"]
@@ -65,7 +66,7 @@ class RunNews:
             elif 0 < sum(map(has_ended, clients)) == len(self._project.clients) and not self._watch.is_awaiting_cause:
                 state = f"{describe_ended_clients(clients)} To check the file: {format_command_line('verify')}"
         except VotesyncError as error:  # the lines of the nodes may still be readable
-            state = f"note: It is not known which services run. {error.message}"
+            state = format_note(f"It is not known which services run. {error.message}")
         if state and state != self._state:
             texts.append(state)
         self._state = state
@@ -90,9 +91,9 @@ class RunNews:
         if not any(self._engine.last_lines(self._project, node.service, 1) for node in nodes):
             is_unbuffered = all(node.environment.get("PYTHONUNBUFFERED") for node in self._project.nodes)
             hint = f" {BUFFERING_HINT}" if any(node.container for node in nodes) and not is_unbuffered else ""
-            note = f"note: The nodes have printed nothing{contrast}.{hint}"
+            note = format_note(f"The nodes have printed nothing{contrast}.{hint}")
         elif written_at and (silent := self._list_buffering_suspects(nodes, written_at)):
-            note = f"note: There are no new lines from {', '.join(silent)}{contrast}. {BUFFERING_HINT}"
+            note = format_note(f"There are no new lines from {', '.join(silent)}{contrast}. {BUFFERING_HINT}")
         else:
             return []
         self._may_hide_lines = False

@@ -33,7 +33,7 @@ from votesync_cli.evidence.votelog.sampling import Sampler
 from votesync_cli.evidence.votelog.stream import Selection, VoteStream
 from votesync_cli.evidence.votelog.voters import VoterHistory
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import format_note, print_note, print_progress
 from votesync_cli.views.tail.follow import (
     Backlog,
     JsonOutput,
@@ -74,7 +74,7 @@ def find_kept_logs(engine: Engine, project: ComposeProject) -> RunEvidence | Non
 def _warn_of_edited_line_form(project: ComposeProject) -> None:
     edits = find_source_edits(project.source_dir)
     if LINE_FORM_FILE in edits.files and not edits.is_other_version:
-        print_progress(f"note: {edits.describe()} If the file's lines now have another form, their messages are not shown.")
+        print_note(f"{edits.describe()} If the file's lines now have another form, their messages are not shown.")
 
 
 def show_cluster(engine: Engine, project: ComposeProject, display: DisplayOptions) -> int:
@@ -213,7 +213,7 @@ def show_recorded_lines(run_evidence: RunEvidence, nodes: Mapping[str, int], dis
     batches = list(read_recorded_lines(run_evidence, names))
     notes = []
     if not any(batches) and display.selection.events != {ROUND}:
-        notes.append(f"note: The nodes printed nothing. {BUFFERING_HINT}")
+        notes.append(format_note(f"The nodes printed nothing. {BUFFERING_HINT}"))
     with contextlib.suppress(KeyboardInterrupt):
         print_output(
             batches,

@@ -360,7 +360,7 @@ def test_invariant_115_a_local_copy_is_kept_unless_the_hosts_file_continues_it(b
     kept = list(local.parent.glob("output-kept-*"))
     assert [path.read_bytes() for path in kept] == [_rounds(*"ab")] * is_kept
     printed = capsys.readouterr().err
-    assert all(path.name in printed and path.name in describe_kept_files(project) for path in kept)
+    assert all(path.name in printed and path.name in str(describe_kept_files(project)) for path in kept)
 
 
 def test_a_local_copy_is_not_kept_if_another_nodes_copy_has_all_of_it(begin, tmp_path, capsys):

@@ -26,7 +26,7 @@ from votesync_cli.cluster.project.compose_reading import (
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut, UsageError, VotesyncError
 from votesync_cli.programs import find_compose
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_warning
 
 # Compose is to print plain lines, and to leave alone the containers of services that it is not asked about.
 _VARIABLES = {
@@ -246,7 +246,7 @@ class ComposeTool:
             elif self._run(*words, "--no-build", "--pull", "never", *names, timeout=None).has_failed:
                 raise
             else:
-                print_progress(f"warning: {error.message} Continuing with the image that exists.")
+                print_warning(f"{error.message} Continuing with the image that exists.")
 
     def map_exits(self, names: Collection[str]) -> dict[str, tuple[int, str]]:
         """Return the last exit code of each of these services that has a container, and the time of that exit."""
@@ -287,5 +287,5 @@ class ComposeTool:
         for warning in output.list_warnings():
             if warning not in self._warnings:
                 self._warnings.add(warning)
-                print_progress(f"warning: Compose: {warning}")
+                print_warning(f"Compose: {warning}")
         return output

@@ -67,7 +67,7 @@ from votesync_cli.cluster.engines.open_ports import OpenPorts
 from votesync_cli.cluster.project import removal
 from votesync_cli.cluster.project.services import ComposeProject, Port, Service
 from votesync_cli.errors import CommandFailed, EnvironmentFault
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import Notice, print_note, print_progress, print_warning
 
 _PAUSE_ATTEMPTS = 10  # freezing a container fails while processes are being started in it
 
@@ -154,14 +154,14 @@ class DockerEngine(Engine):
             raise blame_on_refusal(project.start_obstacle, refusal)
         if self.choose_compose(project) is None:
             if refusal is not None:
-                print_progress(f"warning: {refusal.message} So votesync creates the containers, from the keys that it knows.")
+                print_warning(f"{refusal.message} So votesync creates the containers, from the keys that it knows.")
             Engine.check_start(self, project)
         elif refusal is not None:
             raise refusal
         elif any(labels.COMPOSE_HASH not in each["Labels"] for each in self._containers.select_ours(project, listing.result())):
-            print_progress(f"warning: Compose cannot update another tool's containers. First run {format_command('down')}.")
+            print_warning(f"Compose cannot update another tool's containers. First run {format_command('down')}.")
         for warning in project.warnings:
-            print_progress(f"warning: {warning}")
+            print_warning(warning)
         _check_name_conflict(project, listing.result())
 
     def _ask_for_hashes(self, project: ComposeProject, list_containers: Callable[[], Sequence[Summary]]) -> None:
@@ -204,7 +204,7 @@ class DockerEngine(Engine):
         """
         self.prepare_images(project)
         if self._shares_kernel and (warning := describe_arp_shortage(project)):
-            print_progress(warning)
+            print_warning(warning)
         if self.choose_compose(project) is None and not self._list_networks(project, only_default=True):
             network = {"name": labels.network_name(project), "driver": "bridge", "labels": labels.network_labels(project)}
             with translate_sdk_errors("create the network"):
@@ -233,7 +233,7 @@ class DockerEngine(Engine):
             if not existing:
                 user = read_image_user(self._api, project) if self.rootless else ""
                 for line in plain_compose_warnings(project, self._isolation, is_adapted=not is_composed, image_user=user):
-                    print_progress(line)
+                    print_progress(Notice("warning", line) if is_composed else line)
             if not is_composed:
                 self._compose_hashes = None  # the compose file or an image may have changed
         return self._prepared_images[1]
@@ -339,7 +339,7 @@ class DockerEngine(Engine):
         for network in self._list_networks(project, only_default=not project.node_kind.is_hand_written):
             users = {get_container_name(summary) for summary in self._containers.list_on_network(network["Name"])}
             if guests := sorted(users.difference(removed_containers)):
-                print_progress(f"note: The network {network['Name']} was kept, because it is used by {', '.join(guests)}.")
+                print_note(f"The network {network['Name']} was kept, because it is used by {', '.join(guests)}.")
                 continue
             with translate_sdk_errors(f"remove the network {network['Name']}", ignore=[404]):
                 self._api.remove_network(network["Id"])

@@ -67,7 +67,7 @@ def describe_arp_shortage(project: ComposeProject, limit_file: Path = _ARP_LIMIT
     if needed <= limit:
         return ""
     return (
-        f"warning: This cluster needs about {needed:,} entries in the kernel's ARP table, which holds {limit:,}, so some nodes"
+        f"This cluster needs about {needed:,} entries in the kernel's ARP table, which holds {limit:,}, so some nodes"
         " may not reach each other. To enlarge it: sudo sysctl net.ipv4.neigh.default.gc_thresh2=8192"
         " net.ipv4.neigh.default.gc_thresh3=16384"
     )
@@ -88,7 +88,7 @@ def plain_compose_warnings(
     project: ComposeProject, isolation: Isolation, *, is_adapted: bool = True, image_user: str = ""
 ) -> Iterator[str]:
     """Yield a warning for each thing in the file that breaks Compose's containers. With `is_adapted`, votesync avoids them."""
-    starter = "Plain `docker compose up` could not" if is_adapted else "warning: The services may be unable to"
+    starter = "Plain `docker compose up` could not" if is_adapted else "The services may be unable to"
     prefix = f"{starter} write here: in {project.file.name}, "
     user = next((service.user for service in project.services if service.user not in ROOT_USERS), None)
     if isolation.rootless and user is not None:

@@ -59,7 +59,7 @@ from votesync_cli.cluster.project.project_files import hold_lock, make_directory
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import LOOPBACK
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_note, print_progress
 
 _LOCK_WAIT = 10.0  # seconds that a command waits for another one to finish its step
 _HEALTH_TIMEOUT = 1.0  # seconds; a healthy node answers in a few milliseconds
@@ -100,7 +100,7 @@ class LocalEngine(Engine):
             lifecycle.state.ports = self._assign_ports(project, previous)
             save_state(_engine_dir(project), lifecycle.state)
             if moved := services.describe_moved_ports(project, previous, lifecycle.state.ports):
-                print_progress(moved)
+                print_note(moved)
             check_open_file_limit(lifecycle.state.ports)
 
     def create(self, project: ComposeProject, service: Service) -> None:

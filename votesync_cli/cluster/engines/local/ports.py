@@ -23,7 +23,7 @@ from votesync_cli.cluster.engines.local.state import PortMap, load_state
 from votesync_cli.cluster.engines.polling import wait_until
 from votesync_cli.cluster.project.spec import LOOPBACK
 from votesync_cli.errors import OPEN_FILES_HINT, EnvironmentFault
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_note
 
 LAST_PORT = 65535
 _SHARED_LOCK_DIR = Path("/tmp/votesync-ports")  # every user finds it, whatever the TMPDIR
@@ -128,7 +128,7 @@ def check_open_file_limit(ports: PortMap) -> None:
     needed = _FILES_PER_PORT * sum(map(len, ports.values()))
     limit = platform.open_file_limit()
     if needed > limit:
-        print_progress(f"note: This cluster may need {needed} open files, but the limit is {limit}. {OPEN_FILES_HINT}")
+        print_note(f"This cluster may need {needed} open files, but the limit is {limit}. {OPEN_FILES_HINT}")
 
 
 def address_rewriter(ports: Mapping[str, Mapping[int, int]]) -> Callable[[str], str]:

@@ -110,7 +110,7 @@ def describe_moved_ports(project: ComposeProject, before: PortMap, now: PortMap)
             actual = now[node.name][port]
             if _published_port(node, port) not in {None, actual}:
                 return (
-                    "note: Local nodes keep their ports while the cluster exists."
+                    "Local nodes keep their ports while the cluster exists."
                     f" For the published ones, run {format_command('down')}, then {format_command('up --engine local')}."
                 )
             if port in before.get(node.name, {}):
@@ -121,8 +121,8 @@ def describe_moved_ports(project: ComposeProject, before: PortMap, now: PortMap)
     if not moved:
         return ""
     if len(moved) == 1:
-        return f"note: Port {moved[0]} is taken, so a node uses another one (see {format_command('ps')})."
-    return f"note: The usual ports are taken, so the nodes use others (see {format_command('ps')})."
+        return f"Port {moved[0]} is taken, so a node uses another one (see {format_command('ps')})."
+    return f"The usual ports are taken, so the nodes use others (see {format_command('ps')})."
 
 
 def local_environment(project: ComposeProject, service: Service, ports: Mapping[str, Mapping[int, int]]) -> dict[str, str]:

@@ -17,7 +17,7 @@ from votesync_cli.cluster.engines.local.lifecycle import as_user
 from votesync_cli.cluster.engines.local.processes import drop_exited, suppress_exited
 from votesync_cli.cluster.engines.local.state import LocalState
 from votesync_cli.cluster.engines.polling import wait_until
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_note
 
 _PROGRAM = Path(__file__).with_name("time_recorder.py")
 _KILL_TIMEOUT = 10.0  # seconds
@@ -33,7 +33,7 @@ def restart_time_recorder(directory: Path, state: LocalState, role: str, user: t
     try:
         subprocess.run(command, cwd=directory, capture_output=True, start_new_session=True, check=True, **as_user(user))
     except (OSError, subprocess.CalledProcessError):
-        print_progress(f"note: Cannot start the process that records when the {role}s print. Their lines may be out of order.")
+        print_note(f"Cannot start the process that records when the {role}s print. Their lines may be out of order.")
 
 
 def stop_time_recorder(directory: Path, role: str) -> None:

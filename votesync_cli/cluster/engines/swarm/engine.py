@@ -51,7 +51,7 @@ from votesync_cli.cluster.project.recovery import generation_of
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import node_service_name
 from votesync_cli.errors import CommandFailed, EnvironmentFault, VotesyncError
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_note, print_warning
 from votesync_cli.result import plural
 
 _LOG_TAIL_BYTES = 64 * 1024  # how much of the end of a log `last_lines` reads
@@ -93,11 +93,11 @@ class SwarmEngine(Engine):
         self.manager.ensure_network(project)
         for service in self.supervisors.list_services(project).values():
             if service.has_lost_host and service.state == "restarting":
-                print_progress(f"warning: {service.service} does not run: {service.problem}")
+                print_warning(f"{service.service} does not run: {service.problem}")
         down = [host for host in self.manager.hosts() if host.is_down]
         for node in project.nodes:
             if host := labels.host_of(project, node.name, down):  # `up` still waits, since the host may be starting
-                print_progress(f"warning: {node.name} may not start: {_HOST_DOWN.format(host.name)}")
+                print_warning(f"{node.name} may not start: {_HOST_DOWN.format(host.name)}")
 
     def has_cluster(self, project: ComposeProject) -> bool:
         """Return whether the swarm has journals with the project's name and keys. Mention those that have only one of them."""
@@ -106,7 +106,7 @@ class SwarmEngine(Engine):
         with_keys = [name for name, authority in owners.items() if authority == authority_of(project).fingerprint]
         if project.name not in with_keys:
             for name in with_keys or owners.keys() & {project.name}:
-                print_progress(f"note: The swarm has a cluster named {name}. If you mean it, add --engine swarm -p {name}.")
+                print_note(f"The swarm has a cluster named {name}. If you mean it, add --engine swarm -p {name}.")
         return project.name in with_keys
 
     def restore_records(self, project: ComposeProject, *, takes_over: bool = False) -> bool:

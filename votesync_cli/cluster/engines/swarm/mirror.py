@@ -24,7 +24,7 @@ from votesync_cli.cluster.project.project_files import (
 )
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import VotesyncError
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_warning
 
 _JOURNAL = "data/journal/"
 REMOTE_OUTPUT = "shared/output.txt"
@@ -145,7 +145,7 @@ def _drop_or_report_kept(project: ComposeProject, kept: Path) -> None:
             if file_starts_with(output, kept):
                 kept.unlink()
                 return
-    print_progress(f"warning: A host's file lacks bytes that its copy here had. Kept that copy as {relative_to_cwd(kept)}.")
+    print_warning(f"A host's file lacks bytes that its copy here had. Kept that copy as {relative_to_cwd(kept)}.")
 
 
 def is_history(name: str) -> bool:

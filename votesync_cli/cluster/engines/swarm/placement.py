@@ -14,7 +14,7 @@ from votesync_cli.cluster.engines.swarm.supervisors import Supervisors
 from votesync_cli.cluster.project.project_files import HISTORY_DIR, translate_os_errors
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_progress, print_warning
 
 
 def choose_hosts(project: ComposeProject, hosts: Sequence[Host], silent: Collection[str] = ()) -> dict[str, Host]:
@@ -60,8 +60,8 @@ def place_services(manager: SwarmManager, supervisors: Supervisors, project: Com
             new = [node for node in project.nodes if node.name in names]
             count = len(new) + sum(host_of(project, node.name, hosts) is host for node in project.nodes)
             if new and count > 1 and 2 * count >= len(project.nodes):
-                print_progress(
-                    f"warning: {host.name} has {count} of the {len(project.nodes)} nodes, so the cluster stops if it fails."
+                print_warning(
+                    f"{host.name} has {count} of the {len(project.nodes)} nodes, so the cluster stops if it fails."
                     f" Once another host is ready, move a node there: {format_command(f'replace {new[-1].id}')}."
                 )
 

@@ -16,7 +16,7 @@ def describe(directory, kept, name=f"output-kept-{START}-0123456789ab.txt"):
     project.shared_dir.mkdir()
     project.output.write_bytes(FILE)
     (project.shared_dir / name).write_bytes(kept)
-    note = describe_kept_files(project)
+    note = str(describe_kept_files(project))
     assert name in note
     return note
 

@@ -24,7 +24,7 @@ from votesync_cli.cluster.project.project_files import (
 )
 from votesync_cli.cluster.project.services import IMAGE_REPOSITORY
 from votesync_cli.cluster.project.spec import DEFAULT_BASE_IMAGE
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_note
 
 STANDALONE_IMAGE = f"{IMAGE_REPOSITORY}:standalone"
 NO_PYTHON_EXIT_CODE = 78  # exit code of the build step that looks for a suitable Python
@@ -146,7 +146,7 @@ def _move_aside(directory: Path) -> None:
     while target.exists():
         target = target.with_name(f"{target.name}-again")
     directory.rename(target)
-    print_progress(
-        f"note: {relative_to_cwd(directory)} was edited, so it was moved to {relative_to_cwd(target)}, and the nodes get"
+    print_note(
+        f"{relative_to_cwd(directory)} was edited, so it was moved to {relative_to_cwd(target)}, and the nodes get"
         f" votesync's own source. For a source that you can edit, generate the project with your options and --standalone."
     )

@@ -50,7 +50,7 @@ from votesync_cli.cluster.project.node_source import DOCKERFILE, read_source
 from votesync_cli.cluster.project.old_images import was_built_under_name
 from votesync_cli.cluster.project.services import Build, ComposeProject
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.progress import Step, print_progress, report_step
+from votesync_cli.progress import Step, print_note, print_warning, report_step
 
 
 class _Recipe(NamedTuple):
@@ -130,7 +130,7 @@ class ImageBuilder:
     def build_without_buildkit(self, groups: Sequence[tuple[_Recipe, list[str]]], failure: BuildKitUnusable | None) -> None:
         """Bring these images up to date with the classic builder, because BuildKit is missing or has ended with a `failure`."""
         if failure is not None:
-            print_progress(f"note: {failure.message} Trying the classic builder.")
+            print_note(f"{failure.message} Trying the classic builder.")
         self._accepts_prebuilt = not isinstance(failure, InvalidDockerfile)  # an older image would hide the mistake
         try:
             for recipe, names in groups:
@@ -177,7 +177,7 @@ class ImageBuilder:
         images = [find_image(self._api, name) for name in names]
         if not self._accepts_prebuilt or not all(image and is_from_buildkit(self._api, image) for image in images):
             raise NeedsBuildKit(build, names, error.reason) from None
-        print_progress(f"note: {error.message} So {names[0]} is used as BuildKit has built it, without any edit since.")
+        print_note(f"{error.message} So {names[0]} is used as BuildKit has built it, without any edit since.")
 
     def _build(self, name: str, recipe: _Recipe, *, with_buildkit: bool) -> list[BuildStep]:
         base = read_base_image(recipe.build)
@@ -204,7 +204,7 @@ class ImageBuilder:
             if not output.has_failed and read_label(find_image(self._api, name) or {}, CONTENT_LABEL) == recipe.content:
                 return []
             reason = read_buildkit_reason(output) if output.has_failed else "its result is not on this engine"
-            print_progress(f"note: BuildKit could not build {name}: {reason}. Trying the classic builder.")
+            print_note(f"BuildKit could not build {name}: {reason}. Trying the classic builder.")
         return build_image(self._api, self._project, name, recipe.build, labels)
 
     def _build_users_dockerfile(self, name: str, build: Build, *, with_buildkit: bool) -> list[BuildStep]:
@@ -250,15 +250,15 @@ def fetch_base(api: APIClient, record: ImageRecord, build: Build, names: Sequenc
         is_new_base = recorded is not None and recorded.base != base
         if is_ours or is_new_base or not all(find_image(api, name) for name in names):
             raise
-        print_progress(f"warning: {error.message} So {names[0]} is used as it is, without any edit since its last build.")
+        print_warning(f"{error.message} So {names[0]} is used as it is, without any edit since its last build.")
         return False
     return True
 
 
 def note_own_image(name: str) -> None:
     """Say that an image which the user has named is not built."""
-    print_progress(
-        f"note: Your image {name} is used as it is; `docker compose build` would replace it. If it has nothing of"
+    print_note(
+        f"Your image {name} is used as it is; `docker compose build` would replace it. If it has nothing of"
         f" your own, run `docker rmi --force {quote_word(name)}`, so that `up` builds it and keeps it up to date."
     )
 

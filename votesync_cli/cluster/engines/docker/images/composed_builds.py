@@ -28,7 +28,7 @@ from votesync_cli.cluster.engines.docker.images.record import RecordedTag, read_
 from votesync_cli.cluster.engines.docker.images.tags import starting_from_base
 from votesync_cli.cluster.project.services import Build, ComposeProject
 from votesync_cli.errors import VotesyncError
-from votesync_cli.progress import Step, print_progress, report_activity, report_step
+from votesync_cli.progress import Step, print_warning, report_activity, report_step
 
 
 class _Target(NamedTuple):
@@ -111,7 +111,7 @@ def _build_what_is_needed(
         failure = error
     built = _build(api, project, compose, [each for each in targets if each not in optional])
     images = ", ".join(f"{each.image} (from {each.service})" for each in optional)
-    print_progress(f"warning: {failure.message} Continuing with the image that exists: {images}.")
+    print_warning(f"{failure.message} Continuing with the image that exists: {images}.")
     for each in optional:
         report_step(Step("image", each.title, "not built", "done"))
     return built
@@ -206,5 +206,5 @@ def _pull(api: APIClient, compose: ComposeTool, services: Mapping[str, str]) -> 
     except VotesyncError as error:
         if missing:
             raise
-        print_progress(f"warning: {error.message}")
+        print_warning(error.message)
     report_activity("")

@@ -24,7 +24,7 @@ from node_runtime.protocol.blocks import KEPT_PREFIX
 from node_runtime.protocol.layout import MARKER_DIR
 from votesync_cli.cluster.project.project_files import HISTORY_DIR, OWNER_FILE, relative_to_cwd, translate_os_errors
 from votesync_cli.cluster.project.services import OUTPUT_FILE, Build, ComposeProject
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_warning
 
 # The name in the archive of a Dockerfile that is outside of the context. The SDK would choose a new one for every build.
 _OUTSIDE_DOCKERFILE = ".votesync.Dockerfile"
@@ -90,8 +90,8 @@ def warn_of_private_keys(project: ComposeProject, builds: Iterable[Build]) -> No
             matcher: Any = _create_matcher(_list_user_patterns(build))  # the stubs ask for a path, but it takes text
         if not all(matcher.matches(key) for key in keys if key):
             line = _find_inner_path(directory, build.context)
-            print_progress(
-                f"warning: The cluster's private keys are in the context of a build, so `COPY . .` would put them into the"
+            print_warning(
+                f"The cluster's private keys are in the context of a build, so `COPY . .` would put them into the"
                 f" image. Add the line `{line}` to {relative_to_cwd(ignore_file)}."
             )
 
@@ -107,8 +107,8 @@ def pack_context(project: ComposeProject, build: Build) -> tuple[IO[bytes], str]
         patterns = [*list_data_patterns(project, build.context), *lines]  # the last match counts
         paths = _list_included_paths(build.context, [*patterns, f"!{inner_path or _OUTSIDE_DOCKERFILE}"])
         if misread := [line for line in lines if _MISREAD_PATTERN.search(line)]:
-            print_progress(
-                f"warning: Without buildx, the pattern {misread[0]!r} of .dockerignore may select other files than it does for"
+            print_warning(
+                f"Without buildx, the pattern {misread[0]!r} of .dockerignore may select other files than it does for"
                 " Docker. Install docker-buildx, or list the files themselves."
             )
         added = {}

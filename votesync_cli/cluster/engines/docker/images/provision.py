@@ -13,7 +13,7 @@ from votesync_cli.cluster.engines.docker.images.composed_images import EqualImag
 from votesync_cli.cluster.engines.docker.images.identity import find_image, find_images, identify_image
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_note
 
 _FUTURE_IMAGE = "future"  # stands for the ID of an image that has yet to be built or pulled
 
@@ -57,7 +57,7 @@ def predict_images(api: APIClient, project: ComposeProject) -> dict[str, str]:
             current, outdated = builder.find_outdated(recipe, names)
             sources.update(dict.fromkeys(outdated, current))
         else:
-            print_progress(f"note: Only a build can tell whether the image {names[0]} is up to date. This plan assumes it.")
+            print_note(f"Only a build can tell whether the image {names[0]} is up to date. This plan assumes it.")
     images = {name: find_image(api, source) if source else None for name, source in sources.items()}
     return {name: identify_image(api, image) if image else _FUTURE_IMAGE for name, image in images.items()}
 
@@ -71,7 +71,7 @@ def _try_to_pull(api: APIClient, name: str) -> None:
     try:
         ensure_present(api, name, "It is built from the service's `build` instead.")
     except EnvironmentFault as error:
-        print_progress(f"note: {error.message} {error.hint}")
+        print_note(f"{error.message} {error.hint}")
 
 
 def _pull_missing_image(api: APIClient, project: ComposeProject, name: str) -> Mapping[str, Any]:

@@ -13,7 +13,7 @@ from pathlib import Path
 import msgspec
 
 from votesync_cli.cluster.project.project_files import make_directory, write_file
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_note
 
 _FILE_NAME = "images.json"
 _FORMAT = 1
@@ -60,7 +60,7 @@ def read_image_record(state_dir: Path) -> ImageRecord:
     except (FileNotFoundError, NotADirectoryError):
         return ImageRecord()
     except (OSError, msgspec.DecodeError) as error:
-        print_progress(f"note: {path} cannot be read, so votesync does not know which images it has built: {error}")
+        print_note(f"{path} cannot be read, so votesync does not know which images it has built: {error}")
         return ImageRecord()
     return record if record.format == _FORMAT else ImageRecord()
 

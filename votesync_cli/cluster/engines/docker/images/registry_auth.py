@@ -14,7 +14,7 @@ from docker.auth import INDEX_NAME, AuthConfig
 from docker.credentials import StoreError
 from docker.errors import DockerException
 
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_note
 
 # A helper may also print invalid JSON, or JSON of an unexpected shape.
 _HELPER_ERRORS = (DockerException, StoreError, ValueError, LookupError, TypeError, AttributeError)
@@ -50,8 +50,8 @@ class _Logins(AuthConfig):
         except _HELPER_ERRORS:
             if str(helper) not in self._reported:
                 self._reported.add(str(helper))
-                print_progress(
-                    f"note: docker-credential-{helper}, which Docker's config.json names, is missing or failed."
+                print_note(
+                    f"docker-credential-{helper}, which Docker's config.json names, is missing or failed."
                     f" Continuing without a login for {registry}."
                 )
 
