@@ -12,10 +12,11 @@ from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
 
-from node_runtime.disk.state_file import STATE_NAME, read_initial_members
+from node_runtime.disk.state_file import read_initial_members
 from node_runtime.disk.storage import OsStorage, disk_errors
 from node_runtime.errors import JournalError, SharedFileError
 from node_runtime.protocol.config import NodeConfig
+from node_runtime.protocol.layout import STATE_NAME
 
 _RECORD_PREFIX = "first-members"
 

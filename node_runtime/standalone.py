@@ -16,6 +16,7 @@ from pathlib import Path
 
 from node_runtime.file_system import ignore_refusal
 from node_runtime.protocol.layout import MARKER_DIR, SHARED_DIR_NAME, STATE_DIR_NAME
+from node_runtime.state_paths import StatePaths, name_old_directory
 
 SOURCE_DIR = "/opt/votesync"  # where the image has its Dockerfile and `node_runtime`
 SETUP_DIR = "/setup"  # it has mode 0, so only a process with privileges can enter it
@@ -139,9 +140,9 @@ def _close_directory(path: Path) -> None:
 
 def _list_created_directories(project: Path, mounts: list[Path]) -> list[Path]:
     """Return the directories that Docker may have created, and that still belong to root. Of the `mounts`, the empty ones."""
-    state_dir = project / STATE_DIR_NAME
+    state = StatePaths.of(project)
     empty_mounts = [path for path in mounts if os.path.ismount(path) and not os.listdir(path)]
-    paths = [project / SHARED_DIR_NAME, state_dir, state_dir / "data", *state_dir.glob("data/*"), *empty_mounts]
+    paths = [project / SHARED_DIR_NAME, state.root, state.data, *state.data.glob("*"), *empty_mounts]
     # With `userns_mode: host`, the image's files and what Docker creates still belong to the remapped root.
     roots = {0, os.stat("/").st_uid}
     return [path for path in paths if os.path.isdir(path) and not path.is_symlink() and path.stat().st_uid in roots]
@@ -179,7 +180,7 @@ def _move_output_aside(project: Path) -> None:
     paths = [path for pattern in _OUTPUT_PATTERNS for path in shared_dir.glob(pattern)]
     if not paths:
         return
-    target = shared_dir / time.strftime("old-%Y%m%dT%H%M%SZ", time.gmtime())
+    target = shared_dir / name_old_directory(time.strftime("%Y%m%dT%H%M%SZ", time.gmtime()))
     try:
         with contextlib.ExitStack() as undo:
             target.mkdir()

@@ -18,7 +18,7 @@ from node_runtime.client.history import shared_dir
 from node_runtime.errors import ClientError, ConfigError, NodeError
 from node_runtime.file_system import is_same_path
 from node_runtime.protocol.config import HISTORY_DIR, parse_peers
-from node_runtime.protocol.layout import STATE_DIR_NAME
+from node_runtime.state_paths import LOCAL_STATE_FILE, StatePaths
 
 CLUSTER_ENV_VAR = "VOTESYNC"
 _CLI_TIMEOUT_S = 30.0
@@ -130,7 +130,7 @@ def _read_local_engine_state(path: Path) -> ClusterLocation | None:
     """Return the cluster in the local engine's state file, which is faster than `_ask_cli`. None if that is not enough."""
     if not path.is_dir():
         return None
-    state_files = list((path / STATE_DIR_NAME / "local").glob("*/state.json"))
+    state_files = list(StatePaths.of(path).local.glob(f"*/{LOCAL_STATE_FILE}"))
     if len(state_files) != 1:
         return None
     project_name = state_files[0].parent.name
@@ -144,7 +144,7 @@ def _read_local_engine_state(path: Path) -> ClusterLocation | None:
         if len(shared_dirs) != 1 or any("TLS_CA" in node for node in nodes):
             return None
         data_dir = Path(nodes[0]["DATA_DIR"])
-        if not is_same_path(data_dir.parent, path / STATE_DIR_NAME / "data") or not is_same_path(data_dir.parents[2], path):
+        if not is_same_path(data_dir.parent, StatePaths.of(path).data) or not is_same_path(data_dir.parents[2], path):
             return None  # the directory may be a copy, which has the state file of the original, or a link to it
         identity = {"cluster": nodes[0]["CLUSTER"], "cluster_id": nodes[0].get("CLUSTER_ID")}
         commands = [service["command"] for service in services if service["role"] == "node"]

@@ -13,9 +13,9 @@ from typing import NamedTuple
 
 from node_runtime.disk.storage import Storage, check_not_replaced, create_durably, disk_errors, open_file, write_all
 from node_runtime.errors import LOST_JOURNAL_HINT, JournalError, NewerFormatError
+from node_runtime.protocol.layout import STATE_NAME
 from node_runtime.protocol.messages import MAX_NODES, HardState
 
-STATE_NAME = "state"
 SLOT_BYTES = 4096  # so that the two slots are in different sectors on any common disk
 STATE_VERSION = 2
 COMPACTED_VERSION = 3  # the same layout; locks out older nodes, which would mistake a compacted journal for a damaged one

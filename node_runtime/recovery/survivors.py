@@ -13,9 +13,10 @@ from node_runtime.disk.data_dir import JOURNAL_DIR, WATERMARK_NAME
 from node_runtime.disk.frames import WATERMARK_BYTES, Frame, FrameReader, JournalOwner, decode_watermark
 from node_runtime.disk.replay import JOURNAL_START, JournalScan, TailState
 from node_runtime.disk.shared_file import find_last_message
-from node_runtime.disk.state_file import STATE_NAME, read_slot
+from node_runtime.disk.state_file import read_slot
 from node_runtime.disk.storage import OsStorage, Storage, open_file
 from node_runtime.errors import JournalError, NewerFormatError
+from node_runtime.protocol.layout import STATE_NAME
 from node_runtime.protocol.messages import ANY_JOURNAL, Member, Round
 from node_runtime.protocol.round_codec import unpack_rounds
 from node_runtime.recovery.old_file import OldFile

@@ -246,7 +246,7 @@ def _verify(engine: Engine, project: ComposeProject) -> tuple[RunEvidence, Repor
 
 def _create_record_dir(project: ComposeProject, steps: Sequence[PlannedFault], seed: int) -> Path:
     """Create the directory for the schedule and the verdict."""
-    record = project.state_dir / "chaos" / f"{datetime.now(UTC):%Y%m%dT%H%M%S}-{seed}"
+    record = project.paths.chaos / f"{datetime.now(UTC):%Y%m%dT%H%M%S}-{seed}"
     _write_json_lines(record / "schedule.jsonl", list(map(asdict, steps)))
     recorder.record_chaos(project, record)
     return record

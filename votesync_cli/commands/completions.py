@@ -12,7 +12,7 @@ from pathlib import Path
 
 import typer
 
-from node_runtime.protocol.layout import STATE_DIR_NAME
+from node_runtime.state_paths import StatePaths
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, find_sources
 from votesync_cli.cluster.project.spec import parse_node_service_name
 from votesync_cli.errors import VotesyncError
@@ -47,7 +47,7 @@ def nodes(ctx: typer.Context, incomplete: str) -> list[str]:
 def runs(ctx: typer.Context, incomplete: str) -> list[str]:
     """Complete the name of a recorded run."""
     try:
-        names = [path.name for path in (_compose_file(ctx).parent / STATE_DIR_NAME / "runs").iterdir() if path.is_dir()]
+        names = [path.name for path in StatePaths.of(_compose_file(ctx).parent).runs.iterdir() if path.is_dir()]
     except OSError:
         return []
     if not names:

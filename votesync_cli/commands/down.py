@@ -46,7 +46,7 @@ def down(
         result = remove_project(global_options, project, record=keep, volumes=volumes)
     if project.other_services:
         print_note(describe_other_services(project.other_services))
-    keeps_data = volumes and not project.services and any(project.state_dir.glob("data/*/*"))
+    keeps_data = volumes and not project.services and any(project.paths.data.glob("*/*"))
     removed = result.services
     run = result.run
     if volumes:

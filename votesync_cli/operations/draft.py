@@ -14,6 +14,7 @@ from typing import Any
 
 from node_runtime.file_system import file_size, find_relative_path
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
+from node_runtime.state_paths import StatePaths
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine
@@ -415,7 +416,7 @@ def read_or_draft_project(global_options: GlobalOptions) -> tuple[ComposeProject
     shared_dir = file.parent / SHARED_DIR_NAME
     state_dir = file.parent / STATE_DIR_NAME
     outputs = [path for pattern in (OUTPUT_FILE, f"node_*/{OUTPUT_FILE}") for path in shared_dir.glob(pattern)]
-    journal_count = len(list(state_dir.glob("data/*/state")))
+    journal_count = len(StatePaths(state_dir).list_journal_owners())
     if os.path.lexists(file) or not (outputs or journal_count):
         return read_project(global_options), {}
     _, marker_count = find_marked_cluster(shared_dir) or ("", 0)
@@ -427,7 +428,7 @@ def read_or_draft_project(global_options: GlobalOptions) -> tuple[ComposeProject
 
 def read_last_run_settings(state_dir: Path) -> Mapping[str, Any]:
     """Return the settings of the cluster that ran last in a directory. Empty if no run is recorded."""
-    return lost_settings.read_run_settings(store.latest_run(state_dir / store.RUNS))
+    return lost_settings.read_run_settings(store.latest_run(StatePaths(state_dir).runs))
 
 
 def _find_cluster_name(directory: Path) -> object:
@@ -435,7 +436,7 @@ def _find_cluster_name(directory: Path) -> object:
     state_dir = directory / STATE_DIR_NAME
     if marked := find_marked_cluster(directory / SHARED_DIR_NAME):
         return marked[0]
-    return read_last_run_settings(state_dir).get("cluster") if any(state_dir.glob("data/*/state")) else None
+    return read_last_run_settings(state_dir).get("cluster") if StatePaths(state_dir).list_journal_owners() else None
 
 
 def warn_of_other_version(engine: Engine, project: ComposeProject) -> None:

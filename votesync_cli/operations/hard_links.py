@@ -48,7 +48,7 @@ def separate_runs(project: ComposeProject) -> None:
 
     Raises: EnvironmentFault.
     """
-    for run in store.all_runs(project.state_dir / store.RUNS)[-2:]:
+    for run in store.all_runs(project.paths.runs)[-2:]:
         if any(_find_linked_files(run.path / store.RUN_FILE)):  # runs share other files with each other, but never this one
             for path in list(_find_linked_files(run.path)):
                 separate_file(path)
@@ -60,7 +60,7 @@ def has_hard_linked_journals(project: ComposeProject) -> bool:
 
 
 def _local_log(project: ComposeProject, service: str) -> Path:
-    return project.state_dir / "local" / project.name / f"{service}.log"
+    return project.paths.local / project.name / f"{service}.log"
 
 
 def _find_linked_shared_files(project: ComposeProject, *, is_copy: bool) -> list[Path]:

@@ -79,7 +79,7 @@ def find_lost_file(project: ComposeProject, existing: ExistingServices, *, is_no
     Raises: VotesyncError.
     """
     lost = LostFile(journals.count_present_members(project), services=existing.services)
-    if runs := store.project_runs(project) or store.all_runs(project.state_dir / store.RUNS):  # the directory may be renamed
+    if runs := store.project_runs(project) or store.all_runs(project.paths.runs):  # the directory may be renamed
         lost = replace(lost, last_settings=read_run_settings(runs[-1]), last_clients=_count_last_clients(runs[-1]))
     if not existing.services:
         if existing.other_containers:

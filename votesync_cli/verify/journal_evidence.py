@@ -25,9 +25,10 @@ from node_runtime.disk.frames import (
     read_segment_owner,
 )
 from node_runtime.disk.replay import JOURNAL_START, JournalEnd, JournalScan, list_segments, segment_name
-from node_runtime.disk.state_file import STATE_NAME, read_slot
+from node_runtime.disk.state_file import read_slot
 from node_runtime.disk.storage import OsStorage, open_file
 from node_runtime.protocol.checkpoint import Checkpoint
+from node_runtime.protocol.layout import STATE_NAME
 from node_runtime.protocol.messages import DIGEST_SIZE, Round
 from node_runtime.protocol.round_codec import file_bytes_of
 from votesync_cli.cluster.project.services import JOURNAL_DIR

@@ -212,7 +212,7 @@ def _describe_failures(failures: Sequence[Failure]) -> str:
 
 def save_output(engine: Engine, project: ComposeProject, names: Collection[str]) -> None:
     """Save what these services have printed, before a rollback removes them. A failure is only printed."""
-    path = project.state_dir / f"rollback-{project.name}.log"
+    path = project.paths.locate_rollback_log(project.name)
     try:
         existing = [each.service for each in engine.observe(project) if each.service in names and not each.problem]
         lines = (

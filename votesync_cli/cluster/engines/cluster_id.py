@@ -13,9 +13,10 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from node_runtime.file_system import is_same_path
+from node_runtime.state_paths import StatePaths
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.project.compose.images import is_generated_name
-from votesync_cli.cluster.project.path_text import CLUSTER_ID_FILE, decode_path, encode_resolved_path
+from votesync_cli.cluster.project.path_text import decode_path, encode_resolved_path
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import ComposeProject
 
@@ -58,15 +59,13 @@ def record_cluster_id(project: ComposeProject, observed: Sequence[ServiceState] 
     if list(identities.items())[-1:] == [(here, cluster_id)]:
         return  # a full disk does not stop an `up` that has nothing to do
     identities.pop(here, None)
-    write_file(
-        project.directory / CLUSTER_ID_FILE, json.dumps({"id": cluster_id, "directory": here, "earlier": identities}) + "\n"
-    )
+    write_file(project.paths.cluster_id, json.dumps({"id": cluster_id, "directory": here, "earlier": identities}) + "\n")
 
 
 def _read_identities(directory: Path) -> dict[str, str]:
     """Return the identity that the project in a directory has had in each directory, the latest last."""
     try:
-        stored = json.loads((directory / CLUSTER_ID_FILE).read_bytes())
+        stored = json.loads(StatePaths.of(directory).cluster_id.read_bytes())
         identities = {**stored.get("earlier", {}), stored["directory"]: stored["id"]}
         return {str(path): str(cluster_id) for path, cluster_id in identities.items()}
     except (OSError, ValueError, KeyError, TypeError, AttributeError):  # clients and nodes also work without one

@@ -18,7 +18,6 @@ from votesync_cli.cluster.project.compose import file as files
 from votesync_cli.cluster.project.compose.missing_nodes import NoNodeService
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, ComposeSources, find_sources
 from votesync_cli.cluster.project.ownership import require_own_state
-from votesync_cli.cluster.project.project_files import MEMBERS_FILE
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import BASE_IMAGE_VARIABLE, DEFAULT_BASE_IMAGE
 from votesync_cli.errors import CommandFailed, UsageError, VotesyncError
@@ -160,7 +159,7 @@ def open_project(global_options: GlobalOptions) -> Iterator[tuple[Engine, Compos
     project = read_project(global_options)
     with open_engine(global_options, project) as engine:
         try:
-            if not (project.state_dir / "data" / MEMBERS_FILE).exists() and engine.restore_records(project):
+            if not project.paths.members.exists() and engine.restore_records(project):
                 project = read_project(global_options)
         except VotesyncError as error:  # commands that create nodes refuse, but the others can go on
             print_note(f"{error.message} {error.hint}")

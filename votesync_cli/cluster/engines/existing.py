@@ -33,7 +33,7 @@ def find_existing_services(project: ComposeProject, requested_engine: str | None
     Raises: VotesyncError.
     """
     recorded = selection.recorded_engine(project)
-    if not (recorded or (project.state_dir / "data").exists() or (project.directory / SHARED_DIR_NAME).exists()):
+    if not (recorded or project.paths.data.exists() or (project.directory / SHARED_DIR_NAME).exists()):
         return ExistingServices()
     chosen = recorded or (requested_engine if requested_engine in selection.ENGINES else None)
     others: list[str] = []

@@ -96,7 +96,11 @@ def select(name: str, project: ComposeProject) -> Engine:
 
 def find_engine(project: ComposeProject) -> str | None:
     """Return the recorded engine. Record the swarm first if it has the cluster of a directory that is a restored backup."""
-    has_run = recorded_engine(project) or _last_engine_file(project).exists() or any(project.state_dir.glob("data/*/state"))
+    has_run = (
+        recorded_engine(project)
+        or project.paths.locate_last_engine_record(project.name).exists()
+        or project.paths.list_journal_owners()
+    )
     if not has_run and project.nodes and project.has_copies and project.is_secured:
         with contextlib.suppress(VotesyncError), contextlib.closing(_connect_swarm()) as swarm:  # there may be no swarm
             if swarm.has_cluster(project):
@@ -106,7 +110,7 @@ def find_engine(project: ComposeProject) -> str | None:
 
 def _select_automatically(project: ComposeProject) -> Engine:
     """Connect to the engine that has services of the project, or else to the first one that is available."""
-    last = _read_engine_name(_last_engine_file(project))
+    last = _read_engine_name(project.paths.locate_last_engine_record(project.name))
     candidates = dict.fromkeys(filter(None, (last, *AUTOMATIC)))
     available: list[Engine] = []
     reason = ""
@@ -155,7 +159,7 @@ def project_lock(project: ComposeProject, wait: float = 0.0) -> Iterator[None]:
             f"The project's name has {len(project.name)} characters, but at most {_MAX_NAME_LENGTH} are possible.",
             "Choose a shorter one with -p NAME or COMPOSE_PROJECT_NAME, or rename the directory.",
         )
-    lock = project.state_dir / f"up-{project.name}"
+    lock = project.paths.locate_lock(project.name)
     with contextlib.ExitStack() as stack:
         if not project.state_dir.exists():
             make_directory(project.state_dir)
@@ -173,7 +177,7 @@ def _remove_if_empty(directory: Path) -> None:
 
 def recorded_engine(project: ComposeProject) -> str | None:
     """Return the engine that `up` recorded for the project, or None."""
-    return _read_engine_name(_engine_file(project))
+    return _read_engine_name(project.paths.locate_engine_record(project.name))
 
 
 def other_projects(project: ComposeProject) -> list[str]:
@@ -181,7 +185,7 @@ def other_projects(project: ComposeProject) -> list[str]:
 
     A copied directory has the marker files too, but no services, so the engine is asked.
     """
-    names = (path.name.removeprefix("engine-") for path in project.state_dir.glob("engine-*"))
+    names = project.paths.list_recorded_projects()
     return sorted(name for name in names if name != project.name and _may_have_services(replace(project, name=name)))
 
 
@@ -207,11 +211,12 @@ def record_engine(project: ComposeProject, name: str | None) -> None:
     """
     if recorded_engine(project) == name:
         return  # a full disk does not stop an `up` that has nothing to do
+    record = project.paths.locate_engine_record(project.name)
     if name is not None:
-        write_file(_engine_file(project), name + "\n")
+        write_file(record, name + "\n")
         return
-    with translate_os_errors(_engine_file(project)):
-        _engine_file(project).replace(_last_engine_file(project))
+    with translate_os_errors(record):
+        record.replace(project.paths.locate_last_engine_record(project.name))
 
 
 def _read_engine_name(path: Path) -> str | None:
@@ -219,11 +224,3 @@ def _read_engine_name(path: Path) -> str | None:
         text = path.read_text(encoding="utf-8").strip()
         return text if text in ENGINES else None
     return None
-
-
-def _engine_file(project: ComposeProject) -> Path:
-    return project.state_dir / f"engine-{project.name}"
-
-
-def _last_engine_file(project: ComposeProject) -> Path:
-    return project.state_dir / f"last-engine-{project.name}"

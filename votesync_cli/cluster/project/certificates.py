@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 
 from node_runtime.file_system import ignore_refusal
 from node_runtime.protocol.config import TlsFiles
+from node_runtime.state_paths import StatePaths
 from node_runtime.tls import NODE_NAME, READ_TOKEN_FILE, identity_uri, monitoring_token, public_key_digest
 from votesync_cli import system
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, file_error, make_directory, translate_os_errors
@@ -136,9 +137,10 @@ def open_authority(state_dir: Path, cluster: str) -> CertificateAuthority:
 
     Raises: EnvironmentFault.
     """
-    authority = CertificateAuthority(state_dir / "tls", cluster)
-    make_directory(state_dir / "tls")
-    _restrict_permissions(state_dir / "tls")
+    directory = StatePaths(state_dir).tls
+    authority = CertificateAuthority(directory, cluster)
+    make_directory(directory)
+    _restrict_permissions(directory)
     if not authority.ca_file.exists():
         cert, key = _create_certificate(cluster, "authority")
         _create_directory(authority.ca_file.parent, {CA: cert, KEY: key})

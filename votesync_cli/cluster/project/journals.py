@@ -11,10 +11,10 @@ from pathlib import Path
 from node_runtime.file_system import file_size, identify_path
 from node_runtime.output_lock import has_other_writer, is_locked
 from node_runtime.protocol.layout import LINKS_HOST_FILE, MARKER_DIR
+from node_runtime.state_paths import StatePaths
 from votesync_cli.cluster.project.moves import list_entries
 from votesync_cli.cluster.project.own_records import has_own_journal
 from votesync_cli.cluster.project.project_files import (
-    MEMBERS_FILE,
     write_file,
 )
 from votesync_cli.cluster.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject, Service
@@ -60,7 +60,7 @@ def _has_custom_cluster(project: ComposeProject) -> bool:
 
 def has_votesync_data(project: ComposeProject) -> bool:
     """Return whether there are marker files or journals as votesync's node writes them."""
-    return bool(_marked_nodes(project)) or any(map(has_own_journal, project.state_dir.glob("data/*")))
+    return bool(_marked_nodes(project)) or any(map(has_own_journal, project.paths.data.glob("*")))
 
 
 def find_marked_cluster(shared_dir: Path) -> tuple[str, int] | None:
@@ -74,8 +74,7 @@ def find_other_user(project: ComposeProject, running: Collection[str]) -> str | 
     """Return the project that uses the journals of nodes which are not `running`: "" if it is unknown, None if none does."""
     if not any(node.name not in running and _is_locked(node.data_dir) for node in project.nodes):
         return None
-    names = {path.name.removeprefix("engine-") for path in project.state_dir.glob("engine-*")}
-    return min(names - {project.name}, default="")
+    return min(project.paths.list_recorded_projects() - {project.name}, default="")
 
 
 def find_other_writer(project: ComposeProject, running: Collection[int]) -> Path | None:
@@ -90,13 +89,13 @@ def count_members(project: ComposeProject) -> int:
     recorded = counts[0] if counts else 0
     if not project.members_changed:
         return recorded or _read_journals_member_count(project.state_dir)
-    return max(recorded, len(_list_journals(project.state_dir) | {node.name for node in project.nodes}))
+    return max(recorded, len(project.paths.list_journal_owners() | {node.name for node in project.nodes}))
 
 
 def count_present_members(project: ComposeProject) -> int:
     """Return how many nodes the cluster had when it last ran, whatever the compose file says now. 0 if it never ran."""
     counts = _read_member_counts(project.state_dir)
-    if not _list_journals(project.state_dir):
+    if not project.paths.list_journal_owners():
         return 0
     return counts[0] if counts else _read_journals_member_count(project.state_dir)
 
@@ -115,7 +114,7 @@ def record_member_count(project: ComposeProject) -> None:
     if not isinstance(initial, int):
         initial = current
     if _read_member_counts(project.state_dir) != [current, initial]:
-        write_file(project.state_dir / "data" / MEMBERS_FILE, f"{current} {initial}\n")
+        write_file(project.paths.members, f"{current} {initial}\n")
 
 
 def has_lost_member_count(project: ComposeProject) -> bool:
@@ -131,7 +130,7 @@ def initial_member_count(state_dir: Path) -> int | None:
 
 def is_compacted(state_dir: Path) -> bool:
     """Return whether a journal of the project has deleted its first rounds."""
-    return any(state_dir.glob(f"data/*/{JOURNAL_DIR}/*.base"))
+    return any(StatePaths(state_dir).data.glob(f"*/{JOURNAL_DIR}/*.base"))
 
 
 def stale_outputs(project: ComposeProject) -> list[Path]:
@@ -150,8 +149,7 @@ def list_data_dirs(project: ComposeProject) -> dict[str, Path]:
     """Return the data directories of the nodes and the links by service, also those of nodes that are no longer in the file."""
     if not project.nodes:
         return {}
-    directories = (project.state_dir / "data").glob("cluster_sync_*")
-    unused = {path.name: path for path in sorted(directories) if not _is_locked(path)}
+    unused = {path.name: path for path in project.paths.list_node_dirs() if not _is_locked(path)}
     return unused | {service.name: service.data_dir for service in project.services if service.data_dir is not None}
 
 
@@ -226,7 +224,7 @@ def _read_member_counts(state_dir: Path) -> list[int]:
     A record that the journals contradict counts as lost. 0.12.0 could overwrite it with the size of another file.
     """
     try:
-        counts = [int(word) for word in (state_dir / "data" / MEMBERS_FILE).read_text(encoding="ascii").split()]
+        counts = [int(word) for word in StatePaths(state_dir).members.read_text(encoding="ascii").split()]
     except (OSError, ValueError):
         return []
     lists = _read_first_members(state_dir)
@@ -247,14 +245,10 @@ def _read_first_members(state_dir: Path) -> dict[str, frozenset[int]]:
     """Return the nodes that the cluster started with, by the service of each journal that names them."""
     from node_runtime.first_members import list_first_members  # imported late: most commands read no journal
 
-    lists = {name: list_first_members(str(state_dir / "data" / name)) for name in _list_journals(state_dir)}
+    paths = StatePaths(state_dir)
+    lists = {name: list_first_members(str(paths.data / name)) for name in paths.list_journal_owners()}
     return {name: members for name, members in lists.items() if members}
 
 
 def _count_first_members(lists: Mapping[str, frozenset[int]]) -> int:
     return max(map(max, lists.values()), default=-1) + 1
-
-
-def _list_journals(state_dir: Path) -> set[str]:
-    """Return the services that have a state file."""
-    return {path.parent.name for path in state_dir.glob("data/*/state")}

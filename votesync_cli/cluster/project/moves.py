@@ -13,11 +13,12 @@ import re
 from pathlib import Path
 
 from node_runtime.file_system import is_deleted_file
+from node_runtime.state_paths import name_old_directory
 from votesync_cli import system
 from votesync_cli.cluster.project.project_files import OWNER_FILE, make_directory
 
 RECOVERED_DIR = ".votesync-recovered"  # where `recover` prepares a journal that is not on the disk of `.votesync`
-_KEPT_NAME = re.compile(r"lost\+found|old-\d{8}T\d{6}Z(-generation-\d+)?")
+_KEPT_NAME = re.compile(r"lost\+found|" + name_old_directory(r"\d{8}T\d{6}Z(-generation-\d+)?"))
 
 
 def is_kept_name(name: str) -> bool:

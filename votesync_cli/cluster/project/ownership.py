@@ -34,8 +34,6 @@ from votesync_cli.errors import CheckFailed, EnvironmentFault, VotesyncError
 from votesync_cli.progress import print_warning
 
 _FORMAT = 1
-# Commands use these directories in `.votesync` even if they start no node.
-_STATE_PARTS = ("local", "swarm", "runs", "chaos", "tls")
 
 
 class ForeignData(NamedTuple):
@@ -127,10 +125,10 @@ def list_data_paths(project: ComposeProject) -> list[Path]:
     The user may have replaced any of them by a link or a mount point.
     """
     shared = project.shared_dir if project.nodes else project.directory / SHARED_DIR_NAME
-    journals = project.state_dir / "data"
+    journals = project.paths.data
     data_dirs = [*sorted(journals.glob("*")), *(service.data_dir for service in project.services if service.data_dir)]
     file_dirs = [shared, *sorted(shared.glob("node_*")), *(node.shared_dir for node in project.nodes if node.shared_dir)]
-    paths = [*_list_state_paths(project), journals, project.state_dir / "recovery"]
+    paths = [*_list_state_paths(project), journals, project.paths.recovery]
     for directory in data_dirs:
         if not os.path.isfile(directory):
             paths += [directory, directory / JOURNAL_DIR]
@@ -141,8 +139,9 @@ def list_data_paths(project: ComposeProject) -> list[Path]:
 
 
 def _list_state_paths(project: ComposeProject) -> list[Path]:
-    state = project.state_dir
-    return [state, *(state / name for name in _STATE_PARTS), state / "local" / project.name]
+    """Return the directories in `.votesync` that commands use even if they start no node."""
+    paths = project.paths
+    return [paths.root, paths.local, paths.swarm, paths.runs, paths.chaos, paths.tls, paths.local / project.name]
 
 
 def _list_recorded_paths(project: ComposeProject) -> Iterator[Path]:
@@ -151,7 +150,7 @@ def _list_recorded_paths(project: ComposeProject) -> Iterator[Path]:
     The record of a directory also covers the paths directly inside it, unless they are mount points.
     """
     paths = [_resolve(path) for path in list_data_paths(project) if os.path.exists(path)]
-    journals = _resolve(project.state_dir / "data")  # This directory is often mounted or copied on its own.
+    journals = _resolve(project.paths.data)  # This directory is often mounted or copied on its own.
     for path in dict.fromkeys(paths):
         if path.parent not in paths or path == journals or (path.is_dir() and os.path.ismount(path)):
             yield path
@@ -214,7 +213,7 @@ def _load_claim(claim: _Claim) -> ComposeProject | None:
 
 def _has_cluster(project: ComposeProject) -> bool:
     """Return whether a project has services or journals. A link to a disk that is not mounted may hide journals."""
-    has_services = any(project.state_dir.glob("engine-*"))
+    has_services = bool(project.paths.list_recorded_projects())
     return has_services or not all(map(is_fresh, project.nodes)) or any(map(find_broken_link, list_data_paths(project)))
 
 

@@ -8,9 +8,7 @@ import os
 from pathlib import Path
 
 from node_runtime.file_system import is_same_path
-from node_runtime.protocol.layout import STATE_DIR_NAME
-
-CLUSTER_ID_FILE = Path(STATE_DIR_NAME, "cluster-id")
+from node_runtime.state_paths import StatePaths
 
 
 def encode_path(path: str | os.PathLike[str]) -> str:
@@ -39,5 +37,5 @@ def encode_resolved_path(path: Path) -> str:
 def read_start_directory(directory: Path) -> Path | None:
     """Return where the project that is now in `directory` was when it was last started, or None if that is not recorded."""
     with contextlib.suppress(OSError, ValueError, KeyError, TypeError, AttributeError):
-        return Path(decode_path(json.loads((directory / CLUSTER_ID_FILE).read_bytes())["directory"]))
+        return Path(decode_path(json.loads(StatePaths.of(directory).cluster_id.read_bytes())["directory"]))
     return None

@@ -20,7 +20,6 @@ from votesync_cli.errors import EnvironmentFault
 from votesync_cli.programs import command_output
 
 HISTORY_DIR = "history"
-MEMBERS_FILE = "members"
 OWNER_FILE = ".votesync-owner"
 GITIGNORE = ".gitignore"
 

@@ -9,19 +9,19 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from node_runtime.state_paths import StatePaths
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject, Service
 from votesync_cli.result import plural
 
 RECOVERIES_FILE = "recoveries.json"  # beside the histories, so that it is recorded with a run and moved aside with the file
-_GENERATION = "generation"
 
 
 class RecoveryDir:
     """`.votesync/recovery`, where the new cluster is prepared before any file of the old one is changed."""
 
     def __init__(self, project: ComposeProject) -> None:
-        self.path = project.state_dir / "recovery"
+        self.path = project.paths.recovery
         self.plan = self.path / "plan.json"  # exists from the end of the preparation until all files are installed
         self.output = self.path / OUTPUT_FILE
         self.histories = self.path / "history"
@@ -37,7 +37,7 @@ def generation_of(node: Service) -> int:
 def recorded_generation(state_dir: Path) -> int:
     """Return the generation that the last recovery in this project created, or 0."""
     with contextlib.suppress(OSError, ValueError):
-        return int((state_dir / _GENERATION).read_text(encoding="ascii"))
+        return int(StatePaths(state_dir).generation.read_text(encoding="ascii"))
     return 0
 
 
@@ -51,7 +51,7 @@ def record_generation(project: ComposeProject, generation: int) -> None:
 
     Raises: EnvironmentFault.
     """
-    write_file(project.state_dir / _GENERATION, f"{generation}\n")
+    write_file(project.paths.generation, f"{generation}\n")
 
 
 def generation_hint(project: ComposeProject) -> str:

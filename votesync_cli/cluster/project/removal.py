@@ -15,6 +15,7 @@ from pathlib import Path
 
 from node_runtime.file_system import file_size, find_relative_path, ignore_refusal, is_inside, is_same_path, remove_tree
 from node_runtime.protocol.layout import ARRIVALS_FILE
+from node_runtime.state_paths import name_old_directory
 from votesync_cli import system
 from votesync_cli.advice import quote_word
 from votesync_cli.cluster.project import journals
@@ -23,7 +24,6 @@ from votesync_cli.cluster.project.moves import can_move, is_kept_name, is_on_sam
 from votesync_cli.cluster.project.other_mounts import list_other_mounts
 from votesync_cli.cluster.project.project_files import (
     HISTORY_DIR,
-    MEMBERS_FILE,
     invoking_user,
     make_directory,
     relative_to_cwd,
@@ -104,7 +104,7 @@ def _list_data_dirs(project: ComposeProject) -> dict[str, Path]:
 
 
 def _list_roots(project: ComposeProject) -> list[Path]:
-    return [project.state_dir / "data", project.shared_dir, project.shared_dir / HISTORY_DIR]
+    return [project.paths.data, project.shared_dir, project.shared_dir / HISTORY_DIR]
 
 
 def _links_to_unknown_files(project: ComposeProject, path: Path) -> bool:
@@ -248,7 +248,7 @@ def plan_fresh_start(project: ComposeProject) -> list[Move]:
     """
     stamp = journals.timestamp()
     moves = _list_needed_moves(project, stamp)
-    return [(source, choose_target(project, source, usual, f"old-{stamp}")) for source, usual in moves]
+    return [(source, choose_target(project, source, usual, name_old_directory(stamp))) for source, usual in moves]
 
 
 def _list_needed_moves(project: ComposeProject, stamp: str) -> list[Move]:
@@ -271,7 +271,7 @@ def _map_protected_paths(project: ComposeProject) -> dict[Path, list[Path]]:
 
 def _list_moves(project: ComposeProject, stamp: str) -> Iterator[Move]:
     """Yield all that a cluster may have written, each with its target in a project that is on one disk."""
-    old = project.state_dir / f"old-{stamp}"
+    old = project.paths.locate_old_data(stamp)
     for output in journals.find_outputs(project):
         yield output, output.with_name(f"output-{stamp}.txt")
     history = project.shared_dir / HISTORY_DIR
@@ -282,7 +282,7 @@ def _list_moves(project: ComposeProject, stamp: str) -> Iterator[Move]:
     elif history.is_dir():
         yield history, old_history
     yield journals.find_markers_dir(project), old / "marks"
-    yield project.state_dir / "data" / MEMBERS_FILE, old / MEMBERS_FILE
+    yield project.paths.members, old / project.paths.members.name
     yield RecoveryDir(project).path, old / "recovery"
     for name, directory in _list_data_dirs(project).items():
         yield directory, old / name
@@ -333,7 +333,7 @@ def undo_fresh_start(project: ComposeProject, moves: list[Move]) -> bool:
     Raises: EnvironmentFault.
     """
     # `up` itself and the service `links` write these, whatever the nodes do.
-    own_paths = [project.state_dir / "data" / MEMBERS_FILE]
+    own_paths = [project.paths.members]
     own_paths += [service.data_dir for service in project.services if service.role == "links" and service.data_dir]
     if any(source not in own_paths for source, _ in _list_needed_moves(project, journals.timestamp())):
         return False
@@ -411,7 +411,7 @@ def clear_member_count(project: ComposeProject) -> None:
     Raises: EnvironmentFault.
     """
     if project.nodes and not project.has_assumed_roles and all(map(journals.is_fresh, project.nodes)):
-        delete_data(project, project.state_dir / "data" / MEMBERS_FILE)
+        delete_data(project, project.paths.members)
 
 
 def plan_retirement(project: ComposeProject, name: str) -> Move | None:
@@ -421,11 +421,11 @@ def plan_retirement(project: ComposeProject, name: str) -> Move | None:
 
     Raises: CheckFailed if the directory is not the cluster's; EnvironmentFault if it cannot be moved.
     """
-    journal = journals.list_data_dirs(project).get(name, project.state_dir / "data" / name)
+    journal = journals.list_data_dirs(project).get(name, project.paths.data / name)
     if not os.path.exists(journal):
         return None
-    folder = f"old-{journals.timestamp()}"
-    return journal, choose_target(project, journal, project.state_dir / folder / name, folder)
+    old = project.paths.locate_old_data(journals.timestamp())
+    return journal, choose_target(project, journal, old / name, old.name)
 
 
 def retire_journal(project: ComposeProject, name: str, node: int) -> None:

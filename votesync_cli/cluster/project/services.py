@@ -19,6 +19,7 @@ from typing import Any, Literal
 from node_runtime.file_system import file_size, find_relative_path, is_inside, is_same_path
 from node_runtime.protocol.config import CLUSTER_NAME
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
+from node_runtime.state_paths import StatePaths
 from votesync_cli.advice import format_compose_command, name_compose
 from votesync_cli.cluster.project.path_text import encode_resolved_path
 from votesync_cli.cluster.project.spec import DEFAULT_BASE_IMAGE, node_service_name
@@ -454,7 +455,7 @@ class ComposeProject:
     @property
     def managed_context(self) -> Path:
         """The build context that votesync writes: `.votesync/image`."""
-        return self.state_dir / "image"
+        return self.paths.image
 
     @property
     def has_managed_context(self) -> bool:
@@ -493,6 +494,11 @@ class ComposeProject:
     def state_dir(self) -> Path:
         """The directory of votesync's own files: `.votesync` next to the compose file."""
         return self.directory / STATE_DIR_NAME
+
+    @property
+    def paths(self) -> StatePaths:
+        """The paths in `state_dir`."""
+        return StatePaths(self.state_dir)
 
     def service(self, name: str) -> Service:
         """Return the service called `name`.

@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 
 from node_runtime.file_system import file_size
 from node_runtime.protocol.layout import SHARED_DIR_NAME
+from node_runtime.state_paths import StatePaths
 from votesync_cli.advice import format_command_line, quote_word
 from votesync_cli.cluster.deploy.exits import read_output
 from votesync_cli.cluster.engines.base import Engine, ServiceState
@@ -316,7 +317,7 @@ class RunEvidence:
     def save_verdict(self, verdict: RunVerdict) -> None:
         """Store the verdict with the run, unless it rests on other evidence or this is an archive."""
         run = self.run
-        if run is not None and self.overrides == NO_OVERRIDES and run.path.parent.name == store.RUNS:
+        if run is not None and self.overrides == NO_OVERRIDES and run.path.parent == StatePaths(run.path.parent.parent).runs:
             with store.warn_on_failure("the verdict is not recorded"):
                 write_verdict(run.path, verdict)
 
@@ -389,7 +390,7 @@ class RunEvidence:
             return actions
         for run in runs:
             # While a run is open, its records of chaos are still in the project.
-            chaos = (run.path.parent.parent if self.is_live and run is self.run else run.path) / store.CHAOS
+            chaos = StatePaths(run.path.parent.parent).chaos if self.is_live and run is self.run else run.path / store.CHAOS
             for name in run.chaos:
                 schedule, deeds = (
                     read_file_lines(*files_in(chaos / name / file)) for file in ("schedule.jsonl", "deeds.jsonl")

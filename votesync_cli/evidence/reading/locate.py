@@ -6,7 +6,8 @@ import contextlib
 import os
 from pathlib import Path
 
-from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
+from node_runtime.protocol.layout import SHARED_DIR_NAME
+from node_runtime.state_paths import StatePaths
 from votesync_cli import system
 from votesync_cli.advice import format_command, format_command_line, format_compose_command, quote_word
 from votesync_cli.cluster.engines import selection
@@ -216,4 +217,4 @@ def resolve_run_directory(path: Path) -> Path | None:
 
 def find_runs_directory(sources: ComposeSources) -> Path:
     """Return the directory in which the runs of this project are recorded."""
-    return sources.directory.resolve() / STATE_DIR_NAME / store.RUNS
+    return StatePaths.of(sources.directory.resolve()).runs

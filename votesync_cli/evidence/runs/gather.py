@@ -106,7 +106,7 @@ def gather_evidence(engine: Engine, project: ComposeProject, run: Run, stage: Pa
     services = engine.observe(project)
     copy_logs(engine, project, services, stage, budget)
     for name in run.chaos:
-        _copy_files(project.state_dir / store.CHAOS / name, "*", stage, f"{store.CHAOS}/{name}", budget)
+        _copy_files(project.paths.chaos / name, "*", stage, f"{store.CHAOS}/{name}", budget)
     _copy_journals(project, stage, budget)
     budget.bytes += reserved
     budget.deadline = max(budget.deadline, time.monotonic() + _OUTPUT_SECONDS)

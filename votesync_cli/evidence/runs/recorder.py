@@ -63,7 +63,7 @@ def open_run(project: ComposeProject, engine: str, up_options: Mapping[str, Any]
 
     Raises: VotesyncError, OSError.
     """
-    directory = project.state_dir / store.RUNS
+    directory = project.paths.runs
     earlier_runs = store.project_runs(project)
     for old in earlier_runs:
         if old.ended is None:

@@ -30,7 +30,6 @@ from votesync_cli.errors import UsageError, VotesyncError, check_format
 from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.progress import print_note
 
-RUNS = "runs"
 LATEST = "latest"
 RUN_FILE = "run.json"
 COMPOSE = "compose.yml"
@@ -247,7 +246,7 @@ def _list_run_names(runs: Path) -> list[str]:
 
 def project_runs(project: ComposeProject) -> list[Run]:
     """Return the runs of one project, oldest first."""
-    return [run for run in all_runs(project.state_dir / RUNS) if run.project == project.name]
+    return [run for run in all_runs(project.paths.runs) if run.project == project.name]
 
 
 def current_run(project: ComposeProject) -> Run | None:

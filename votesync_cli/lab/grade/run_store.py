@@ -9,7 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from node_runtime.protocol.layout import STATE_DIR_NAME
+from node_runtime.state_paths import StatePaths
 from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.project_files import copy_file
 from votesync_cli.evidence.runs import store
@@ -36,7 +36,7 @@ class RunStore:
         """
         with store.warn_on_failure("the run is not recorded"):
             cluster.close(keep=True)
-            run = store.latest_run(cluster.directory / STATE_DIR_NAME / store.RUNS)
+            run = store.latest_run(StatePaths.of(cluster.directory).runs)
             if run is not None:
                 rows = _verdict_rows(report, broken)
                 if origin:

@@ -174,7 +174,7 @@ def _ready_dir(staged: Path) -> Path:
 def _list_earlier_staged_dirs(project: ComposeProject, node: Service) -> list[Path]:
     """Return the other places in which versions up to 0.10.0 have left a prepared journal, perhaps on the wrong disk."""
     data_dir = data_dir_of(node).resolve()
-    paths = [RecoveryDir(project).path / node.name, project.state_dir / "data" / "recovered" / node.name]
+    paths = [RecoveryDir(project).path / node.name, project.paths.data / "recovered" / node.name]
     paths.append(data_dir.with_name(f"{data_dir.name}-recovered"))
     return [path for path in paths if os.path.isdir(path) and not is_same_path(path, _staged_dir(project, node))]
 
@@ -230,7 +230,7 @@ def install_recovery(
 
 def old_generation_dir(project: ComposeProject, plan: RecoveryPlan) -> Path:
     """Return the directory that keeps the journals and histories of the old cluster."""
-    return project.state_dir / f"old-{plan.stamp}-generation-{plan.generation - 1}"
+    return project.paths.locate_old_data(f"{plan.stamp}-generation-{plan.generation - 1}")
 
 
 def list_old_journal_dirs(project: ComposeProject, plan: RecoveryPlan) -> list[Path]:
@@ -245,7 +245,7 @@ def _install_journals(project: ComposeProject, plan: RecoveryPlan) -> None:
     old = old_generation_dir(project, plan)
     make_directory(old)
     wanted = {identify_path(data_dir_of(node)) for node in project.nodes}
-    for former in (project.state_dir / "data").glob("cluster_sync_*"):
+    for former in project.paths.list_node_dirs():
         if identify_path(former) not in wanted:
             removal.move_data(project, former, removal.choose_target(project, former, old / former.name, old.name))
     for node in project.nodes:

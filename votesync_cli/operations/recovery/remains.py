@@ -115,7 +115,7 @@ def find_compacted_bytes(project: ComposeProject) -> int:
 def _data_dirs(project: ComposeProject) -> dict[int, Path]:
     """Return the data directories by node id. A node that the compose file no longer has may still be a member."""
     directories = {}
-    for path in (project.state_dir / "data").glob("cluster_sync_*"):
+    for path in project.paths.list_node_dirs():
         node_id = parse_node_service_name(path.name)
         if node_id is not None:
             directories[node_id] = path

@@ -303,7 +303,7 @@ def test_force_replaces_a_file_whose_nodes_are_assumed_also_after_a_run(tmp_path
     node = "{image: node, volumes: ['./shared_data:/shared']}"
     text = f"services:\n  a: {node}\n  b: {node}\n"
     (tmp_path / "compose.yml").write_text(text, "utf-8")
-    run = store.create_run_directory(tmp_path / ".votesync" / store.RUNS, store.now())
+    run = store.create_run_directory(tmp_path / ".votesync" / "runs", store.now())
     store.add_run(store.Run(run, "lab", "docker", 2, 0, store.now(), ended=store.now(), node_kind=kind))
     assert "cluster_sync_3" in votesync(tmp_path, *DRY_RUN, "--force", "--nodes", "3").stdout
     votesync(tmp_path, "generate", "--force", "--nodes", "3")

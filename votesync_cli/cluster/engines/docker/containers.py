@@ -9,7 +9,6 @@ from __future__ import annotations
 import json
 import threading
 from collections.abc import Callable, Mapping, Sequence
-from pathlib import Path
 from typing import Any
 
 from docker.errors import APIError
@@ -94,7 +93,10 @@ class ContainerFinder:
                 kept[summary["Id"]] = {labels.ROLE: project.service(name).role, labels.ID: str(project.service(name).id)}
             elif summary["Id"] in recorded:
                 kept[summary["Id"]] = recorded[summary["Id"]]
-        write_file(find_record_file(project), json.dumps({"format": _RECORD_FORMAT, "containers": kept}) + "\n")
+        write_file(
+            project.paths.locate_container_record(project.name),
+            json.dumps({"format": _RECORD_FORMAT, "containers": kept}) + "\n",
+        )
 
     def list_ours(self, project: ComposeProject, names: Sequence[str] | None = None) -> list[Summary]:
         """Return our containers for these services (default: all)."""
@@ -207,15 +209,10 @@ def _summarize(inspected: Mapping[str, Any]) -> dict[str, Any]:
     }
 
 
-def find_record_file(project: ComposeProject) -> Path:
-    """Return the file that lists the containers which Compose has created for votesync."""
-    return project.state_dir / f"containers-{project.name}.json"
-
-
 def _read_recorded_labels(project: ComposeProject) -> Mapping[str, Mapping[str, str]]:
     """Return the labels that votesync would have given the containers in the record, by their IDs."""
     try:
-        record = parse_json_object(find_record_file(project).read_bytes())
+        record = parse_json_object(project.paths.locate_container_record(project.name).read_bytes())
     except OSError:  # most projects have none; without it, the compose file says which containers are the cluster's
         return {}
     return record.get("containers", {}) if record.get("format") == _RECORD_FORMAT else {}

@@ -33,7 +33,7 @@ from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool, find_c
 from votesync_cli.cluster.engines.docker.config_hash import ComposeHashes
 from votesync_cli.cluster.engines.docker.connection import has_feature, open_api, remote_engine_address
 from votesync_cli.cluster.engines.docker.container_facts import read_container_facts, read_container_ports
-from votesync_cli.cluster.engines.docker.containers import ContainerFinder, Summary, find_record_file, get_container_name
+from votesync_cli.cluster.engines.docker.containers import ContainerFinder, Summary, get_container_name
 from votesync_cli.cluster.engines.docker.create import (
     Isolation,
     container_environment,
@@ -322,7 +322,7 @@ class DockerEngine(Engine):
         removed = [get_container_name(summary) for summary in ours]
         for summary in ours:
             self._remove(project, str(summary["Id"]), labelled_service(summary))
-        removal.delete_data(project, find_record_file(project))
+        removal.delete_data(project, project.paths.locate_container_record(project.name))
         with ThreadPoolExecutor(1) as pool:
             images = pool.submit(copy_context().run, self._remove_images, project)
             networks = self._remove_networks(project, removed) if ours == containers else []

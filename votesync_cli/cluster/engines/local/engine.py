@@ -372,7 +372,7 @@ def _user_for(project: ComposeProject, record: ServiceRecord) -> tuple[int, int]
 
 
 def _engine_dir(project: ComposeProject) -> Path:
-    return (project.state_dir / "local" / project.name).resolve()
+    return (project.paths.local / project.name).resolve()
 
 
 def _observe_service(project: ComposeProject, lifecycle: Lifecycle, name: str) -> ServiceState:

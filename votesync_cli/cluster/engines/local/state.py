@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from node_runtime.file_system import is_same_path
+from node_runtime.state_paths import LOCAL_STATE_FILE
 from votesync_cli.advice import format_command, format_retry
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, file_error, translate_os_errors
 from votesync_cli.cluster.project.services import Role
@@ -68,7 +69,7 @@ def load_state(directory: Path) -> LocalState:
 
     Raises: DamagedStateFile, EnvironmentFault.
     """
-    file = directory / "state.json"
+    file = directory / LOCAL_STATE_FILE
     try:
         state = _from_json(json.loads(os.fsdecode(file.read_bytes())))
     except FileNotFoundError:
@@ -94,7 +95,7 @@ def save_state(directory: Path, state: LocalState) -> None:
 
     Raises: EnvironmentFault.
     """
-    file = directory / "state.json"
+    file = directory / LOCAL_STATE_FILE
     temporary = directory / "state.json.new"
     # This runs often, and `indent` and `asdict` are slow.
     text = json.dumps({"format": _FORMAT, **vars(state)}, default=vars, ensure_ascii=False)

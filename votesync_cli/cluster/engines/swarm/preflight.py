@@ -10,7 +10,7 @@ from votesync_cli.cluster.project import journals, recovery
 from votesync_cli.cluster.project.certificates import authority_of
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.file import read_text
-from votesync_cli.cluster.project.project_files import MEMBERS_FILE, write_file
+from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import node_service_name
 from votesync_cli.errors import CheckFailed, EnvironmentFault
@@ -56,11 +56,11 @@ def restore_records(manager: SwarmManager, supervisors: Supervisors, project: Co
             problem = f"The cluster has {plural(count, 'node')}, which {project.file.name} does not describe."
             raise CheckFailed(problem, f"Run {format_command(f'up --nodes {count}')}.")
     generation = max(int(records[-1].get(labels.GENERATION, 0)), recovery.current_generation(project))
-    has_other_cluster = any(project.state_dir.glob("data/*/state"))  # its nodes run on this machine
+    has_other_cluster = bool(project.paths.list_journal_owners())  # its nodes run on this machine
     if has_other_cluster or (first, generation) == (recorded, recovery.current_generation(project)):
         return False
     recovery.record_generation(project, generation)
-    write_file(project.state_dir / "data" / MEMBERS_FILE, f"{count} {first}\n")
+    write_file(project.paths.members, f"{count} {first}\n")
     return True
 
 

@@ -34,7 +34,7 @@ _SHORT_MANAGER_TIMEOUT = 3.0  # the same, if their last answer is saved locally
 
 def local_directory(project: ComposeProject) -> Path:
     """Return where this machine keeps the list of the services and the copies of their logs."""
-    return project.state_dir / "swarm" / project.name
+    return project.paths.swarm / project.name
 
 
 def suggest_other_manager(project: ComposeProject, error: EnvironmentFault) -> str:

@@ -15,7 +15,8 @@ from functools import cache
 from pathlib import Path
 from typing import Literal, get_args
 
-from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
+from node_runtime.protocol.layout import SHARED_DIR_NAME
+from node_runtime.state_paths import StatePaths
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.hand_written import find_start_obstacle
@@ -130,7 +131,7 @@ def render(spec: ClusterSpec, *, is_exposed: bool = False, is_compacted: bool = 
         image=_format_project_image(spec),
         builders=builders,
         shared_dir=SHARED_DIR_NAME,
-        state_dir=STATE_DIR_NAME,
+        paths=StatePaths.of(Path()),
         log_driver=LOG_DRIVER,
         log_options=LOG_OPTIONS,
         settings=settings,

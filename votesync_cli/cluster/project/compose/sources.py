@@ -13,6 +13,7 @@ from pathlib import Path
 
 from node_runtime.file_system import is_same_path
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
+from node_runtime.state_paths import StatePaths
 from votesync_cli.cluster.project.compose.limits import MAX_FILE_BYTES, SIMPLIFY_HINT
 from votesync_cli.cluster.project.compose.variables import parse_env_file
 from votesync_cli.errors import ComposeFileError, EnvironmentFault
@@ -25,7 +26,7 @@ OVERRIDES = (
     "docker-compose.override.yml",
     "docker-compose.override.yaml",
 )
-_DATA_DIRS = (SHARED_DIR_NAME, f"{STATE_DIR_NAME}/data")  # what is left of a project without its compose file
+_DATA_DIRS = (SHARED_DIR_NAME, str(StatePaths.of(Path()).data))  # what is left of a project without its compose file
 UTF16_BOMS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
 

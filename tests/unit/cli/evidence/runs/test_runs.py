@@ -97,7 +97,7 @@ def test_the_state_of_a_run(tmp_path, more, state):
 
 def test_a_project_sees_only_its_own_open_runs(tmp_path):
     project = ComposeProject("lab", tmp_path, tmp_path / "compose.yml", ())
-    mine = made(project.state_dir / store.RUNS, NOON, ended=None)
+    mine = made(project.state_dir / "runs", NOON, ended=None)
     made(mine.path.parent, NOON, project="other", ended=None)
     made(mine.path.parent, NOON)
     assert store.current_run(project) == mine

@@ -22,6 +22,7 @@ from node_runtime import platform
 from node_runtime.file_system import find_relative_path
 from node_runtime.protocol.blocks import KEPT_PREFIX
 from node_runtime.protocol.layout import MARKER_DIR
+from node_runtime.state_paths import name_old_directory
 from votesync_cli.cluster.project.project_files import HISTORY_DIR, OWNER_FILE, relative_to_cwd, translate_os_errors
 from votesync_cli.cluster.project.services import OUTPUT_FILE, Build, ComposeProject
 from votesync_cli.progress import print_warning
@@ -36,10 +37,9 @@ _SHARED_FILES = (
     *(f"node_*/{name}" for name in _NODE_FILES),
     HISTORY_DIR,
     f"{HISTORY_DIR}-{_STAMP}",
-    f"old-{_STAMP}",
+    name_old_directory(_STAMP),
     OWNER_FILE,
 )
-_COPYABLE_STATE = "image", "tls"  # what a Dockerfile may want of `.votesync`
 # The SDK does not know escapes and negated classes, and does not look for an exception below a directory with a wildcard.
 _MISREAD_PATTERN = re.compile(r"\\|\[[!^]|^!.*[*?\[].*/")
 
@@ -51,7 +51,8 @@ def list_data_patterns(project: ComposeProject, context: Path) -> Iterator[str]:
     """
     if state_dir := glob.escape(_find_inner_path(project.state_dir, context)):
         names = sorted(path.name for path in project.state_dir.glob("*"))
-        data = [name for name in names if name not in _COPYABLE_STATE]
+        copyable = project.paths.image.name, project.paths.tls.name  # a Dockerfile may want these
+        data = [name for name in names if name not in copyable]
         yield from [state_dir] if data == names else (f"{state_dir}/{glob.escape(name)}" for name in data)
     if shared_dir := find_relative_path(project.shared_dir, context):
         yield from (Path(glob.escape(shared_dir), name).as_posix() for name in _SHARED_FILES)
@@ -83,7 +84,7 @@ def warn_of_private_keys(project: ComposeProject, builds: Iterable[Build]) -> No
 
     Raises: EnvironmentFault.
     """
-    directory = project.state_dir / "tls"
+    directory = project.paths.tls
     for ignore_file, build in {_find_ignore_file(build): build for build in builds}.items():
         with translate_os_errors(ignore_file):
             keys = [_find_inner_path(path, build.context) for path in directory.rglob("key.pem")]

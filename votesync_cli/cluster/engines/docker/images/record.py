@@ -12,10 +12,10 @@ from pathlib import Path
 
 import msgspec
 
+from node_runtime.state_paths import StatePaths
 from votesync_cli.cluster.project.project_files import make_directory, write_file
 from votesync_cli.progress import print_note
 
-_FILE_NAME = "images.json"
 _FORMAT = 1
 
 
@@ -54,7 +54,7 @@ class ImageRecord:
 
 def read_image_record(state_dir: Path) -> ImageRecord:
     """Return the record of a project. If there is none that this version can read, return an empty one."""
-    path = state_dir / _FILE_NAME
+    path = StatePaths(state_dir).image_record
     try:
         record = msgspec.json.decode(path.read_bytes(), type=ImageRecord)
     except (FileNotFoundError, NotADirectoryError):
@@ -71,4 +71,4 @@ def write_image_record(state_dir: Path, record: ImageRecord) -> None:
     Raises: EnvironmentFault.
     """
     make_directory(state_dir)
-    write_file(state_dir / _FILE_NAME, json.dumps(msgspec.to_builtins(record), indent=2) + "\n")
+    write_file(StatePaths(state_dir).image_record, json.dumps(msgspec.to_builtins(record), indent=2) + "\n")
