@@ -1,4 +1,4 @@
-"""Writes the main signatures of docs/reference/python-api.md from the source: `make python-api`.
+"""Writes the functions and classes of docs/reference/python-api.md from the source: `make python-api`.
 
 The tables at the top of that page are written by hand, and decide which names are public. The rest of the page is generated.
 """
@@ -13,6 +13,7 @@ import logging
 import re
 import subprocess
 import sys
+import textwrap
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cache
@@ -26,6 +27,8 @@ Function = ast.FunctionDef | ast.AsyncFunctionDef
 _EMPTY_BODY = ast.parse("...").body
 _SHOWN = ("open", "Log", "Entry", "LogHandler", "Cluster")
 _MADE_BY_OPEN = {"Log"}
+_ALIASES = {"Where": "node_runtime.client.places", "HistoryOption": "votesync.settings", "Node": "votesync_cli.lab.cluster"}
+_COLUMNS = {"Args": "argument | meaning", "Attributes": "attribute | meaning", "Raises": "raises | when"}
 
 
 @dataclass(frozen=True)
@@ -118,26 +121,51 @@ def _make_stub(definition: Definition) -> Function:
     return stub
 
 
-def _summarize(definition: Definition) -> ast.Expr:
-    """Return the first line of a docstring, as a docstring."""
-    return ast.Expr(ast.Constant(definition.docstring.partition("\n")[0]))
+def _format_code(*statements: ast.stmt) -> str:
+    return "\n".join(["```python", *map(ast.unparse, statements), "```"])
+
+
+def _format_paragraph(paragraph: str) -> str:
+    """Return a paragraph of a docstring as Markdown. Arguments, attributes and errors become tables."""
+    paragraph = re.sub(r"docs/(\w+/([\w-]+\.md))", r"[\2](../\1)", paragraph)
+    title, _, body = paragraph.partition(":\n")
+    body = re.sub(r"\n +", " ", textwrap.dedent(body))
+    if title == "Returns":
+        return f"**Returns:** {body}"
+    if title not in _COLUMNS:
+        return paragraph
+    rows = [f"| {_COLUMNS[title]} |", "| --- | --- |"]
+    for line in body.splitlines():
+        names, meaning = line.split(": ", 1)
+        quoted = ", ".join(f"`{name}`" for name in names.split(", "))
+        rows.append(f"| {quoted} | {meaning} |")
+    return "\n".join(rows)
 
 
 def _make_outline(definition: Definition) -> ast.stmt:
-    """Return a function or a class with its public members, each with the first line of its docstring as its body."""
-    is_function = isinstance(definition.statement, Function)
-    outline = _make_stub(definition) if is_function else copy.copy(definition.statement)
-    outline.body = [_summarize(definition)]
-    if not is_function:
-        is_constructed = definition.function and definition.name not in _MADE_BY_OPEN
-        constructor = [_make_stub(definition)] if is_constructed else []
-        methods = list(_list_methods(definition))
-        outline.bases = []
-        if definition.name == "LogHandler":  # Python's own manual has the methods of every handler
-            outline.bases = [ast.Name("logging.Handler")]
-            methods = [method for method in methods if not hasattr(logging.Handler, _get_name(method.statement))]
-        outline.body += [*definition.fields, *constructor, *map(_make_outline, methods)]
+    """Return the signature of a function, or a class with its fields and the signature of its constructor."""
+    if isinstance(definition.statement, Function):
+        return _make_stub(definition)
+    outline = copy.copy(definition.statement)
+    outline.bases = [base for base in outline.bases if ast.unparse(base) == "logging.Handler"]
+    constructor = [_make_stub(definition)] if definition.function else []
+    outline.body = [*definition.fields, *constructor]
     return outline
+
+
+def _describe(definition: Definition, heading_mark: str = "###") -> Iterator[str]:
+    """Yield the paragraphs about a function, or about a class and its methods."""
+    yield f"{heading_mark} `{definition.name}`"
+    paragraphs = definition.docstring.split("\n\n")
+    if definition.name in _MADE_BY_OPEN:
+        yield paragraphs[0]  # the others are about the constructor
+    else:
+        yield _format_code(_make_outline(definition))
+        yield from map(_format_paragraph, paragraphs)
+    for method in _list_methods(definition):
+        is_in_python_manual = definition.name == "LogHandler" and hasattr(logging.Handler, _get_name(method.statement))
+        if not is_in_python_manual:
+            yield from _describe(method, "####")
 
 
 def _format_code_blocks(page: str) -> str:
@@ -148,7 +176,10 @@ def _format_code_blocks(page: str) -> str:
 def render_page() -> str:
     """Return the whole page as it should be."""
     definitions = {definition.name: definition for definition in list_definitions()}
-    parts = [f"### `{name}`\n\n```python\n{ast.unparse(_make_outline(definitions[name]))}\n```" for name in _SHOWN]
+    aliases = [_find_definition(module, name).statement for name, module in _ALIASES.items()]
+    parts = ["The signatures use these names for types:", _format_code(*aliases)]
+    for name in _SHOWN:
+        parts += _describe(definitions[name])
     tables = PAGE.read_text("utf-8").partition(MARKER)[0]
     return _format_code_blocks(f"{tables}{MARKER}\n" + "\n\n".join(parts) + "\n")
 

@@ -68,7 +68,8 @@ def test_the_index_lists_every_page():
 
 def test_the_python_page_lists_what_was_released_and_only_what_exists():
     listed = set()
-    for module, names in re.findall(r"(?m)^\| `([\w.]+)` \| (.*) \|$", read_prose(DOCS / "reference" / "python-api.md")):
+    tables = read_prose(DOCS / "reference" / "python-api.md").partition("<!--")[0]
+    for module, names in re.findall(r"(?m)^\| `([\w.]+)` \| (.*) \|$", tables):
         for name in re.findall(r"`(\w+)`", names):
             assert hasattr(importlib.import_module(module), name), f"{module}.{name}"
             listed.add(name)

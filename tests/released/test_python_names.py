@@ -71,7 +71,7 @@ def test_a_cluster_takes_every_option():
 def test_the_next_release_records_every_name_of_the_manual():
     """With it come the methods of each class, so that none of them can be renamed later."""
     page = (HERE.parent.parent / "docs/reference/python-api.md").read_text(encoding="utf-8")
-    rows = re.findall(r"^\| `([\w.]+)` \| (.*) \|$", page, re.MULTILINE)
+    rows = re.findall(r"^\| `([\w.]+)` \| (.*) \|$", page.partition("<!--")[0], re.MULTILINE)
     documented = {f"{module}:{name}" for module, names in rows for name in re.findall(r"`(\w+)`", names)}
     assert len(documented) > 30
     assert documented - offered().keys() == set()
