@@ -99,14 +99,18 @@ TEMPLATE = """\
 ## Options of `up`
 
 `up` stores the settings of the cluster in [`compose.yml`](compose.md), so a later `up` needs only those that change.
-`generate` takes the same settings. `MS` is a number of milliseconds.
+`generate` takes the same settings, but resets those that you leave out to their defaults. `MS` is a number of milliseconds.
 
 {options}
 
 ## Options of every command
 
-Projects with different names are isolated from each other. `--engine local` runs processes, and `swarm` runs on
-[several hosts](../guides/hosts.md).
+Projects with different names are isolated from each other.
+
+`--engine local` runs processes, and `swarm` runs on [several hosts](../guides/hosts.md). `auto` takes the engine on which the
+project runs or last ran. For a new project, it takes Docker if that answers, and otherwise the local engine.
+
+After `tail`, `-f` means `--follow`. To name a compose file there, write `votesync tail --file other.yml`.
 
 {global_options}
 
@@ -139,8 +143,9 @@ answer all requests for votes before the next ones arrive. If you change one of 
 
 ## Variables of a client
 
-These are for the clients of the compose file. They stop waiting for the missing ones of `CLIENTS` when no further client has
-come for six seconds, or after a quarter of `TIMEOUT`. On a swarm they do not wait.
+These are for the clients of the compose file. They wait for each other before they send, so that their messages compete;
+`CLIENTS` says how many there are. If some are missing, the others begin when no further client has come for six seconds, or
+after a quarter of `TIMEOUT`. On a swarm they do not wait.
 
 {client}
 """

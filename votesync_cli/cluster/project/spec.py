@@ -106,7 +106,9 @@ class ClusterSpec(Tunables):
     insecure: bool = _option(
         False, "--insecure/--no-insecure", "Let other machines connect without TLS or a token, so that anybody there can write"
     )
-    faults: bool | None = _option(None, "--faults/--no-faults", "Allow faults in links and clocks; default: unless --insecure")
+    faults: bool | None = _option(
+        None, "--faults/--no-faults", "Allow faults in links and clocks; default: on, unless --insecure"
+    )
     copies: bool = _option(
         False, "--copies/--shared", "Give each node a copy of the file, or let all share one; default: --shared"
     )

@@ -158,7 +158,7 @@ SCENARIOS = {
     ),
     "late-node": Scenario(
         "rough",
-        "A node starts later than the others.",
+        "All nodes start. One is killed before the clients send, and starts again later.",
         (Phase(("kill $one",), proves=MINORITY, faults_first=True), RECOVERY_PHASE),
     ),
     "dead-node": Scenario(
