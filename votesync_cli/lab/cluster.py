@@ -27,21 +27,22 @@ from types import TracebackType
 from typing import Any, Literal, Unpack
 
 from node_runtime import platform
-from node_runtime.protocol.config import Address, LoadConfig, order_nodes_for_client, parse_peers
+from node_runtime.protocol.config import Address, LoadConfig, order_nodes_for_client
 from votesync_cli.advice import ProjectFlags, advise_for, format_command_line, quote_word
 from votesync_cli.chaos.inject import FaultDone
-from votesync_cli.cluster.engines.context import read_project, read_project_or_empty
+from votesync_cli.cluster.engines.context import open_project, read_project, read_project_or_empty
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE
 from votesync_cli.cluster.project.project_files import HISTORY_DIR
 from votesync_cli.cluster.project.spec import project_name
 from votesync_cli.commands.options import ClusterOptions
-from votesync_cli.errors import UsageError, VotesyncError
+from votesync_cli.errors import CommandFailed, UsageError, VotesyncError
 from votesync_cli.evidence.reading.evidence import EvidenceOverrides
 from votesync_cli.evidence.reading.locate import find_evidence_source
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.lab.cluster_settings import ClusterSettings
 from votesync_cli.lab.load import Load
 from votesync_cli.lab.unused_source import warn_of_unused_source
+from votesync_cli.operations.client_access import find_client_addresses, read_client_credentials
 from votesync_cli.operations.faults import heal_faults, start_fault
 from votesync_cli.operations.inspection import list_services, query_cluster
 from votesync_cli.operations.remove import remove_project
@@ -270,9 +271,17 @@ class Cluster:
 
         Returns:
             The clients, which start when their `with` block is entered.
+
+        Raises:
+            CommandFailed: No node has an address that this machine can reach.
         """
-        project = read_project(self._global_options)
         peers = self.peers
+        with _OperationScope(self._global_options) as options, open_project(options) as (engine, project):
+            if not peers:
+                raise CommandFailed(
+                    "No node has an address that clients can use.", "Start the nodes, or publish their ports with publish=5100."
+                )
+            credentials = read_client_credentials(engine, project, project.nodes[0])
         settings: dict[str, Any] = {
             "messages": messages,
             "rate": rate,
@@ -287,7 +296,7 @@ class Cluster:
                 used_ids.update(client.id for client in earlier.clients)
         free_ids = islice((number for number in count() if number not in used_ids), clients)
         configs = [LoadConfig(number, order_nodes_for_client(number, peers), str(number), **settings) for number in free_ids]
-        load = Load(configs, timeout)
+        load = Load(configs, timeout, credentials)
         self._loads.append(load)
         return load
 
@@ -426,7 +435,8 @@ class Cluster:
     @property
     def peers(self) -> dict[int, Address]:
         """Like `addresses`, but as `Address` objects for votesync's own clients."""
-        return parse_peers("NODES", ",".join(f"{node}={address}" for node, address in self.addresses.items()))
+        with _OperationScope(self._global_options) as options:
+            return find_client_addresses(list_services(options).services)
 
     def ps(self) -> list[ServiceRow]:
         """Ask the engine which services exist.

@@ -8,6 +8,7 @@ import threading
 from collections.abc import Sequence
 from types import TracebackType
 
+from node_runtime.client.credentials import NO_CREDENTIALS, Credentials
 from node_runtime.errors import NodeError
 from node_runtime.load.batch import Latencies, run_batch
 from node_runtime.protocol.config import LoadConfig
@@ -29,15 +30,17 @@ class Load:
     Args:
         clients: The configuration of each client.
         timeout: How many seconds `finish` waits for the last acknowledgements.
+        credentials: The TLS context and the token for a secured cluster.
 
     Attributes:
         is_over: Whether the clients were stopped.
     """
 
-    def __init__(self, clients: Sequence[LoadConfig], timeout: float) -> None:
+    def __init__(self, clients: Sequence[LoadConfig], timeout: float, credentials: Credentials = NO_CREDENTIALS) -> None:
         self.clients = clients
         self.is_over = False
         self._timeout = timeout
+        self._credentials = credentials
         self._latencies = [Latencies() for _ in clients]
         self._errors: list[BaseException] = []
         self._loop = asyncio.new_event_loop()
@@ -112,7 +115,14 @@ class Load:
 
     async def _send(self) -> None:
         batches = (
-            run_batch(client, self._stop, lambda _: None, end_early=self._stop_sending, latencies=latencies)
+            run_batch(
+                client,
+                self._stop,
+                lambda _: None,
+                end_early=self._stop_sending,
+                latencies=latencies,
+                credentials=self._credentials,
+            )
             for client, latencies in zip(self.clients, self._latencies, strict=True)
         )
         outcomes = await asyncio.gather(*batches, return_exceptions=True)

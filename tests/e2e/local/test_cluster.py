@@ -32,8 +32,48 @@ def test_a_cluster_is_loaded_broken_healed_and_verified(tmp_path):
         assert report.failed == ()
         assert report.blocks == 1 + load.acked + more.acked
     assert processes_of(tmp_path) == []
+    with pytest.raises(CommandFailed, match="No node has an address"):
+        cluster.load()
     assert (tmp_path / "shared_data" / "output.txt").stat().st_size == report.size
     assert "  rate: 0.0\n" in (tmp_path / "compose.yml").read_text("utf-8"), "clients of a program need not be watched"
+
+
+class _RecordingProxy:
+    """Stands for an object, and notes the names of the attributes that are used."""
+
+    def __init__(self, target):
+        self._target = target
+        self.used = set()
+
+    def __getattr__(self, name):
+        self.used.add(name)
+        return getattr(self._target, name)
+
+
+def test_every_public_method_works_with_tls():
+    cluster = _RecordingProxy(Cluster(nodes=3, tls=True))
+    try:
+        assert cluster.up().facts["secured"]
+        assert cluster.addresses == {node: str(address) for node, address in cluster.peers.items()}
+        assert [row["state"] for row in cluster.ps()] == ["running"] * 3
+        assert [row["reachable"] for row in cluster.status()] == [True] * 3
+        assert cluster.send("hello")["seq"] == 1
+        until(lambda: "hello" in cluster.tail(), "the message in the votes")
+        with cluster.load(clients=2, messages=None, rate=20) as load:
+            load.wait(2, LIMIT)
+            assert cluster.pause(0) == cluster.unpause(0) == [0]
+            assert cluster.stop(0) == cluster.start(0) == [0]
+            assert cluster.kill(1) == cluster.restart(1) == [1]
+            cluster.fault("delay 2 5ms")
+            load.wait(2, LIMIT)
+            cluster.heal()
+        report = cluster.verify()
+        assert (report.failed, report.blocks) == ((), 1 + load.acked)
+        assert b"hello" in cluster.output.read_bytes()
+        assert len(list(cluster.history.glob("*.jsonl"))) == 3
+    finally:
+        cluster.close()
+    assert cluster.used == {name for name in vars(Cluster) if not name.startswith("_")}
 
 
 def test_a_dash_is_a_message_and_a_role_selects_the_node_to_send_through():

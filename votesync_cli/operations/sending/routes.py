@@ -14,15 +14,13 @@ from functools import partial
 from pathlib import Path
 from typing import Protocol
 
-from node_runtime.client.credentials import NO_CREDENTIALS, Access, Credentials, read_access
+from node_runtime.client.credentials import Access, Credentials, read_access
 from node_runtime.client.places import ClusterLocation, locate
 from node_runtime.client.queries import IdentityQuery
 from node_runtime.client.sockets import TunnelAddress, run_query
 from node_runtime.errors import NodeError
 from node_runtime.load.replies import SendFailure
 from node_runtime.load.sender import LineBatch, Replies, Sender, SendJob
-from node_runtime.protocol.config import parse_peers
-from node_runtime.tls import TlsError, client_context
 from votesync_cli.advice import format_command
 from votesync_cli.chaos.fault_parser import ROLES
 from votesync_cli.chaos.inject import resolve_role
@@ -34,6 +32,7 @@ from votesync_cli.cluster.engines.tunnels import NoTunnel
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, make_directory
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import CommandFailed, EnvironmentFault, UsageError, VotesyncError
+from votesync_cli.operations.client_access import find_client_addresses, read_client_credentials
 from votesync_cli.operations.sending.access_file import load_access
 from votesync_cli.operations.sending.by_command import CommandRoute
 from votesync_cli.operations.sending.protocol_watch import ProtocolWatch, require_json_protocol
@@ -243,7 +242,8 @@ class ProjectRoute:
         is_remote = self._engine.capabilities.has_remote_files
         states = {} if is_remote else {state.service: state for state in self._engine.observe(project)}
         first = states.get(nodes[0].name)
-        credentials = self._read_credentials(nodes[0])._replace(nodes_tell_id=do_nodes_tell_id(project, states.values()))
+        credentials = read_client_credentials(self._engine, project, nodes[0])
+        credentials = credentials._replace(nodes_tell_id=do_nodes_tell_id(project, states.values()))
         access = self._find_direct_access(nodes, states, credentials)
         if access is None:
             tunnels = tuple((node.id, TunnelAddress(node.name, 0, partial(self._open_tunnel, node))) for node in nodes)
@@ -265,10 +265,10 @@ class ProjectRoute:
         another machine, and on this machine a different cluster may listen on the same port numbers.
         """
         cluster_id = read_cluster_id(self._project)
-        addresses = {node.id: states[node.name].client_address if node.name in states else None for node in nodes}
-        if not self._project.node_kind.is_built_in or cluster_id is None or None in addresses.values():
+        addresses = find_client_addresses(states[node.name] for node in nodes if node.name in states)
+        if not self._project.node_kind.is_built_in or cluster_id is None or any(node.id not in addresses for node in nodes):
             return None
-        listed = tuple((node, parse_peers("nodes", f"0={address}")[0]) for node, address in addresses.items())
+        listed = tuple((node.id, addresses[node.id]) for node in nodes)
         access = Access(self._project.cluster, listed, credentials._replace(cluster_id=cluster_id))
         with contextlib.suppress(NodeError):  # no node answers at that address
             if run_query(IdentityQuery(), access._replace(nodes=listed[:1]), _PROBE_SECONDS):
@@ -290,36 +290,3 @@ class ProjectRoute:
                 print_progress(f"{error.message} Still trying.")
             raise ConnectionRefusedError(error.message) from None
         return tunnel
-
-    def _read_credentials(self, node: Service) -> Credentials:
-        """Return the TLS context and the token that a client of this node needs. Raises: EnvironmentFault, CommandFailed."""
-        try:
-            if self._engine.capabilities.has_remote_files:
-                from votesync_cli.cluster.project.certificates import authority_of
-
-                authority = authority_of(self._project)
-                return Credentials.from_env({"TLS_CA": str(authority.ca_file), "CLIENT_TOKEN_FILE": str(authority.token_file)})
-            credentials = NO_CREDENTIALS
-            if path := node.environment.get("TLS_CA"):
-                credentials = credentials._replace(tls=client_context(self._read_node_file(node, path)))
-            if path := node.environment.get("CLIENT_TOKEN_FILE"):
-                credentials = credentials._replace(token=self._read_node_file(node, path).strip())
-        except TlsError as error:
-            raise EnvironmentFault(
-                f"Cannot use the keys of the cluster: {error}.", f"See {format_command('status')}."
-            ) from None
-        return credentials
-
-    def _read_node_file(self, node: Service, path: str) -> str:
-        """Return the content of the file that a node sees at `path`.
-
-        If the file is not mounted from this machine, or this user may not read it, `cat` reads it in the node's container.
-        """
-        host_path = node.host_path(path)
-        if host_path is not None:
-            with contextlib.suppress(OSError):
-                return host_path.read_text("ascii", "replace")
-        result = self._engine.run_command(self._project, node.name, ["cat", path])
-        if result.code:
-            raise EnvironmentFault(f"Cannot read {host_path or path}.", "Check its name and permissions.")
-        return result.stdout.decode("ascii", "replace")
