@@ -127,7 +127,7 @@ def _run_self_test(
         if not run_evidence.file.is_file():
             raise UsageError("--self-test has to read the file more than once, which a pipe does not allow.", "Name a file.")
         _, evidence = check_with_own_votes(run_evidence, read_for_checker(run_evidence))
-    return selftest.self_test(run_evidence.file, evidence, run_evidence.size)
+    return selftest.self_test(run_evidence.file, evidence, run_evidence.size, is_for_terminal=sys.stdout.isatty())
 
 
 @contextlib.contextmanager

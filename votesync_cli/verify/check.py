@@ -16,7 +16,7 @@ from votesync_cli.cluster.project.services import BUILT_IN, NodeKind
 from votesync_cli.notes import Note
 from votesync_cli.result import plural
 from votesync_cli.sections.reader import PrintedSections
-from votesync_cli.verify.findings import EarlierBlockQuery, RuleResult, Violations, locate_block
+from votesync_cli.verify.findings import EarlierBlockQuery, RuleResult, Violations, count_lines, locate_block, locate_offset
 from votesync_cli.verify.history import Histories
 from votesync_cli.verify.mistakes import MAX_BLOCKS, MAY_BE_MISSING, SentMessages, describe_missing, find_mixed_blocks
 from votesync_cli.verify.promises import JOURNALS, RULES
@@ -27,7 +27,7 @@ from votesync_cli.verify.rules_history import HistoryChecker
 from votesync_cli.verify.rules_journal import FileFacts, JournalChecker
 from votesync_cli.verify.rules_sections import check_sections, choose_result, describe_extra_sections, withdraw_overlaps
 from votesync_cli.verify.rules_votes import VotesChecker
-from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, Verdict, add_notes
+from votesync_cli.verify.verdict import MAX_SHOWN, Counterexample, FileRepair, Place, Report, Status, Verdict, add_notes
 from votesync_cli.verify.vote_evidence import VoteIndex
 
 
@@ -125,9 +125,20 @@ class _Checker:
             verdicts=verdicts,
             unchecked_bytes=unchecked_bytes,
             last_round=self._votes.last_round if self._votes else 0,
-            repairs=self._evidence.votes.list_file_repairs() if self._evidence.votes else (),
+            repairs=self._list_repairs(end.size),
+            whole_lines=end.torn_line - 1,
         )
         return add_notes(report, *self._notes)
+
+    def _list_repairs(self, size: int) -> tuple[FileRepair, ...]:
+        """Return the logged repairs. Those that are shown get their lines, if they are in the first `size` bytes."""
+        repairs = self._evidence.votes.list_file_repairs() if self._evidence.votes else ()
+        return (*repairs[:-MAX_SHOWN], *(self._locate_repair(repair, size) for repair in repairs[-MAX_SHOWN:]))
+
+    def _locate_repair(self, repair: FileRepair, size: int) -> FileRepair:
+        if not (self._file.seekable() and repair.start < repair.end <= size):
+            return repair
+        return replace(repair, lines=(locate_offset(self._file, repair.start).line, count_lines(self._file, repair.end)))
 
     def _read_file(
         self, size: int | None, progress: Callable[[int], None] | None, observers: Sequence[Callable[[BlockBatch], None]]
@@ -166,6 +177,7 @@ class _Checker:
             violations = self._framing.findings
             if violations.places[0].line == mixed.places[0].line:
                 violations.description = mixed.what
+                violations.on_terminal = mixed.on_terminal
                 violations.places = mixed.places
                 violations.hint = mixed.hint
             else:
@@ -316,7 +328,7 @@ class _Checker:
         for place in places:
             if self._votes and not place.source:
                 votes += [vote for vote in self._votes.votes_for(place.line) if vote not in votes]
-        return Counterexample(findings.description, places, tuple(votes), findings.hint)
+        return Counterexample(findings.description, places, tuple(votes), findings.hint, findings.on_terminal)
 
 
 def _find_earlier_block(file: BinaryIO, query: EarlierBlockQuery) -> Place | None:

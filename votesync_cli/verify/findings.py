@@ -10,7 +10,7 @@ from typing import BinaryIO, NamedTuple
 from votesync_cli.result import escape_text
 from votesync_cli.verify.reader import CHUNK_SIZE, BlockBatch
 from votesync_cli.verify.verdict import Coverage, Place
-from votesync_cli.verify.wording import NEEDS_INTACT_FILE
+from votesync_cli.verify.wording import NEEDS_BLOCK, NEEDS_INTACT_FILE
 
 ZERO_BYTES = re.compile(rb"\0{8,}")
 _MAX_QUOTED_BYTES = 2000
@@ -38,16 +38,24 @@ class Violations:
     places: tuple[Place, ...] = ()
     earlier: EarlierBlockQuery | None = None
     hint = ""
+    on_terminal = ""
 
     def add(
-        self, description: str, *places: Place, earlier: EarlierBlockQuery | None = None, count: int = 1, hint: str = ""
+        self,
+        description: str,
+        *places: Place,
+        earlier: EarlierBlockQuery | None = None,
+        count: int = 1,
+        hint: str = "",
+        on_terminal: str = "",
     ) -> None:
-        """Add a violation (or `count` of one kind)."""
+        """Add a violation (or `count` of one kind). `on_terminal` is as in `Counterexample`."""
         if not self.count:
             self.description = description
             self.places = places
             self.earlier = earlier
             self.hint = hint
+            self.on_terminal = on_terminal
         self.count += count
 
 
@@ -88,6 +96,11 @@ def locate_offset(file: BinaryIO, offset: int, source: str = "") -> Place:
     return Place(line, printable_text(text), source)
 
 
+def count_lines(file: BinaryIO, size: int) -> int:
+    """Return how many lines begin in the first `size` bytes of a file."""
+    return locate_offset(file, size - 1).line if size > 0 else 0
+
+
 def printable_text(data: bytes) -> str:
     """Return bytes of the file as readable text: escape what is not UTF-8 or could mislead, and shorten a long text."""
     data = ZERO_BYTES.sub(b"<zero bytes>", data)
@@ -120,7 +133,7 @@ def describe_missing_histories(uncovered: Collection[bytes], disputed: Collectio
     """
     sessions = {*uncovered} - {*disputed}
     if not sessions:
-        return NEEDS_INTACT_FILE if uncovered else "at least one block"
+        return NEEDS_INTACT_FILE if uncovered else NEEDS_BLOCK
     session_names = join_names([printable_text(name) or "(no name)" for name in sorted(sessions)])
     if len(sessions) == 1:
         missing = f"the complete history of {noun} {session_names}"

@@ -22,7 +22,7 @@ from votesync_cli.verify.findings import (
 )
 from votesync_cli.verify.reader import LONE_HEADER, BlockBatch, FileEnd, Malformed
 from votesync_cli.verify.verdict import Coverage, Place
-from votesync_cli.verify.wording import capitalize
+from votesync_cli.verify.wording import NEEDS_ALL_TIMES, NEEDS_BLOCK, NEEDS_ONE_TIME, capitalize, rename_blocks
 
 EXPECTED_FORM = """Each message is two lines, the first with a space at its end, and a line of 56 # ends each round:
   Container <node id>
@@ -74,14 +74,15 @@ class FramingChecker:
         if malformed.reason == LONE_HEADER and len(self.lone_headers) < _MAX_LONE_HEADERS:
             self.lone_headers.append(malformed)
         place = Place(malformed.line, printable_text(malformed.text))
-        self.findings.add(f"line {malformed.line}: {malformed.reason}", place, count=malformed.count, hint=EXPECTED_FORM)
+        what = f"line {malformed.line}: {malformed.reason}"
+        self.findings.add(what, place, count=malformed.count, hint=EXPECTED_FORM, on_terminal=rename_blocks(what))
 
     def finish(self) -> RuleResult:
         """Return the result of `framing`."""
         detail = f"{plural(self.blocks, 'block')}, {plural(self.rounds, 'separator')}"
         if self.free_form_blocks:
             detail += f"; {plural(self.free_form_blocks, 'free-form message')}"
-        return RuleResult("framing", detail, self.findings, Coverage(self.blocks, self.blocks, "block"), "at least one block")
+        return RuleResult("framing", detail, self.findings, Coverage(self.blocks, self.blocks, "block"), NEEDS_BLOCK)
 
     def check_end(self, end: FileEnd, *, is_growing: bool, recorded_size: int, hint: str) -> RuleResult:
         """Return the result of `complete`.
@@ -96,12 +97,13 @@ class FramingChecker:
             return RuleResult("complete", "the last round is still being written", findings, coverage, needs)
         detail = "restarting the cluster may complete the file" if hint == RESTART_HINT else ""
         if end.size < recorded_size:
-            findings.add(f"the file has {plural(end.size, 'byte')}, but had {recorded_size:,} when the run was recorded")
+            what = f"the file has {plural(end.size, 'byte')}, but had {recorded_size:,} when the run was recorded"
+            findings.add(what, on_terminal="the file is shorter than it was when the run was recorded")
             detail = ""
         elif end.torn is not None:
             self.has_zeros |= b"\0" in end.torn
             what = f"the file ends in the middle of a line or a block (line {end.torn_line})"
-            findings.add(what, Place(end.torn_line, printable_text(end.torn)), hint=hint)
+            findings.add(what, Place(end.torn_line, printable_text(end.torn)), hint=hint, on_terminal=rename_blocks(what))
         elif end.open_round_line and self._last:
             last = locate_block(self._last, len(self._last) - 1)
             what = f"the last round starts at line {end.open_round_line} and has no separator at its end"
@@ -112,7 +114,7 @@ class FramingChecker:
             detail = "the last round is complete"
         if not self.blocks:
             detail = ""
-        return RuleResult("complete", detail, findings, Coverage(self.rounds, self.rounds, "round"), "at least one block")
+        return RuleResult("complete", detail, findings, Coverage(self.rounds, self.rounds, "round"), NEEDS_BLOCK)
 
 
 class RoundOrderChecker:
@@ -187,7 +189,7 @@ class RoundOrderChecker:
         if self._skipped:
             parts.append(f"{plural(self._skipped, 'block')} without a valid time")
         coverage = Coverage(self._compared, self._compared + self._skipped, "block")
-        needs = "a time in each block" if self._compared else "a block with a valid time"
+        needs = NEEDS_ALL_TIMES if self._compared else NEEDS_ONE_TIME
         return RuleResult("order", "; ".join(parts), self.findings, coverage, needs)
 
 

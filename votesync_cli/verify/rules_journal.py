@@ -19,7 +19,7 @@ from node_runtime.protocol.checkpoint import Checkpoint
 from votesync_cli.advice import format_command, quote_word
 from votesync_cli.cluster.project.services import JOURNAL_DIR
 from votesync_cli.result import plural
-from votesync_cli.verify.findings import RuleResult, Violations, join_names, locate_offset, printable_text
+from votesync_cli.verify.findings import RuleResult, Violations, count_lines, join_names, locate_offset, printable_text
 from votesync_cli.verify.journal_evidence import NodeJournal
 from votesync_cli.verify.verdict import Coverage, Place
 
@@ -159,12 +159,16 @@ class JournalChecker:
         if most_decided.base is not None:
             detail += f"; rounds up to {most_decided.first:,} checked against checkpoint hashes"
         if checked > decided_end:
-            return detail, Coverage(decided_end, checked, "byte"), "the complete journals of all nodes"
+            lines = Coverage(locate_offset(self._file, decided_end).line - 1, count_lines(self._file, checked), "line")
+            return detail, Coverage(decided_end, checked, "byte", on_terminal=lines), "the complete journals of all nodes"
         if self._facts.is_final and size == checked < decided_end:
             needs = "the last decided rounds, which are not in the file yet"
             if self._facts.is_project:
                 needs += f" (run {format_command('up')} to write them)"
-            return detail, Coverage(checked, decided_end, "byte"), needs
+            last_written = most_decided.first + bisect_right(most_decided.ends, checked) - 1
+            is_known = most_decided.base is None or last_written >= most_decided.first  # a checkpoint lacks their ends
+            rounds = Coverage(min(last_written, last - 1), last, "round") if is_known else None
+            return detail, Coverage(checked, decided_end, "byte", on_terminal=rounds), needs
         voters = self._find_voters(max(journals, key=len), last)
         absent = [f"node {node}" for node in sorted(voters - {journal.node for journal in journals})]
         return detail, Coverage(len(journals), len(journals) + len(absent), "journal"), f"the journal of {join_names(absent)}"
@@ -197,8 +201,10 @@ class JournalChecker:
             for offset in range(span.start, span.end, _CHUNK):
                 content.update(self._file.read(min(_CHUNK, span.end - offset)))
             if span.end <= size and content.digest() != span.sha256:
-                what = f"bytes {span.start:,} to {span.end:,} do not match their hash in the checkpoint of node {node}"
-                self._findings.add(f"{what}; compare them with another copy", locate_offset(self._file, span.start))
+                what = f"do not match their hash in the checkpoint of node {node}; compare them with another copy"
+                place = locate_offset(self._file, span.start)
+                lines = f"lines {place.line} to {count_lines(self._file, span.end)}"
+                self._findings.add(f"bytes {span.start:,} to {span.end:,} {what}", place, on_terminal=f"{lines} {what}")
                 return
 
     def _compare_decided(self, most_decided: NodeJournal) -> None:
@@ -264,7 +270,10 @@ class JournalChecker:
         later = bisect_right(longest.ends, offset)
         if later == len(longest.ends):
             what = f"the file has {self._facts.checked:,} bytes, but the last round in any journal ends at byte {offset:,}"
-            self._findings.add(what, locate_offset(self._file, offset))
+            place = locate_offset(self._file, offset)
+            self._findings.add(
+                what, place, on_terminal=f"the file goes on at line {place.line}, after the last round in any journal"
+            )
         elif matching:
             place = locate_offset(self._file, offset)
             holders = f"{len(matching & voters)} of {plural(len(voters), 'journal')}"
@@ -290,10 +299,16 @@ class JournalChecker:
         synced = max(own, key=lambda journal: journal.end(journal.synced), default=None)
         written = min(self._facts.written, decided_end)
         if synced is not None and size < synced.end(synced.synced):
-            self._findings.add(f"the file has {size:,} bytes, but node {synced.node} has fsynced {synced.end(synced.synced):,}")
+            lines = plural(count_lines(self._file, size), "line")
+            what = f"the file has {size:,} bytes, but node {synced.node} has fsynced {synced.end(synced.synced):,}"
+            self._findings.add(
+                what, on_terminal=f"the file has {lines}, and is shorter than what node {synced.node} has fsynced"
+            )
         elif size < written:
             hint = f"{format_command('up')} restores the file from the journals." if self._facts.is_project else ""
-            self._findings.add(f"the file has {size:,} bytes, but {written:,} were decided and written", hint=hint)
+            lines = plural(count_lines(self._file, size), "line")
+            what = f"the file has {size:,} bytes, but {written:,} were decided and written"
+            self._findings.add(what, hint=hint, on_terminal=f"the file has {lines}, and is shorter than what was written")
 
     def _advise_repair(self, journals: Sequence[NodeJournal]) -> str:
         """Return a hint on how to repair these journals."""

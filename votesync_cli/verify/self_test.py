@@ -23,6 +23,7 @@ from votesync_cli.verify.history import parse_event, read_histories
 from votesync_cli.verify.promises import RULES
 from votesync_cli.verify.verdict import Report, Status
 from votesync_cli.verify.vote_evidence import VoteIndex
+from votesync_cli.verify.wording import rename_blocks
 
 MAX_COPY_BYTES = 32 * 1024 * 1024  # only this many bytes of a file are copied and damaged
 Data = TypeVar("Data")
@@ -234,11 +235,13 @@ class DamageTrial:
         return self.damage, "needs more evidence", "-", "-"
 
 
-def trial_table(file: str, trials: Sequence[DamageTrial]) -> CommandResult:
+def trial_table(file: str, trials: Sequence[DamageTrial], *, is_for_terminal: bool = False) -> CommandResult:
     """Return a table of the trials. The exit code is 1 if any damage was missed, and 3 if there are no trials."""
     if not trials:
-        return CommandResult([f"{file} has no blocks from two different sessions, so there is nothing to damage."], [], 3)
-    table = Table(("damage", "verdict", "rules", "line"), tuple(trial.cells() for trial in trials), frozenset({"line"}))
+        noun = "messages" if is_for_terminal else "blocks"
+        return CommandResult([f"{file} has no {noun} from two different sessions, so there is nothing to damage."], [], 3)
+    shown = [replace(trial, damage=rename_blocks(trial.damage)) for trial in trials] if is_for_terminal else trials
+    table = Table(("damage", "verdict", "rules", "line"), tuple(trial.cells() for trial in shown), frozenset({"line"}))
     detected = [trial for trial in trials if trial.caught and not trial.missed]
     sentence = f"{len(detected)} of {len(trials)} kinds of damage detected."
     rows = [pick_attributes(trial, "damage", "caught", "possible", "missed", "line") for trial in trials]
@@ -246,7 +249,9 @@ def trial_table(file: str, trials: Sequence[DamageTrial]) -> CommandResult:
     return CommandResult((table, "", sentence), rows, exit_code)
 
 
-def self_test(path: Path, evidence: Evidence, size: int | None = None, check: Check = check) -> CommandResult | Report:
+def self_test(
+    path: Path, evidence: Evidence, size: int | None = None, check: Check = check, *, is_for_terminal: bool = False
+) -> CommandResult | Report:
     """Try every damage on copies of the first `size` bytes of a file (None: all); if they are invalid, return their report.
 
     If the file is larger than `MAX_COPY_BYTES`, only its beginning is used, and without the evidence, which is about all of it.
@@ -269,7 +274,7 @@ def self_test(path: Path, evidence: Evidence, size: int | None = None, check: Ch
             evidence = replace(evidence, journals=())  # those of a running cluster are ahead of the copy
             baseline = check(copy, evidence)
             if original.exit_code or baseline.exit_code:
-                return original
+                return replace(original, is_brief=is_for_terminal)
         passing_rules = frozenset(verdict.rule for verdict in baseline.verdicts if verdict.status is Status.PASS)
         copies = evidence.copies
         evidence = replace(evidence, copies={})
@@ -286,7 +291,7 @@ def self_test(path: Path, evidence: Evidence, size: int | None = None, check: Ch
                 trials.append(_make_trial(_GRANT_DAMAGE, check(copy, replace(evidence, votes=votes)), passing_rules))
         if len(copies) > 1:
             trials.append(_try_copies(check, copies, data, copy, passing_rules))
-    return trial_table(str(path), trials)
+    return trial_table(str(path), trials, is_for_terminal=is_for_terminal)
 
 
 def _choose_pair(data: bytes) -> re.Match[bytes] | None:

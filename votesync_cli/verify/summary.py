@@ -25,6 +25,13 @@ class Summary(NamedTuple):
     text: str
 
 
+class TerminalFacts(NamedTuple):
+    """What the sentence needs on a terminal, where it speaks of messages and lines. Scripts read blocks and bytes."""
+
+    lines: int
+    has_empty_rounds: bool
+
+
 def summarize(rows: Sequence[Row]) -> Summary | None:
     """Return the verdict in the rows of `verify --json`, or None if they have none."""
     total = next((row for row in rows if "verdict" in row), None)
@@ -34,23 +41,27 @@ def summarize(rows: Sequence[Row]) -> Summary | None:
     return Summary(str(total["verdict"]), text[0].upper() + text[1:])
 
 
-def describe_report(rows: Sequence[Row], file: str, *, has_empty_rounds: bool = False) -> str:
+def describe_report(rows: Sequence[Row], file: str, terminal: TerminalFacts | None = None) -> str:
     """Return one sentence about `file` that says which rules it passes or violates, and how much was checked."""
     total = next(row for row in rows if "verdict" in row)
-    text = _describe_rules([row for row in rows if "rule" in row], total, file, has_empty_rounds)
+    text = _describe_rules([row for row in rows if "rule" in row], total, file, terminal)
     if unanswered := total.get("unanswered"):
         text += f"; {plural(unanswered, 'message')} {'has' if unanswered == 1 else 'have'} no answer"
     return f"{text}."
 
 
-def _describe_rules(rules: Sequence[Row], total: Row, file: str, has_empty_rounds: bool) -> str:
+def _describe_rules(rules: Sequence[Row], total: Row, file: str, terminal: TerminalFacts | None) -> str:
     failed = [row for row in rules if row.get("status") == "FAIL"]
-    counts = f"{plural(total.get('blocks', 0), 'block')} in {plural(total.get('rounds', 0), 'round')}"
-    if has_empty_rounds:
+    noun = "message" if terminal else "block"
+    counts = f"{plural(total.get('blocks', 0), noun)} in {plural(total.get('rounds', 0), 'round')}"
+    if terminal and terminal.has_empty_rounds:
         counts += " with messages"
     if failed:
         return f"{_describe_failure(failed, file)} ({counts})"
     unchecked_bytes = total.get("unchecked_bytes", 0)
+    if unchecked_bytes and terminal:
+        start = f"The first {terminal.lines:,} lines of {file} pass {_describe_passed(rules)} ({counts})"
+        return f"{start}; the evidence does not cover the lines after them"
     if unchecked_bytes:
         start = f"The first {total['size']:,} bytes of {file} pass {_describe_passed(rules)} ({counts})"
         return f"{start}; the evidence does not cover the {plural(unchecked_bytes, 'byte')} after them"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from enum import StrEnum
 from typing import Any
@@ -12,8 +12,8 @@ from typing import Any
 from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.notes import Note, Sentences, Weight
 from votesync_cli.result import FileContent, PagePart, Quote, plural
-from votesync_cli.verify.summary import Summary, describe_report, summarize
-from votesync_cli.verify.wording import RuleRow, capitalize, describe_failure, describe_success
+from votesync_cli.verify.summary import Summary, TerminalFacts, describe_report, summarize
+from votesync_cli.verify.wording import NEEDS_ON_BLOCKS, RuleRow, capitalize, describe_failure, describe_success, rename_blocks
 
 STRICT_HINT = "--strict requires every rule to be fully checked."
 MAX_SHOWN = 3  # causes, and repairs
@@ -65,12 +65,14 @@ class Counterexample:
         places: The lines that show it.
         votes: The related events of the vote logs.
         hint: A sentence about its likely cause or its remedy; it may be empty.
+        on_terminal: What a terminal shows instead of `what`, with messages and lines for blocks and bytes; it may be empty.
     """
 
     what: str
     places: tuple[Place, ...] = ()
     votes: tuple[Mapping[str, Any], ...] = ()
     hint: str = ""
+    on_terminal: str = ""
 
     @property
     def quote(self) -> Quote:
@@ -101,13 +103,14 @@ class Counterexample:
 class Coverage:
     """How much of a run the evidence covers for a rule: `checked` of `total` units, such as "message" or "round".
 
-    `noun` is the user's word for the unit, if that is another.
+    `noun` is the user's word for the unit, if that is another. `on_terminal` counts the same in another unit than bytes.
     """
 
     checked: int
     total: int
     unit: str
     noun: str = ""
+    on_terminal: Coverage | None = field(default=None, compare=False)
 
     @property
     def is_complete(self) -> bool:
@@ -188,6 +191,7 @@ class Diagnosis:
     quote: tuple[tuple[str, str], ...] = ()
     hint: str = ""
     file: str = ""
+    on_terminal: str = ""  # as in `Counterexample`
 
 
 @dataclass(frozen=True, slots=True)
@@ -199,6 +203,7 @@ class FileRepair:
     start: int
     end: int
     kept: str = ""
+    lines: tuple[int, int] | None = None  # the first and the last of them in the checked file, if they are known
 
 
 @dataclass(frozen=True, slots=True)
@@ -227,8 +232,10 @@ class Report:
         details: Those sentences of `notes` and `stall` that `verify` prints on stderr in a pipe and with `--json`.
         repeated_notes: The sentences that say only what the table of a pass says too, if they are among the `notes`.
         problems: A clause for each problem in `notes` and `stall`. They break no rule.
-        is_brief: Whether the text of a pass is for a terminal: it says nothing twice, and ends with the `problems`.
+        is_brief: Whether the text is for a terminal. It then speaks of messages and lines instead of blocks and bytes, and
+            a pass says nothing twice and ends with the `problems`.
         findings: Each sentence of `notes` and `stall` with its weight, its quoted lines and its problem.
+        whole_lines: How many lines the checked bytes have, without an unfinished message at their end.
     """
 
     file: str
@@ -254,6 +261,7 @@ class Report:
     problems: tuple[str, ...] = ()
     is_brief: bool = False
     findings: tuple[Note, ...] = ()
+    whole_lines: int = 0
 
     def __post_init__(self) -> None:
         given = Sentences(*(getattr(self, name) for name in Sentences._fields))
@@ -307,7 +315,8 @@ class Report:
         stall: tuple[PagePart, ...] = (*self.stall, Quote(self.last_lines)) if self.last_lines else self.stall
         if self.is_empty:
             return (*stall, self.sentence)
-        rows = [_make_row(verdict) for verdict in self.verdicts]
+        verdicts = tuple(map(_reword_for_terminal, self.verdicts)) if self.is_brief else self.verdicts
+        rows = [_make_row(verdict) for verdict in verdicts]
         is_brief = self.is_brief and not self.failed
         if self.failed:
             parts = [*describe_failure(rows), *_describe_causes(self)]
@@ -320,8 +329,8 @@ class Report:
         parts.extend(stall)
         if self.exit_code == 3:
             parts.append(STRICT_HINT)
-        has_empty_rounds = self.is_brief and self.last_round > self.rounds
-        parts.append(describe_report(list(self.to_json()), self.file, has_empty_rounds=has_empty_rounds))
+        terminal = TerminalFacts(self.whole_lines, self.last_round > self.rounds) if self.is_brief else None
+        parts.append(describe_report(list(replace(self, verdicts=verdicts).to_json()), self.file, terminal))
         if is_brief and self.problems:
             parts.append(f"But {', and '.join(dict.fromkeys(self.problems))} (see above).")
         return tuple(parts)
@@ -399,9 +408,19 @@ def diagnose_violations(failed: Iterable[Verdict]) -> tuple[Diagnosis, ...]:
             quote = Counterexample(
                 "", tuple(place for place in example.places if not place.last_line and place not in events)
             ).quote
-            diagnoses.append(Diagnosis(verdict.rule, example.what + more, min(lines, default=0), quote.lines, example.hint))
+            diagnosis = Diagnosis(verdict.rule, example.what + more, min(lines, default=0), quote.lines, example.hint)
+            diagnoses.append(replace(diagnosis, on_terminal=example.on_terminal + more) if example.on_terminal else diagnosis)
         seen_lines |= lines
     return tuple(diagnoses)
+
+
+def _reword_for_terminal(verdict: Verdict) -> Verdict:
+    """Return the verdict with a coverage and needs that speak of neither blocks nor bytes."""
+    coverage = verdict.coverage
+    if coverage is not None:
+        coverage = coverage.on_terminal or replace(coverage, unit=rename_blocks(coverage.unit))
+    needs = rename_blocks(verdict.needs) if verdict.needs in NEEDS_ON_BLOCKS else verdict.needs
+    return replace(verdict, coverage=coverage, needs=needs)
 
 
 def _make_row(verdict: Verdict) -> RuleRow:
@@ -423,7 +442,8 @@ def _describe_causes(report: Report) -> Iterator[PagePart]:
     causes = report.causes
     for diagnosis in causes[:MAX_SHOWN]:
         is_other_file = diagnosis.file not in ("", report.file)
-        yield f"\nIn {diagnosis.file}, {diagnosis.what}." if is_other_file else f"\n{capitalize(diagnosis.what)}."
+        what = diagnosis.on_terminal if report.is_brief and diagnosis.on_terminal else diagnosis.what
+        yield f"\nIn {diagnosis.file}, {what}." if is_other_file else f"\n{capitalize(what)}."
         if diagnosis.quote:
             yield Quote(diagnosis.quote)
         if diagnosis.hint:
@@ -447,6 +467,10 @@ def _describe_repairs(report: Report) -> Iterator[str]:
         moment = datetime.fromtimestamp(repair.ts).astimezone()
         is_today = moment.date() == datetime.now().astimezone().date()
         time = moment.strftime("%H:%M:%S" if is_today else "%Y-%m-%d %H:%M:%S")
-        yield f"Node {repair.node} found {file} damaged at {time}, and repaired bytes {repair.start:,} to {repair.end:,}."
+        part = f"bytes {repair.start:,} to {repair.end:,}"
+        if report.is_brief and repair.lines:
+            first, last = repair.lines
+            part = f"line {first}" if first == last else f"lines {first} to {last}"
+        yield f"Node {repair.node} found {file} damaged at {time}, and repaired {part}."
         if repair.kept:
             yield f"  What it replaced is in {repair.kept}."

@@ -211,7 +211,8 @@ def test_on_a_terminal_a_pass_ends_with_the_problems_of_the_run(lab, numbers, ag
     evidence = RunEvidence.from_project(lab.project, lab)
     report = check_file(evidence, read_for_checker(evidence))
     assert (report.exit_code, report.page[-1]) == (0, report.sentence)
-    assert replace(report, is_brief=True).page[-1] == (f"But {problems} (see above)." if problems else report.sentence)
+    sentence = report.sentence.replace(" block", " message")
+    assert replace(report, is_brief=True).page[-1] == (f"But {problems} (see above)." if problems else sentence)
 
 
 def test_the_report_does_not_deny_messages_whose_times_are_unknown(lab):

@@ -118,3 +118,34 @@ def test_every_repair_is_counted_and_in_the_json(tmp_path):
     assert "Not shown: 2 earlier repairs (see --json)." in below_table(result)
     assert list(result.to_json())[-1]["repairs"][0] == {"ts": 2e9, "node": 1, "start": 0, "end": 900, "kept": ""}
     assert len(result.repairs) == 5
+
+
+@pytest.mark.parametrize(
+    ("data", "in_pipe", "on_terminal"),
+    [
+        (GOOD, "(50 blocks in 10 rounds)", "(50 messages in 10 rounds)"),
+        (GOOD + b"x\n", "not a block and not a separator", "Line 111: not a message and not a separator"),
+        (GOOD + b"Container 1 \n", "a line or a block", "a line or a message (line 111)"),
+        (GOOD.replace(b" time:", b" at", 1), "49 of 50 blocks", "order checked for only 49 of 50 messages"),
+        (GOOD.replace(b" time:", b" at"), "needs a block with", "needs a message with a valid time"),
+    ],
+    ids=["whole", "foreign line", "torn", "one without a time", "all without a time"],
+)
+def test_a_terminal_says_messages_where_a_pipe_says_blocks(tmp_path, data, in_pipe, on_terminal):
+    result = replace(report(tmp_path, data), file="output.txt")
+    shown = render_page_text(replace(result, is_brief=True).page)
+    assert in_pipe in render_page_text(result.page)
+    assert on_terminal in shown
+    assert not re.search("block|byte", shown)
+
+
+@pytest.mark.parametrize(
+    ("start", "end", "part"), [(0, 13, "line 1"), (13, len(GOOD), "lines 2 to 110"), (0, 9000, "bytes 0 to 9,000")]
+)
+def test_a_terminal_names_the_lines_of_a_repair_if_the_file_has_them(tmp_path, start, end, part):
+    result = with_events(tmp_path, repaired(2e9, start, end))
+    assert below_table(replace(result, is_brief=True))[-1].endswith(f"and repaired {part}.")
+
+
+def test_a_terminal_counts_the_lines_that_the_evidence_covers(tmp_path):
+    assert replace(report(tmp_path, GOOD), unchecked_bytes=9, is_brief=True).page[-1].startswith("The first 110 lines of")
