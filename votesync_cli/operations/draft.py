@@ -21,6 +21,7 @@ from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.context import (
     compose_file_path,
     compose_sources,
+    load_selected_project,
     make_empty_project,
     read_project,
     resolve_project_name,
@@ -32,12 +33,11 @@ from votesync_cli.cluster.engines.docker.images.build_context import (
     image_name,
 )
 from votesync_cli.cluster.engines.existing import ExistingServices, find_existing_services
-from votesync_cli.cluster.engines.other_cluster import load_selected_project
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.file import Authorship, authorship, read_text, render
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, FILE_NAMES, ComposeSources
-from votesync_cli.cluster.project.first_members import load_project
 from votesync_cli.cluster.project.journals import find_marked_cluster, initial_member_count, is_compacted
+from votesync_cli.cluster.project.loading import load_project
 from votesync_cli.cluster.project.node_kinds import names_custom_node
 from votesync_cli.cluster.project.old_images import describe_different_images
 from votesync_cli.cluster.project.project_files import (

@@ -10,8 +10,8 @@ from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.file import read_text, render
 from votesync_cli.cluster.project.compose.images import is_generated_name, read_shared_settings
 from votesync_cli.cluster.project.compose.sources import ComposeSources
-from votesync_cli.cluster.project.first_members import load_project
 from votesync_cli.cluster.project.journals import is_compacted
+from votesync_cli.cluster.project.loading import load_project
 from votesync_cli.cluster.project.old_images import choose_builders, has_one_builder
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import ClusterSpec, node_service_name

@@ -13,14 +13,16 @@ from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine, ServiceState, no_such_service_error
 from votesync_cli.cluster.engines.existing import describe_other_containers, find_existing_services
 from votesync_cli.cluster.engines.log_files import lines_from_chunks
-from votesync_cli.cluster.engines.other_cluster import load_selected_project
+from votesync_cli.cluster.engines.other_cluster import check_assumed_roles
 from votesync_cli.cluster.project.compose import file as files
 from votesync_cli.cluster.project.compose.missing_nodes import NoNodeService
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, ComposeSources, find_sources
+from votesync_cli.cluster.project.compose_reading import find_current_compose
+from votesync_cli.cluster.project.loading import load_project
 from votesync_cli.cluster.project.ownership import require_own_state
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import BASE_IMAGE_VARIABLE, DEFAULT_BASE_IMAGE
-from votesync_cli.errors import CommandFailed, UsageError, VotesyncError
+from votesync_cli.errors import CommandFailed, EnvironmentFault, UsageError, VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_note, print_progress
 from votesync_cli.result import plural
@@ -93,6 +95,32 @@ def read_project(global_options: GlobalOptions) -> ComposeProject:
         if not os.path.lexists(sources.main):
             error.hint = _advise_without_file(global_options) or error.hint
         raise
+
+
+def load_selected_project(
+    sources: ComposeSources, name: str | None = None, text: str | None = None, *, starts_over: bool = False
+) -> ComposeProject:
+    """Read the project that a command is about: load its files, and then check the roles that had to be assumed.
+
+    Raises: as `load_project` and `check_assumed_roles`.
+    """
+    project = load_project(sources, name, text, starts_over=starts_over)
+    if not project.has_assumed_roles:
+        return project
+    if project.needs_other_job and not _can_compose_start(project):  # then votesync has to run the job, as a client
+        project = load_project(replace(sources, is_composed=False), name, text, starts_over=starts_over)
+    return check_assumed_roles(project)
+
+
+def _can_compose_start(project: ComposeProject) -> bool:
+    """Return whether Compose 2 exists, and its containers would work on this engine. If none answers, assume that they do."""
+    if not find_current_compose():
+        return False
+    try:
+        with contextlib.closing(selection.connect_docker()) as docker:
+            return not docker.needs_own_containers(project)
+    except EnvironmentFault:
+        return True
 
 
 def _advise_without_file(global_options: GlobalOptions) -> str:

@@ -7,7 +7,6 @@ comes before the roles that are assumed for this one.
 
 from __future__ import annotations
 
-import contextlib
 import os
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
@@ -19,10 +18,9 @@ from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli.advice import quote_word
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.project.compose.missing_nodes import NoNodeService
-from votesync_cli.cluster.project.compose.sources import ComposeSources, find_sources
-from votesync_cli.cluster.project.compose_reading import find_current_compose
-from votesync_cli.cluster.project.first_members import load_project
+from votesync_cli.cluster.project.compose.sources import find_sources
 from votesync_cli.cluster.project.journals import has_votesync_data, is_fresh
+from votesync_cli.cluster.project.loading import load_project
 from votesync_cli.cluster.project.ownership import read_last_used_file
 from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.services import ComposeProject
@@ -44,20 +42,13 @@ class OtherCluster(NamedTuple):
     shares_services: bool
 
 
-def load_selected_project(
-    sources: ComposeSources, name: str | None = None, text: str | None = None, *, starts_over: bool = False
-) -> ComposeProject:
-    """Read the project that a command is about, as `load_project` does, unless its roles would be assumed against a record.
+def check_assumed_roles(project: ComposeProject) -> ComposeProject:
+    """Compare assumed roles with the clusters on record. Return the project, with its `other_cluster_file` if it has one.
 
-    Raises: RolesNotAssumed in that case, and as `load_project`.
+    Raises: RolesNotAssumed if another cluster is in the way, and the user has not chosen this file.
     """
-    project = load_project(sources, name, text, starts_over=starts_over)
-    if not project.has_assumed_roles:
-        return project
-    if project.needs_other_job and not _can_compose_start(project):
-        project = load_project(replace(sources, is_composed=False), name, text, starts_over=starts_over)
     last_used = read_last_used_file(project)
-    is_chosen = not sources.is_found or _declares_nodes(project)
+    is_chosen = not project.is_found or _declares_nodes(project)
     is_meant = _is_meant_as_cluster(project)
     is_on_record = is_meant and last_used is not None and is_same_path(last_used, project.file)
     for other in _find_other_clusters(project, last_used):
@@ -68,17 +59,6 @@ def load_selected_project(
         if is_in_the_way and not is_chosen:
             raise _refuse_to_assume(project, other.file)
     return project
-
-
-def _can_compose_start(project: ComposeProject) -> bool:
-    """Return whether Compose 2 exists, and its containers would work on this engine. If none answers, assume that they do."""
-    if not find_current_compose():
-        return False
-    try:
-        with contextlib.closing(selection.connect_docker()) as docker:
-            return not docker.needs_own_containers(project)
-    except EnvironmentFault:
-        return True
 
 
 def _find_other_clusters(project: ComposeProject, last_used: Path | None) -> Iterator[OtherCluster]:

@@ -9,7 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from votesync_cli.cluster.project.compose.document import ComposeDocument
-from votesync_cli.cluster.project.compose.file import authorship, load, load_flattened, read_project_name, read_text
+from votesync_cli.cluster.project.compose.file import authorship, load_flattened, read_project_name, read_text
 from votesync_cli.cluster.project.compose.missing_nodes import NoNodeService
 from votesync_cli.cluster.project.compose.sources import ComposeSources
 from votesync_cli.cluster.project.node_source import PACKAGE
@@ -39,20 +39,20 @@ def list_file_options(files: Sequence[Path], *, is_found: bool) -> list[str]:
     return [word for file in files if not is_found for word in ("-f", str(file))]
 
 
-def load_with_compose(sources: ComposeSources, name: str | None, text: str | None) -> ComposeProject:
-    """Read a project as `load` does. If parts of a hand-written one come from other places, take what Compose makes of it.
+def retry_with_compose(error: ComposeFileError, sources: ComposeSources, name: str | None, text: str | None) -> ComposeProject:
+    """Return what Compose makes of files in which votesync has found an error. Raise that error if Compose cannot help."""
+    whole = _ask_compose(sources, name, text, ()) if _has_key(_UNREAD_KEY, sources, text) else None
+    # What Compose prints lacks the services of other profiles.
+    if whole is None or (whole.has_assumed_roles and isinstance(error, NoNodeService) and error.inactive_nodes):
+        raise error
+    error.is_left_to_compose = True
+    return replace(whole, start_obstacle=error)
 
-    Raises: as `load`.
-    """
-    try:
-        project = load(sources, name, text)
-    except ComposeFileError as error:
-        whole = _ask_compose(sources, name, text, ()) if _has_key(_UNREAD_KEY, sources, text) else None
-        # What Compose prints lacks the services of other profiles.
-        if whole is None or (whole.has_assumed_roles and isinstance(error, NoNodeService) and error.inactive_nodes):
-            raise
-        error.is_left_to_compose = True
-        return replace(whole, start_obstacle=error)
+
+def complete_with_compose(
+    project: ComposeProject, sources: ComposeSources, name: str | None, text: str | None
+) -> ComposeProject:
+    """Return what Compose makes of a hand-written project if parts of it come from other places, or else the project itself."""
     obstacle = project.start_obstacle
     may_have_more = obstacle is not None or bool(project.other_services)
     key = _EXTENDS if obstacle is None else _UNREAD_KEY

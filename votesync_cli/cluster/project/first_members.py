@@ -9,23 +9,11 @@ from __future__ import annotations
 from dataclasses import replace
 
 from node_runtime.protocol.config import FRESH_PEERS, parse_peers
-from votesync_cli.cluster.project.compose.sources import ComposeSources
-from votesync_cli.cluster.project.compose_reading import load_with_compose
 from votesync_cli.cluster.project.journals import has_votesync_data, initial_member_count
 from votesync_cli.cluster.project.services import ComposeProject, Service
 
 
-def load_project(
-    sources: ComposeSources, name: str | None = None, text: str | None = None, *, starts_over: bool = False
-) -> ComposeProject:
-    """Read a project with the PEERS that fit its data. With `starts_over`, that data is about to be moved aside.
-
-    Raises: as `load_with_compose`.
-    """
-    return _resolve_fresh_peers(load_with_compose(sources, name, text), starts_over=starts_over)
-
-
-def _resolve_fresh_peers(project: ComposeProject, *, starts_over: bool) -> ComposeProject:
+def resolve_fresh_peers(project: ComposeProject, *, starts_over: bool) -> ComposeProject:
     """Return the project without FRESH_PEERS. They replace PEERS if the cluster is new, or has started with them."""
     fresh_peers = project.nodes[0].environment.get(FRESH_PEERS)
     if not fresh_peers or not project.node_kind.is_built_in:

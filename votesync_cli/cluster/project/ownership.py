@@ -19,8 +19,8 @@ from node_runtime.file_system import identify_path, is_same_path
 from node_runtime.protocol.layout import MARKER_DIR, SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.advice import format_command, get_project_flags, quote_word
 from votesync_cli.cluster.project.compose.sources import find_sources
-from votesync_cli.cluster.project.first_members import load_project
 from votesync_cli.cluster.project.journals import is_fresh
+from votesync_cli.cluster.project.loading import load_project
 from votesync_cli.cluster.project.path_text import decode_path, encode_path, read_start_directory
 from votesync_cli.cluster.project.project_files import (
     HISTORY_DIR,

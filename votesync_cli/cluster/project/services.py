@@ -269,43 +269,33 @@ class Service:
 
 @dataclass(frozen=True, slots=True)
 class ComposeProject:
-    """A valid compose file. Nodes come first, then clients, both in the order of their ids.
-
-    `settings` is the content of `x-votesync`; `notes` are warnings about parts of the file that votesync ignores. The files in
-    `overrides` take precedence over `file`. Paths are as in docker compose: absolute, with symlinks not resolved.
-    `other_services` names the services that are not part of the cluster. They are not in `services`, so no command sees them.
-    Nor are the `inactive_services`, whose profiles are not enabled, and those that `replicas: 0` has `switched_off`.
-    `with_own_image` names the services to which the user has given an `image`, but no `build` for it. `never_pulled` has
-    the images that are named beside `pull_policy: never`. With `overrides_images`, an override file sets an `image` or a
-    `build`.
-
-    A file with nodes of the user's and no `links` may say things that only Compose can follow. `start_obstacle` is the first of
-    them, or a mistake that would keep the nodes from working; it matters only to commands that create services. If
-    Compose accepts the file, they only print the `warnings`. `composed_services` is from `compose config`, if that was asked.
-    """
+    """A valid compose file, with its overrides. Paths are as in Compose: absolute, with symbolic links not resolved."""
 
     name: str
     directory: Path
-    file: Path
-    services: tuple[Service, ...]
+    file: Path  # the main compose file
+    services: tuple[Service, ...]  # nodes before clients, both in the order of their ids
     node_kind: NodeKind = BUILT_IN
-    settings: Mapping[str, Any] = field(default_factory=dict)
-    notes: tuple[str, ...] = ()
+    settings: Mapping[str, Any] = field(default_factory=dict)  # the content of `x-votesync`
+    notes: tuple[str, ...] = ()  # about the parts of the file that votesync ignores
     start_notes: tuple[str, ...] = ()  # those of the notes that do not apply if Compose creates the services
-    warnings: tuple[str, ...] = ()
-    overrides: tuple[Path, ...] = ()
+    warnings: tuple[str, ...] = ()  # mistakes that Compose accepts; commands that create services print them
+    overrides: tuple[Path, ...] = ()  # the files that take precedence over `file`
     converts_windows_paths: bool = False  # COMPOSE_CONVERT_WINDOWS_PATHS, from the shell or from `.env`
     python_image: str = DEFAULT_BASE_IMAGE  # VOTESYNC_BASE_IMAGE, from the same places
-    other_services: tuple[str, ...] = ()
-    inactive_services: tuple[str, ...] = ()
-    switched_off: tuple[Service, ...] = ()
-    with_own_image: frozenset[str] = frozenset()
-    never_pulled: frozenset[str] = frozenset()
-    overrides_images: bool = False
+    other_services: tuple[str, ...] = ()  # not part of the cluster; like the next two, they are not in `services`
+    inactive_services: tuple[str, ...] = ()  # their profiles are not enabled
+    switched_off: tuple[Service, ...] = ()  # by `replicas: 0`
+    with_own_image: frozenset[str] = frozenset()  # the services to which the user has given an `image`, but no `build`
+    never_pulled: frozenset[str] = frozenset()  # the images that are named beside `pull_policy: never`
+    overrides_images: bool = False  # an override file sets an `image` or a `build`
     is_found: bool = field(default=False, compare=False)  # Compose finds its files from the current directory, without `-f`
     is_partly_read: bool = False  # its services may have more than votesync knows, and no Compose could tell
     other_cluster_file: Path | None = None  # of a cluster whose services would be taken for those of the assumed roles
+    # In a file with nodes of the user's and no `links`: the first thing that only Compose can follow, or a mistake that would
+    # keep the nodes from working. It matters only to commands that create services.
     start_obstacle: ComposeFileError | None = field(default=None, compare=False)
+    # The services as `compose config` has printed them, if it was asked.
     composed_services: Mapping[str, Mapping[str, Any]] | None = field(default=None, compare=False)
 
     def require_startable(self) -> None:

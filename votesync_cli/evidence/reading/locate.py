@@ -11,8 +11,8 @@ from node_runtime.state_paths import StatePaths
 from votesync_cli import system
 from votesync_cli.advice import format_command, format_command_line, format_compose_command, quote_word
 from votesync_cli.cluster.engines import selection
-from votesync_cli.cluster.engines.context import compose_sources
-from votesync_cli.cluster.engines.other_cluster import RolesNotAssumed, load_selected_project
+from votesync_cli.cluster.engines.context import compose_sources, load_selected_project
+from votesync_cli.cluster.engines.other_cluster import RolesNotAssumed
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.file import authorship, read_project_name, read_text
 from votesync_cli.cluster.project.compose.missing_nodes import NoNodeService

@@ -24,7 +24,7 @@ from node_runtime.file_system import remove_tree
 from node_runtime.platform import boot_id
 from votesync_cli.cluster.deploy.plan import Operation
 from votesync_cli.cluster.engines.base import Engine, ServiceState
-from votesync_cli.cluster.engines.other_cluster import load_selected_project
+from votesync_cli.cluster.engines.context import load_selected_project
 from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.compose.file import read_text
 from votesync_cli.cluster.project.compose.sources import find_sources

@@ -169,7 +169,7 @@ def _escape_dollars(value: object) -> object:
 def load(sources: ComposeSources, project: str | None = None, text: str | None = None) -> ComposeProject:
     """Read a project's compose files. `project` overrides its name; `text` is used in place of the main file's content.
 
-    Commands call `first_members.load_project`, which also looks at the project's data.
+    Commands call `loading.load_project`, which also looks at the project's data.
 
     Raises: UsageError if there is no such file, ComposeFileError if one is invalid, EnvironmentFault if it cannot be read.
     """

@@ -10,7 +10,7 @@ from tests.compose.real import require_compose
 from tests.support.cli import votesync
 from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool
 from votesync_cli.cluster.project.compose.sources import find_sources
-from votesync_cli.cluster.project.first_members import load_project
+from votesync_cli.cluster.project.loading import load_project
 
 pytestmark = pytest.mark.skipif(not IS_POSIX, reason="a shell script stands for the docker command")
 
