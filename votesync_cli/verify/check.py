@@ -98,6 +98,7 @@ class _Checker:
         self._notes = list(evidence.notes)
         self._allows_no_space = evidence.node_kind.is_hand_written or (evidence.is_bare and not evidence.histories)
         self._missing_spaces = 0
+        self._has_mixed_blocks = False
 
     def run(
         self, size: int | None, progress: Callable[[int], None] | None, observers: Sequence[Callable[[BlockBatch], None]]
@@ -174,6 +175,7 @@ class _Checker:
         if not self._evidence.may_be_custom or not self._file.seekable():
             return
         if mixed := find_mixed_blocks(self._file, self._framing.lone_headers):
+            self._has_mixed_blocks = True
             violations = self._framing.findings
             if violations.places[0].line == mixed.places[0].line:
                 violations.description = mixed.what
@@ -266,7 +268,9 @@ class _Checker:
         """Return the results of `majority` and `one-writer`, as far as the nodes have logged votes or printed sections."""
         results = {result.rule: result for result in self._votes.finish()} if self._votes else {}
         if (printed := self._evidence.sections) is not None:
-            by_sections, note = check_sections(printed, self._framing, self._evidence.histories)
+            by_sections, note = check_sections(
+                printed, self._framing, self._evidence.histories, is_mixed=self._has_mixed_blocks
+            )
             if by_sections.findings.count and self._evidence.node_kind.has_assumed_roles:
                 by_sections, note = withdraw_overlaps(by_sections)
             if note and (printed.sections or self._votes is None):  # nodes that log their votes need not print any

@@ -21,12 +21,13 @@ _OVERLAP_HINT = "A node may print ENTER only after it has got the permission, an
 
 
 def check_sections(
-    printed: PrintedSections, file: FramingChecker, histories: Histories | None
+    printed: PrintedSections, file: FramingChecker, histories: Histories | None, *, is_mixed: bool
 ) -> tuple[RuleResult, Note | None]:
     """Return the result of `one-writer` for a file that has been read, and a note if it is no failure.
 
     Nodes keep their logs when a file is deleted, so only the overlaps since this file began are violations.
     A section does not say what was written in it. Each one counts for one message, so that lost output never gives a PASS.
+    If the file `is_mixed`, its own lines show that two writes overlapped, and the note says what the sections add to that.
     """
     total = len(printed.sections)
     overlaps = find_overlaps(printed.sections)
@@ -50,6 +51,11 @@ def check_sections(
         return result, None
     if not obstacle and printed.ignored and total < file.blocks:  # the missing sections may be among them
         obstacle = describe_ambiguous_marker(printed.ignored[0], printed.names)
+    if is_mixed and obstacle:
+        return result, Note(f"The file shows that writes overlapped. `one-writer` checks only what is printed: {obstacle}.")
+    if is_mixed:
+        sentence = f"The writes overlapped, but none of the {plural(total, 'printed critical section')} did."
+        return result, Note(f"{sentence} Check that each node writes, and flushes the file, between its ENTER and its LEAVE.")
     if obstacle:
         return result, Note(f"Mutual exclusion was not checked: {obstacle}.")
     weight = Weight.REPETITION if coverage.is_complete else Weight.FACT
