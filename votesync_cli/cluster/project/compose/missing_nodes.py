@@ -43,7 +43,7 @@ def explain_missing_nodes(
     for name in names:
         service = read_as_client(source, name, directory, environment, [])
         exclusion = _describe_exclusion(source, name)
-        names_by_description.setdefault(exclusion or _describe_mounts(service, directory), []).append(name)
+        names_by_description.setdefault(exclusion or describe_mounts(service, directory), []).append(name)
         for place in () if exclusion else _list_writable_places(service):
             names_by_place.setdefault(place, []).append(name)
     descriptions = [f"  {', '.join(group)}: {description}" for description, group in names_by_description.items()]
@@ -66,7 +66,8 @@ def _describe_exclusion(source: ComposeDocument, name: str) -> str:
     return ""
 
 
-def _describe_mounts(service: Service, directory: Path) -> str:
+def describe_mounts(service: Service, directory: Path) -> str:
+    """Return what a service of the project in this directory mounts, for a sentence."""
     mounts = [_describe_mount(mount, directory) for mount in service.volumes]
     mounts += [f"the {'named' if name else 'anonymous'} volume {name}".strip() for name in _list_volume_names(service)]
     return " and ".join(mounts) or "no mount"

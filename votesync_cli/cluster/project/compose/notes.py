@@ -7,6 +7,7 @@ from functools import cache
 from pathlib import Path
 
 from votesync_cli.cluster.project.compose.assumed_roles import describe_assumed_roles
+from votesync_cli.cluster.project.compose.differing_mounts import describe_differing_mounts
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.ignored_keys import notes_on_service
 from votesync_cli.cluster.project.compose.validation import unknown_variables
@@ -35,7 +36,7 @@ def list_notes(services: Sequence[Service], others: Sequence[str], ignored: Sequ
         return [*dependencies, *ignored, describe_other_services(others)], list(ignored)
     needed = {name for service in services for name in service.depends_on}  # with assumed roles, Compose starts these
     others_note = describe_other_services([name for name in others if name not in needed])
-    return [role_note, *dependencies, *ignored, others_note], [*dependencies, *ignored]
+    return [role_note, *describe_differing_mounts(services), *dependencies, *ignored, others_note], [*dependencies, *ignored]
 
 
 def _notes_on_dependencies(services: Sequence[Service], others: Iterable[str]) -> Iterator[str]:
