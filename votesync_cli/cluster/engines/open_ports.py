@@ -33,12 +33,22 @@ class OpenSocket(NamedTuple):
         return (getattr(address, "ipv4_mapped", None) or address).is_loopback
 
 
+class NetworkCounters(NamedTuple):
+    """What the kernel has counted in a container since its start, for all of its programs and its health check."""
+
+    tried: int  # attempts to open a TCP connection
+    failed: int  # those that were refused or found no host; one that the program gives up first is not among them
+    accepted: int  # the kernel accepts a connection even if the program never asks for it
+    datagrams: int = 0  # sent by UDP, also to look up names
+
+
 @dataclass(frozen=True, slots=True)
 class OpenPorts:
-    """The sockets of a node, and the port that votesync's own node would have in its place.
+    """The sockets of a service, and the port that votesync's own node would have in its place: 0 if it is not a node.
 
     `is_declared` is True if the user has named `usual_port` as its PORT. `scope` says whose sockets these are: those of a
     container with a network of its own, of a local process, or of a network that the node shares with other programs.
+    Only the first has `counters`, and `unanswered`: the addresses to which it is connecting, and which have not answered yet.
     """
 
     sockets: frozenset[OpenSocket]
@@ -46,6 +56,8 @@ class OpenPorts:
     is_declared: bool
     scope: Literal["container", "process", "shared"]
     peer_ports: frozenset[int] = frozenset()
+    counters: NetworkCounters | None = None
+    unanswered: frozenset[str] = frozenset()
 
     def select(self, *kinds: str) -> set[int]:
         """Return the ports of the sockets of these kinds."""
@@ -163,7 +175,12 @@ def list_hidden_addresses(ports: OpenPorts) -> list[str]:
     reachable = {each.port for each in listening if not _is_hidden(ports, each)}
     needed = {ports.usual_port, *ports.peer_ports}
     hidden = (each for each in listening if each.port not in reachable and (each.port in needed or not reachable))
-    return sorted({f"[{each.host}]:{each.port}" if ":" in each.host else f"{each.host}:{each.port}" for each in hidden})
+    return sorted({format_address(each.host, each.port) for each in hidden})
+
+
+def format_address(host: str, port: int) -> str:
+    """Return a host and a port as they are written together."""
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 def _is_hidden(ports: OpenPorts, socket: OpenSocket) -> bool:
@@ -179,8 +196,12 @@ def describe_ports(ports: OpenPorts) -> str:
     """Return a clause that says where a node listens."""
     if ports.scope == "shared":
         return f"nothing listens on port {ports.usual_port}"
-    names = [*map(str, sorted(ports.select("tcp"))), *(f"{port}/udp" for port in sorted(ports.select("udp")))]
-    return f"it listens on {', '.join(names) or 'no port'}"
+    return f"it listens on {', '.join(name_ports(ports)) or 'no port'}"
+
+
+def name_ports(ports: OpenPorts) -> list[str]:
+    """Return the ports on which a service listens, such as `5000` and `6000/udp`."""
+    return [*map(str, sorted(ports.select("tcp"))), *(f"{port}/udp" for port in sorted(ports.select("udp")))]
 
 
 def explain_unknown_port(ports: OpenPorts) -> str:

@@ -19,7 +19,7 @@ from typing import Any, Literal
 from votesync_cli.cluster.engines.base import Connection, ContainerFacts
 from votesync_cli.cluster.engines.docker import labels
 from votesync_cli.cluster.engines.docker.images.identity import identify_container_image
-from votesync_cli.cluster.engines.open_ports import OpenPorts, OpenSocket, find_peer_ports
+from votesync_cli.cluster.engines.open_ports import NetworkCounters, OpenPorts, OpenSocket, find_peer_ports, format_address
 from votesync_cli.cluster.project.services import Mount, Service
 
 _MAX_LINKS = 40  # in one path, as in Linux
@@ -29,6 +29,7 @@ _SOCKET_KINDS: Mapping[tuple[str, str], Literal["tcp", "udp", "connection"]] = {
     ("tcp", "01"): "connection",
     ("udp", "07"): "udp",
 }
+_CONNECTING = "02"  # the state SYN_SENT
 _DNS_ADDRESS = "127.0.0.11"  # where the engine's own name server listens
 
 
@@ -106,37 +107,71 @@ def is_mounted(source: Path, inspected: Mapping[str, Any], target: str) -> bool 
         return None
 
 
-def read_container_ports(inspected: Mapping[str, Any], node: Service) -> OpenPorts | None:
-    """Return the sockets of a node's container on this machine, or None if its process cannot be seen from here."""
+def read_container_ports(inspected: Mapping[str, Any], service: Service) -> OpenPorts | None:
+    """Return the sockets of a container on this machine, or None if its process cannot be seen from here."""
     process = Path("/proc", str(inspected["State"].get("Pid")))
     try:
         # Inside of another container, the number may be that of any process. Only this one has mounts named after its ID.
         if inspected["Id"].encode() not in (process / "mountinfo").read_bytes():
             return None
-        tables = [process / "net" / name for name in ("tcp", "tcp6", "udp", "udp6")]
-        sockets = [each for path in tables if path.exists() for each in parse_sockets(path.name[:3], path.read_text("ascii"))]
+        paths = [process / "net" / name for name in ("tcp", "tcp6", "udp", "udp6")]
+        tables = {path.name: path.read_text("ascii") for path in paths if path.exists()}
     except OSError:
         return None
     network_mode = str((inspected.get("HostConfig") or {}).get("NetworkMode"))
+    is_shared = network_mode.partition(":")[0] in {"host", "container"}
     return OpenPorts(
-        frozenset(sockets),
-        usual_port=int(node.client_port),
-        is_declared="PORT" in node.environment,
-        scope="shared" if network_mode.partition(":")[0] in {"host", "container"} else "container",
-        peer_ports=find_peer_ports(node.environment.get("PEERS", ""), node.environment.get("CLUSTER_PORT", "")),
+        frozenset(each for name, table in tables.items() for each in parse_sockets(name[:3], table)),
+        usual_port=int(service.client_port) if service.role == "node" else 0,
+        is_declared="PORT" in service.environment,
+        scope="shared" if is_shared else "container",
+        peer_ports=find_peer_ports(service.environment.get("PEERS", ""), service.environment.get("CLUSTER_PORT", "")),
+        counters=None if is_shared else read_counters(process / "net" / "snmp"),
+        unanswered=frozenset(() if is_shared else (each for table in tables.values() for each in parse_unanswered(table))),
     )
 
 
 def parse_sockets(protocol: str, table: str) -> Iterator[OpenSocket]:
-    """Yield the sockets in a table of /proc/net. Its addresses consist of 32-bit words in this machine's byte order."""
+    """Yield the sockets in a table of /proc/net."""
     for line in table.splitlines()[1:]:
         _, address, _, state, *_ = line.split()
-        digits, port = address.split(":")
-        words = (int(digits[start : start + 8], 16) for start in range(0, len(digits), 8))
-        host = str(ipaddress.ip_address(b"".join(word.to_bytes(4, sys.byteorder) for word in words)))
+        host, port = _parse_address(address)
         kind = _SOCKET_KINDS.get((protocol, state))
-        if kind is not None and host != _DNS_ADDRESS:
-            yield OpenSocket(kind, host, int(port, 16))
+        if kind is not None and str(host) != _DNS_ADDRESS:
+            yield OpenSocket(kind, str(host), port)
+
+
+def parse_unanswered(table: str) -> Iterator[str]:
+    """Yield the addresses to which the sockets in a table of /proc/net are still connecting."""
+    for line in table.splitlines()[1:]:
+        _, _, address, state, *_ = line.split()
+        if state == _CONNECTING:
+            host, port = _parse_address(address)
+            yield format_address(str(getattr(host, "ipv4_mapped", None) or host), port)
+
+
+def _parse_address(address: str) -> tuple[ipaddress.IPv4Address | ipaddress.IPv6Address, int]:
+    """Return the host and the port of an address in /proc/net. It consists of 32-bit words in this machine's byte order."""
+    digits, port = address.split(":")
+    words = (int(digits[start : start + 8], 16) for start in range(0, len(digits), 8))
+    return ipaddress.ip_address(b"".join(word.to_bytes(4, sys.byteorder) for word in words)), int(port, 16)
+
+
+def read_counters(path: Path) -> NetworkCounters | None:
+    """Return the counters in a /proc/net/snmp, or None if it does not have them. Those of TCP include IPv6.
+
+    Each protocol has a line of names, followed by a line of values.
+    """
+    try:
+        rows = [line.split() for line in path.read_text("ascii").splitlines()]
+        protocols = {
+            names[0]: dict(zip(names, values, strict=False)) for names, values in zip(rows[::2], rows[1::2], strict=False)
+        }
+        tcp = protocols["Tcp:"]
+        datagrams = int(protocols["Udp:"]["OutDatagrams"])
+        return NetworkCounters(int(tcp["ActiveOpens"]), int(tcp["AttemptFails"]), int(tcp["PassiveOpens"]), datagrams)
+    except (OSError, LookupError, ValueError):
+        return None
 
 
 def resolve_in_root(root: str, path: str) -> str:

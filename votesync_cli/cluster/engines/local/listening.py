@@ -36,12 +36,13 @@ def list_sockets(pid: int) -> set[OpenSocket] | None:
 
 
 def read_process_ports(pid: int | None, node: Service, environment: Mapping[str, str]) -> OpenPorts | None:
-    """Return the sockets of a node that was started with this `environment`. `pid` is None if it does not run."""
+    """Return the sockets of a service that was started with this `environment`. `pid` is None if it does not run."""
     sockets = set() if pid is None else list_sockets(pid)
     if sockets is None:
         return None
     peer_ports = find_peer_ports(environment.get("PEERS", ""), environment.get("CLUSTER_PORT", ""))
-    return OpenPorts(frozenset(sockets), int(environment["PORT"]), "PORT" in node.environment, "process", peer_ports)
+    usual_port = int(environment["PORT"]) if node.role == "node" else 0
+    return OpenPorts(frozenset(sockets), usual_port, "PORT" in node.environment, "process", peer_ports)
 
 
 def unexpected_ports(pid: int) -> list[int]:

@@ -2,7 +2,12 @@
 
 import pytest
 
-from votesync_cli.cluster.engines.docker.container_facts import read_container_facts, resolve_in_root
+from votesync_cli.cluster.engines.docker.container_facts import (
+    parse_unanswered,
+    read_container_facts,
+    read_counters,
+    resolve_in_root,
+)
 
 
 @pytest.mark.parametrize("link", ["/run/lock", "../run/lock", "../../../run/lock", "/again"])
@@ -35,3 +40,20 @@ def test_a_loop_of_links_is_an_error(tmp_path):
     (tmp_path / "loop").symlink_to("/loop")
     with pytest.raises(OSError, match="symbolic links"):
         resolve_in_root(str(tmp_path), "/loop")
+
+
+def test_the_counters_are_read_by_name_or_left_out(tmp_path):
+    """The format is that of `snmp_seq_show_tcp_udp` in Linux's net/ipv4/proc.c."""
+    path = tmp_path / "snmp"
+    assert read_counters(path) is None
+    text = "Tcp: MaxConn ActiveOpens PassiveOpens AttemptFails\nTcp: -1 40 2 38\nUdp: NoPorts OutDatagrams\nUdp: 0 7"
+    path.write_text(text, "ascii")
+    assert read_counters(path)._asdict() == {"tried": 40, "failed": 38, "accepted": 2, "datagrams": 7}
+    for size in range(len(text)):
+        path.write_text(text[:size], "ascii")
+        assert read_counters(path) is None
+
+
+def test_only_a_connection_that_is_being_opened_is_unanswered():
+    table = "sl local remote st\n0: 0A00000A:9C40 0A01010A:1388 02\n1: 0A00000A:9C41 0A02020A:1388 01\n"
+    assert list(parse_unanswered(table)) == ["10.1.1.10:5000"]
