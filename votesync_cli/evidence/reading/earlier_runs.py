@@ -1,4 +1,4 @@
-"""Finds the recorded runs that wrote the earlier parts of a file, and reads their vote logs.
+"""Chooses for `file_history` the earlier runs whose vote logs the checker may hold against a file, and reads those logs.
 
 A run belongs to the history of a file if `up` has recorded that a later run of that history continues it. Nothing records that
 when Compose starts the nodes, so a run also belongs to it if the file has the bytes that the run added. Runs in between may be
@@ -29,9 +29,7 @@ def find_runs_before(run: Run, file: Path) -> list[Run]:
     """Return the runs that wrote `file` before this run did, oldest first."""
     if run.began_empty:
         return []
-    runs = [other for other in store.all_runs(run.path.parent) if other.project == run.project]
-    index = next((index for index, other in enumerate(runs) if other.name == run.name), 0)
-    return _extend_history(store.continued_runs(run), runs[:index], file, run.generation)
+    return _extend_history(store.continued_runs(run), store.list_runs_before(run), file, run.generation)
 
 
 def find_project_history(project: ComposeProject, file: Path, *, cluster_exists: bool) -> list[Run]:
@@ -74,13 +72,13 @@ def has_written(run: Run, file: Path, start: int) -> bool:
     size = run.size or 0
     if size <= start or run.gathering or not list_own_logs(run):
         return False
-    return _have_same_bytes(run.path / OUTPUT_FILE, file, start, size)
+    return have_same_bytes(run.path / OUTPUT_FILE, file, start, size)
 
 
 def has_inherited(run: Run, file: Path, size: int) -> bool:
     """Return whether the first `size` bytes of a file were recorded before this run. A node may empty the file at its start."""
     copy = run.path.parent / run.continues / OUTPUT_FILE
-    return bool(run.continues) and 0 < size <= run.begins_at and _have_same_bytes(copy, file, 0, size)
+    return bool(run.continues) and 0 < size <= run.begins_at and have_same_bytes(copy, file, 0, size)
 
 
 def list_own_logs(run: Run) -> list[Path]:
@@ -88,13 +86,13 @@ def list_own_logs(run: Run) -> list[Path]:
     return [log for log in files_in(run.path / store.VOTES, "*.log", "*.jsonl") if log.stem not in run.cut_logs]
 
 
-def _have_same_bytes(first: Path, second: Path, start: int, end: int) -> bool:
-    """Return whether both files exist, and have equal bytes from `start` to `end`. Raises: OSError."""
-    if not all(path.is_file() and path.stat().st_size >= end for path in (first, second)):
+def have_same_bytes(first: Path, second: Path, start: int, end: int, shift: int = 0) -> bool:
+    """Return whether the second file has the bytes from `start` to `end` of the first, `shift` bytes later. Raises: OSError."""
+    if not all(path.is_file() and path.stat().st_size >= size for path, size in ((first, end), (second, end + shift))):
         return False
     with first.open("rb") as first_stream, second.open("rb") as second_stream:
         first_stream.seek(start)
-        second_stream.seek(start)
+        second_stream.seek(start + shift)
         sizes = (min(_CHUNK_BYTES, end - offset) for offset in range(start, end, _CHUNK_BYTES))
         return all(first_stream.read(size) == second_stream.read(size) for size in sizes)
 
@@ -118,7 +116,7 @@ def read_vote_logs(runs: Sequence[Run]) -> Iterator[bytes]:
 def _count_repeated_bytes(earlier_copy: Path, log: Path) -> int:
     """Return the size of the earlier copy if the log continues it, and otherwise 0."""
     size = earlier_copy.stat().st_size
-    return size if _have_same_bytes(earlier_copy, log, max(0, size - _LOG_END_BYTES), size) else 0
+    return size if have_same_bytes(earlier_copy, log, max(0, size - _LOG_END_BYTES), size) else 0
 
 
 # --- for display ---

@@ -15,7 +15,7 @@ import json
 import os
 import re
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import asdict, dataclass, field, fields, replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, BinaryIO
@@ -27,6 +27,7 @@ from votesync_cli.cluster.project.project_files import chown_to_invoking_user, f
 from votesync_cli.cluster.project.recovery import current_generation
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.errors import UsageError, VotesyncError, check_format
+from votesync_cli.evidence.runs.starts import Start
 from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.progress import print_note
 
@@ -72,6 +73,7 @@ _PARSERS: dict[str, Callable[[Any], object]] = {  # for `run.json`; importing ms
     "node_names": lambda names: {int(node): str(name) for node, name in names.items()},
     "exit_codes": lambda codes: {int(node): None if code is None else int(code) for node, code in codes.items()},
     "services": lambda rows: tuple(map(_parse_service, rows)),
+    "starts": lambda rows: tuple(map(Start.from_json, rows)),
     "copies": lambda sizes: {int(node): int(size) for node, size in sizes.items()},
 }
 
@@ -109,6 +111,7 @@ class Run:
     node_kind: str = ""  # the name of a `NodeKind`; versions before 0.10.0 did not record it
     exit_codes: Mapping[int, int | None] = field(default_factory=dict)  # of the nodes that had ended before the run did
     services: tuple[Mapping[str, Any], ...] = ()  # the nodes, and the others that had ended; not recorded before 0.11.0
+    starts: tuple[Start, ...] = ()  # oldest first; versions up to 0.13.0 did not record them
 
     @property
     def name(self) -> str:
@@ -132,6 +135,7 @@ class Run:
     def to_json(self) -> dict[str, Any]:
         """Return the contents of `run.json`."""
         facts = {run_field.name: getattr(self, run_field.name) for run_field in fields(self) if run_field.name != "path"}
+        facts["starts"] = [asdict(start) for start in self.starts]
         head = {"votesync": "run", "format": _SHARING_FORMAT if self.lengths else _FORMAT, "run": self.name}
         return head | {name: iso_time(value) if isinstance(value, datetime) else value for name, value in facts.items()}
 
@@ -247,6 +251,13 @@ def _list_run_names(runs: Path) -> list[str]:
 def project_runs(project: ComposeProject) -> list[Run]:
     """Return the runs of one project, oldest first."""
     return [run for run in all_runs(project.paths.runs) if run.project == project.name]
+
+
+def list_runs_before(run: Run) -> list[Run]:
+    """Return the earlier runs of the same project that are stored beside a run, oldest first."""
+    runs = [other for other in all_runs(run.path.parent) if other.project == run.project]
+    index = next((index for index, other in enumerate(runs) if other.name == run.name), 0)
+    return runs[:index]
 
 
 def current_run(project: ComposeProject) -> Run | None:
