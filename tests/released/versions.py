@@ -31,6 +31,7 @@ COMMITS = {
     "0.10.0": "4193494",
     "0.11.0": "f3243ea",
     "0.12.0": "f8e57ff",
+    "0.13.0": "edd60bc",
 }
 LAST_RELEASE = list(COMMITS)[-1]
 
