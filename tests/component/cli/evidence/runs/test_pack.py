@@ -3,8 +3,8 @@
 import gzip
 import hashlib
 import io
+import math
 import tarfile
-import time
 import tracemalloc
 from collections.abc import Callable
 from datetime import UTC, datetime
@@ -39,7 +39,7 @@ def run(tmp_path):
 
 
 def few(size: int) -> CopyBudget:
-    return CopyBudget(size, time.monotonic() + 60)
+    return CopyBudget(size, math.inf)
 
 
 # --- copying ---
@@ -59,13 +59,14 @@ def test_a_growing_file_is_copied_up_to_its_initial_size(tmp_path):
 
 
 @pytest.mark.parametrize(
-    "budget", [CopyBudget(9, time.monotonic() + 60), CopyBudget(1000, time.monotonic() - 1)], ids=["large", "late"]
+    ("size", "deadline", "reason"), [(9, math.inf, "over the size limit of a run"), (1000, -math.inf, "out of time")]
 )
-def test_oversized_or_late_evidence_is_omitted_with_a_note(tmp_path, budget):
+def test_oversized_or_late_evidence_is_omitted_with_a_note(tmp_path, size, deadline, reason):
+    budget = CopyBudget(size, deadline)
     (tmp_path / "from").write_bytes(b"0123456789")
     assert not copy_file(tmp_path / "from", tmp_path / "to", budget, what="it")
     assert not (tmp_path / "to").exists()
-    assert "it (10 bytes)" in budget.missing[0]
+    assert budget.missing == [f"it (10 bytes): {reason}"]
 
 
 def test_a_link_is_not_copied(tmp_path):
