@@ -31,6 +31,7 @@ from votesync_cli.cluster.engines.node_status import (
 )
 from votesync_cli.cluster.engines.polling import query_in_parallel
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.project.typed_names import join_display_names
 from votesync_cli.errors import CommandFailed, UsageError
 from votesync_cli.evidence.votelog.text import format_nodes
 from votesync_cli.result import CommandResult, PagePart, Table
@@ -40,7 +41,7 @@ RuleTest = Callable[[FaultRule], bool]
 
 RESPONSE_TIMEOUT_S = 2.0  # seconds that a node may take to respond
 
-_NAME = re.compile(r"[\w.-]*\w")  # within an argument such as `a,b->c`
+_NAME = re.compile(r"[Nn]ode \d+\b|[\w.-]*\w")  # within an argument such as `a,b->c`
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +88,7 @@ def inject_fault(
     Raises: UsageError, CommandFailed if the cluster allows no faults or a node refuses.
     """
     nodes = [node.id for node in project.nodes]
+    words = join_display_names(words, project.all_service_names)
     words = [_NAME.sub(lambda name: project.to_service_name(name[0]), word) for word in words]
     parsed = parse_fault(words, nodes, lambda role: resolve_role(engine, project, role))
     _check_support(engine, project, parsed.kind)

@@ -34,25 +34,27 @@ def ps(global_options: GlobalOptions) -> CommandResult:
     for service in listing.services:
         if service.remedy:
             print_note(f"{service.service} does not run: {service.problem} {service.remedy}")
-    return service_table(listing.project, listing.engine, listing.services)
+    return service_table(listing.project, listing.engine, listing.services, listing.unnumbered)
 
 
-def service_table(project: str, engine: str, observed: Sequence[ServiceState]) -> CommandResult:
-    """Return a table with a row for each service, nodes first."""
+def service_table(project: str, engine: str, observed: Sequence[ServiceState], unnumbered: Sequence[str] = ()) -> CommandResult:
+    """Return a table with a row for each service, nodes first. It shows no id for the `unnumbered` services."""
     services = sort_services(observed)
     columns = (*_COLUMNS, _LAST_COLUMN.get(engine, "pid"))
-    table = Table(columns, tuple(map(_cells, services)), right=frozenset({"id"}))
+    cells = tuple(_cells(service, has_id=service.service not in unnumbered) for service in services)
+    table = Table(columns, cells, right=frozenset({"id"}))
     rows = [build_service_row(project, engine, service) for service in services]
     if not rows:
         return CommandResult((f"Project {project} has no services on the {engine} engine.",), rows)
     return CommandResult((table,), rows)
 
 
-def _cells(service: ServiceState) -> tuple[str, ...]:
+def _cells(service: ServiceState, *, has_id: bool) -> tuple[str, ...]:
     has_ended = service.exit_code is not None and service.state in EXITED_STATES
     state = f"{service.state} ({service.exit_code})" if has_ended else service.state
     if service.oom_killed:
         state = f"{service.state} (out of memory)"
     instance = service.host or (service.container or "")[:12] or str(service.pid or "-")
-    address = service.client_address or "-"
-    return service.service, service.role, str(service.id), state, service.health or "-", address, instance
+    address = service.client_address if service.client_address and not service.is_address_assumed else "-"
+    number = str(service.id) if has_id else "-"
+    return service.service, service.role, number, state, service.health or "-", address, instance

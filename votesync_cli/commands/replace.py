@@ -14,6 +14,7 @@ from votesync_cli.cluster.engines.context import open_project, warn_of_project_a
 from votesync_cli.cluster.engines.polling import poll_for
 from votesync_cli.cluster.project import removal
 from votesync_cli.cluster.project.state import Intent
+from votesync_cli.cluster.project.typed_names import join_display_names
 from votesync_cli.commands.options import TimeoutOption
 from votesync_cli.errors import UsageError
 from votesync_cli.evidence.runs import recorder
@@ -23,7 +24,7 @@ from votesync_cli.operations.survey import diagnose_project
 from votesync_cli.progress import print_progress
 from votesync_cli.result import Said
 
-NodeArgument = Annotated[str, typer.Argument(metavar="NODE", help="An id or a service name.", show_default=False)]
+NodeArgument = Annotated[list[str], typer.Argument(metavar="NODE", help="An id or a service name.", show_default=False)]
 
 
 def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutOption = 60.0) -> Said:
@@ -37,7 +38,10 @@ def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutO
     """
     warn_of_project_above(global_options)
     with open_project(global_options) as (engine, project):
-        service = project.find_node(node)
+        name, *others = join_display_names(node, project.all_service_names)
+        if others:
+            raise UsageError("Only one node can be replaced at a time.", "Name one node.")
+        service = project.find_node(name)
         if not project.node_kind.is_built_in:
             raise UsageError(
                 "Only votesync's own nodes can be replaced.",

@@ -20,6 +20,7 @@ class ServiceList(NamedTuple):
     """The names of a project and of its engine, and the services that exist there. `other_services` are Compose's.
 
     `other_containers` run too, but only a compose file, which is missing or unusable, could say what they are.
+    `unnumbered` names the services whose ids votesync has chosen.
     """
 
     project: str
@@ -27,6 +28,7 @@ class ServiceList(NamedTuple):
     services: Sequence[ServiceState]
     other_services: Sequence[str] = ()
     other_containers: Sequence[str] = ()
+    unnumbered: Sequence[str] = ()
 
 
 class ClusterStatus(NamedTuple):
@@ -45,7 +47,10 @@ def list_services(global_options: GlobalOptions) -> ServiceList:
     project = read_project_or_empty(global_options)
     with open_engine(global_options, project) as engine:
         others = () if project.services else engine.list_other_containers(project)
-        return ServiceList(project.name, engine.name, engine.observe(project), project.other_services, others)
+        observed = engine.observe(project)
+    declared = {service.name: service.has_declared_id for service in (*project.services, *project.switched_off)}
+    unnumbered = [each.service for each in observed if not declared.get(each.service, not project.has_assumed_roles)]
+    return ServiceList(project.name, engine.name, observed, project.other_services, others, unnumbered)
 
 
 def query_cluster(global_options: GlobalOptions, timeout: float = STATUS_TIMEOUT) -> ClusterStatus:

@@ -94,11 +94,12 @@ class ServiceRow(TypedDict):
         engine: The name of the engine.
         service: The name of the service, such as `cluster_sync_1`.
         role: `node`, `client`, or `links` for the proxy between custom nodes.
-        id: The id of the node or client, counted from 0.
+        id: The id of the node or client, counted from 0. If the compose file gives it none, votesync chooses one.
         state: `created`, `running`, `paused`, `restarting`, `exited` or `dead`.
         health: `starting`, `healthy` or `unhealthy`; empty without a health check.
         exit_code: The exit code of a service that has ended.
-        client_address: The `host:port` at which a node accepts clients.
+        client_address: The `host:port` at which a node accepts clients. If its port is neither declared nor seen in use,
+            it is the default of the node contract.
         pid: The id of the process, if the engine knows it.
         container: The id of the container, if the service has one.
         host: The host of a swarm on which the service runs.

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from votesync_cli.advice import format_command
-from votesync_cli.chaos.fault_parser import ROLES
+from votesync_cli.chaos.fault_parser import ROLES, SUGGESTED_ROLES
 from votesync_cli.chaos.inject import resolve_role
 from votesync_cli.cluster.deploy.exits import explain_exit, find_failed_starts
 from votesync_cli.cluster.deploy.membership import transfer_leadership
@@ -15,6 +15,7 @@ from votesync_cli.cluster.engines.context import observe_service, open_project
 from votesync_cli.cluster.engines.node_status import no_response_reason
 from votesync_cli.cluster.engines.polling import query_in_parallel
 from votesync_cli.cluster.project.services import ComposeProject, Service
+from votesync_cli.cluster.project.typed_names import join_display_names, parse_display_name
 from votesync_cli.errors import CommandFailed, UsageError, VotesyncError, nearest
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.global_options import GlobalOptions
@@ -80,7 +81,7 @@ def apply_action(global_options: GlobalOptions, command: str, nodes: Sequence[st
     """
     action = ACTIONS[command]
     with open_project(global_options) as (engine, project):
-        typed = [project.to_service_name(text) for text in nodes]
+        typed = [project.to_service_name(text) for text in join_display_names(nodes, project.all_service_names)]
         selected = [_select_services(engine, project, text) for text in typed]
         targets = {service.name: service for services in selected for service in services}
         named_directly = {services[0].name for services in selected if len(services) == 1}
@@ -157,7 +158,7 @@ def _select_services(engine: Engine, project: ComposeProject, text: str) -> list
         return list(project.repeatable_clients)
     if text in ROLES:
         return [project.find_service(str(node)) for node in resolve_role(engine, project, text)]
-    is_known = text in project.other_services or any(service.name == text for service in project.services)
-    if not is_known and (suggestion := nearest(text, (*ROLES, _CLIENTS))):
+    is_name = text in project.all_service_names or parse_display_name(text) is not None
+    if not is_name and (suggestion := nearest(text, (*SUGGESTED_ROLES, _CLIENTS))):
         raise UsageError(f"There is no service {text!r} in {project.file.name}.", f"Did you mean {suggestion}?")
     return [project.find_service(text)]

@@ -100,6 +100,7 @@ class ServiceState:
     ended_at: float | None = None
     log_offset: int = 0
     restarts: int = 0
+    is_address_assumed: bool = False  # the port of `client_address` is neither declared nor seen in use
 
     @property
     def may_use_other_files(self) -> bool:

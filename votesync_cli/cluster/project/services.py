@@ -23,6 +23,7 @@ from node_runtime.state_paths import StatePaths
 from votesync_cli.advice import format_compose_command, name_compose
 from votesync_cli.cluster.project.path_text import encode_resolved_path
 from votesync_cli.cluster.project.spec import DEFAULT_BASE_IMAGE, node_service_name
+from votesync_cli.cluster.project.typed_names import parse_display_name
 from votesync_cli.errors import ComposeFileError, UsageError
 from votesync_cli.result import plural
 
@@ -193,6 +194,12 @@ class Service:
     def display_name(self) -> str:
         """The name in messages, such as `node 4`. It is that of the service if votesync has chosen the number."""
         return self.name if self.role == "links" or self.has_assumed_role else f"{self.role} {self.id}"
+
+    @property
+    def has_declared_id(self) -> bool:
+        """Whether its `id` is from the compose file. votesync has chosen any other, and the program may count differently."""
+        text = self.environment.get("ID", "")
+        return self.role != "links" and re.fullmatch(f"0*{self.id}", text) is not None
 
     @property
     def client_port(self) -> str:
@@ -515,22 +522,41 @@ class ComposeProject:
         return node_service_name(ids[0]) if ids else name
 
     def to_service_name(self, text: str) -> str:
-        """Return the service's name if `text` names one of the project's containers, or else `text` itself."""
-        names = {*self.other_services, *(service.name for service in self.services)}
+        """Return the service's name or the node's id for a container's name, `node 2` or `client 1`, or else `text` itself."""
+        names = self.all_service_names
+        if text in names:
+            return text
+        if parsed := parse_display_name(text):
+            return self._resolve_display_name(*parsed) or text
         name = parse_container_name(self.name, text)
-        return name if name in names and text not in names else text
+        return name if name in names else text
+
+    def _resolve_display_name(self, role: str, number: int) -> str | None:
+        """Return the id of that node, or the name of that client. A number that votesync has chosen selects nothing."""
+        if self.has_assumed_roles and f"{role}{number}" in self.all_service_names:
+            return f"{role}{number}"
+        if role == "node":
+            return str(number) if all(node.has_declared_id for node in self.nodes) else None
+        names = [client.name for client in self.clients if client.has_declared_id and client.id == number]
+        return names[0] if len(names) == 1 else None
+
+    @property
+    def all_service_names(self) -> set[str]:
+        """The names of all services in the file, including those that are not part of the cluster."""
+        return {*self.other_services, *self.inactive_services, *(each.name for each in (*self.services, *self.switched_off))}
 
     def find_service(self, text: str) -> Service:
         """Return the service that `text` names: a node id, a service name or a container name.
 
         Raises: UsageError.
         """
+        text = self.to_service_name(text)
         if text.isascii() and text.isdigit():
             for node in self.nodes:
                 if node.id == int(text):
                     return node
             raise UsageError(f"There is no node {text} in {self.file.name}.", f"Node ids go from {self._id_range}.")
-        return self.service(self.to_service_name(text))
+        return self.service(text)
 
     def find_node(self, text: str) -> Service:
         """Return the node that `text` names: a node id, a service name or a container name.

@@ -119,3 +119,17 @@ def test_a_fault_of_nodes_that_know_no_ids_is_healed_by_its_title(lab, project):
 def test_without_fault_injection_no_node_is_contacted(tmp_path, lab):
     with pytest.raises(CommandFailed, match="Fault injection is off"):
         fault(lab, generated(tmp_path, 5, faults=False), "cut", "0:1")
+
+
+@pytest.mark.parametrize(
+    ("words", "title"),
+    [
+        ("cut node 0:node 2", "cut 0 -> 2"),
+        ("cut node0->node2", "cut 0 -> 2"),
+        ("partition node 0,node 1", "partition 0,1 / 2,3,4"),
+        ("delay node 2 80ms", "delay 80 ms on every link of 2"),
+    ],
+)
+def test_a_fault_takes_the_names_of_the_displays(lab, project, words, title):
+    fault(lab, project, *words.split())
+    assert inject.active_faults(lab, project).page[0].rows[0][0] == title

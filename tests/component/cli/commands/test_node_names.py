@@ -82,3 +82,34 @@ def test_the_timeline_and_the_report_name_and_date_a_kill_alike(lab):
     (band,) = json.loads(re.search(r'id="data"[^>]*>(.*?)</script>', page)[1])["between"]["bands"]
     (span,) = json.loads(lab.run("report", "--json", "--html", "r.html").split(" Wrote ")[0])["stretches"]
     assert span["start"] == band[1] >= 100_000_000
+
+
+def test_a_number_that_votesync_has_chosen_is_not_listed_and_is_no_name(lab):
+    lab.services["sync1"] = replace(lab.services["sync1"], client_address="10.0.0.2:5000", is_address_assumed=True)
+    lab.services["sync2"] = replace(lab.services["sync2"], client_address="10.0.0.3:7000")
+    said = lab.run("ps")
+    assert re.findall(r"sync\d node (\S+)", said) == ["-", "-"]
+    assert re.findall(r"10\.0\S+", said) == ["10.0.0.3:7000"]
+    assert re.findall(r'"id": ?(\d)', lab.run("ps", "--json")) == ["0", "1"]
+    assert "Services: sync1, sync2." in lab.run("kill", "node", "0", code=2)
+
+
+@pytest.mark.parametrize(
+    ("names", "variable", "words", "killed"),
+    [
+        ("a b c", "ID", "node 2", "c"),
+        ("a b c", "ID", "node2 Node 0", "a c"),
+        ("a b c", "ID", "node 1 2", "b c"),
+        ("node1 node2 node3", "ID", "node2", "node2"),
+        ("node1 node2 node3", "ID", "node 2", "node3"),
+        ("node1 node2 node3", "MY_ID", "node 2", "node2"),
+        ("node b c", "ID", "node 2", "node c"),
+    ],
+)
+def test_a_node_is_selected_as_the_displays_call_it(tmp_path, monkeypatch, names, variable, words, killed):
+    service = "  {}: {{image: a, volumes: [./shared_data:/shared], environment: {{{}: {}, PEERS: 'a,b,c'}}}}\n"
+    services = [service.format(name, variable, number) for number, name in enumerate(names.split())]
+    (tmp_path / "compose.yml").write_text("services:\n" + "".join(services), "utf-8")
+    lab = open_nodes(tmp_path, monkeypatch)
+    lab.run("kill", *words.split())
+    assert [name for name, each in lab.services.items() if each.state != "running"] == killed.split()

@@ -219,13 +219,7 @@ def parse_container_state(
     if not config_hash and service is not None:
         config_hash = _translate_compose_hash(service, str(container_labels.get(labels.COMPOSE_HASH, "")), compose_hashes)
     status = str(state.get("Status", ""))
-    client_address = None
-    if role == "node":
-        port = environment.get("PORT") or str(CLIENT_PORT + int(service_id))
-        if service is not None and project.node_kind.is_hand_written and (ports := read_container_ports(inspected, service)):
-            is_in_use = port in map(str, ports.select("tcp"))  # it may be the PORT of its image, or of an earlier file
-            port = port if is_in_use or declares_port(service) else str(choose_port_to_show(service, ports) or "")
-        client_address = _client_address(project, inspected, port, reachable) if port else None
+    port, is_assumed = _find_client_port(project, inspected, service, int(service_id)) if role == "node" else ("", False)
     has_other_files = False
     is_misplaced = service is not None and _was_created_elsewhere(project, inspected)
     if service is not None:
@@ -241,7 +235,8 @@ def parse_container_state(
         pid=state.get("Pid") or None,
         container=str(inspected["Id"])[:12],  # as the docker command shows it
         exit_code=state.get("ExitCode") if status in EXITED_STATES else None,
-        client_address=client_address,
+        client_address=_client_address(project, inspected, port, reachable) if port else None,
+        is_address_assumed=is_assumed,
         oom_killed=bool(state.get("OOMKilled")) and state.get("ExitCode") == _SIGKILL_EXIT_CODE,
         is_misplaced=is_misplaced,
         has_other_files=has_other_files,
@@ -315,6 +310,23 @@ def _health_status(state: Mapping[str, Any]) -> str:
     if health == "none" or state.get("Status") not in {"running", "paused"}:
         return ""
     return health
+
+
+def _find_client_port(
+    project: ComposeProject, inspected: Mapping[str, Any], service: Service | None, node: int
+) -> tuple[str, bool]:
+    """Return the port on which a node accepts clients, or "" if it has none, and whether that port is only assumed."""
+    given = container_environment(inspected).get("PORT")
+    port = given or str(CLIENT_PORT + node)
+    if service is None:
+        return port, not given
+    if not project.node_kind.is_hand_written or declares_port(service):
+        return port, False
+    ports = read_container_ports(inspected, service)
+    if ports is None:
+        return port, all(str(published.target) != port for published in service.ports)
+    is_in_use = port in map(str, ports.select("tcp"))  # it may be the PORT of its image, or of an earlier file
+    return port if is_in_use else str(choose_port_to_show(service, ports) or ""), False
 
 
 def _client_address(project: ComposeProject, inspected: Mapping[str, Any], port: str, reachable: bool) -> str | None:

@@ -386,6 +386,7 @@ def _observe_service(project: ComposeProject, lifecycle: Lifecycle, name: str) -
     if current.state == "running" and record.start_period is not None and can_be_asked:
         health = _query_health(record)
     pid = current.main.pid if current.main else None
+    port, is_assumed = _find_client_port(project, record, pid) if record.role == "node" else (None, False)
     return ServiceState(
         service=name,
         role=record.role,
@@ -395,7 +396,8 @@ def _observe_service(project: ComposeProject, lifecycle: Lifecycle, name: str) -
         config_hash=record.config_hash,
         pid=pid,
         exit_code=current.exit_code,
-        client_address=_find_client_address(project, record, pid) if record.role == "node" else None,
+        client_address=None if port is None else f"{LOOPBACK}:{port}",
+        is_address_assumed=is_assumed,
         is_misplaced=_is_misplaced(project, record),
         cluster_id=record.environment.get("CLUSTER_ID"),
         started_at=record.started_at,
@@ -404,14 +406,17 @@ def _observe_service(project: ComposeProject, lifecycle: Lifecycle, name: str) -
     )
 
 
-def _find_client_address(project: ComposeProject, record: ServiceRecord, pid: int | None) -> str | None:
-    """Return where a node accepts clients. One that has no PORT in the compose file need not use the one that it was given."""
-    port: int | None = int(record.environment["PORT"])
+def _find_client_port(project: ComposeProject, record: ServiceRecord, pid: int | None) -> tuple[int | None, bool]:
+    """Return the port on which a node accepts clients, and whether that port is only assumed.
+
+    A node that has no PORT in the compose file need not use the one that it was given.
+    """
+    port = int(record.environment["PORT"])
     for node in project.nodes:
         if node.name == record.service and "PORT" not in node.environment and not node.runs_votesync:
             ports = read_process_ports(pid, node, record.environment)
-            port = port if ports is None else find_client_port(ports)
-    return None if port is None else f"{LOOPBACK}:{port}"
+            return (port, True) if ports is None else (find_client_port(ports), False)
+    return port, False
 
 
 def _is_misplaced(project: ComposeProject, record: ServiceRecord) -> bool:

@@ -226,3 +226,11 @@ def test_its_port_is_shown_only_if_something_listens_there(tmp_path, listening, 
     node = read(tmp_path, {name: {**WRITER, "environment": {"PORT": 7000}} for name in "ab"}).nodes[0]
     sockets = frozenset(OpenSocket("tcp", "0.0.0.0", port) for port in listening)
     assert choose_port_to_show(node, OpenPorts(sockets, 7000, True, "container")) == shown
+
+
+@pytest.mark.parametrize(("ports", "is_assumed"), [([], True), (["7000:7000"], True), (["5000:5000"], False)])
+def test_a_port_that_is_neither_seen_nor_published_is_only_assumed(tmp_path, ports, is_assumed):
+    project = read(tmp_path, {"a": {**WRITER, "ports": ports}, "b": WRITER})
+    inspected = {"Id": "1", "Config": {"Labels": {labels.SERVICE: "a"}}, "State": {"Status": "running"}}
+    state = parse_container_state(project, inspected, ContainerFacts(), reachable=True, compose_hashes=())
+    assert state.is_address_assumed == is_assumed
