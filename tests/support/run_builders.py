@@ -19,7 +19,7 @@ from node_runtime.protocol.events import EVENT_TYPES
 from node_runtime.protocol.votelog import Event, encode
 from tests.support.verify_builders import Row, blocks, closed_round, write_history
 from votesync_cli.commands.report import compute_report
-from votesync_cli.evidence.reading.evidence import RunEvidence
+from votesync_cli.evidence.reading.finders import find_recorded_evidence
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
 from votesync_cli.evidence.votelog.recording import Recording, add_histories, build_recording, read_events
 from votesync_cli.views.report.model import RunReport
@@ -325,7 +325,7 @@ class FakeCluster:
     def report(self, directory: Path) -> RunReport:
         """Return the report with all evidence but the journals, made by the command's own code."""
         with contextlib.chdir(run := self.write_run(directory / "made")):
-            return compute_report(RunEvidence.from_recorded_run(run))
+            return compute_report(find_recorded_evidence(run))
 
 
 def sample_run() -> FakeCluster:

@@ -10,7 +10,7 @@ from tests.support.local_projects import node, project
 from tests.support.memory_engine import MemoryEngine
 from tests.support.verify_builders import file_of, good_rounds
 from tests.support.vote_builders import NODES, number_lines
-from votesync_cli.evidence.reading.evidence import RunEvidence
+from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.evidence.runs import recorder, store
 
 NOON = datetime(2026, 11, 24, 12, tzinfo=UTC)
@@ -51,4 +51,4 @@ class Lab:
         return store.write_run(replace(run, kept=NOON, ended=NOON, final=True, size=len(file_of(self.rounds))))
 
     def find_evidence(self):
-        return RunEvidence.from_project(self.project, MemoryEngine())
+        return find_project_evidence(self.project, MemoryEngine())

@@ -37,15 +37,15 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands import completions
 from votesync_cli.commands.options import ClusterOptions, parse_duration_option
 from votesync_cli.errors import CommandFailed, UsageError
-from votesync_cli.evidence.reading.checking import check_file, read_for_checker
-from votesync_cli.evidence.reading.evidence import RunEvidence
+from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, RunEvidence
+from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.evidence.reading.voting import logs_votes
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.up.steps import start_cluster
+from votesync_cli.operations.verification import CheckOptions, check_run, record_verdict
 from votesync_cli.progress import is_progress_on_terminal, print_progress
 from votesync_cli.result import CommandResult, PagePart, plural
-from votesync_cli.verify.verdict import Report
 
 SeedOption = Annotated[int | None, typer.Option("--seed", metavar="N", help="Repeat the faults of an earlier run.")]
 LengthOption = Annotated[
@@ -193,7 +193,8 @@ def _run_chaos(
     undrained = evaluation.wait_for_recovery(engine, project, traffic, drain_timeout, run.print_news, only_listen=only_listen)
     run.print_news(is_last=True)
     print_progress(f"The clients are stopped, the nodes keep running. {format_command('up')} restarts the clients.")
-    run_evidence, report = _verify(engine, project)
+    found = find_project_evidence(project, engine, wait_seconds=ROUND_END_WAIT_SECONDS)
+    report, run_evidence, _, _ = check_run(found, CheckOptions(keeps_logs=True))
     logs = evaluation.vote_events(run_evidence.logs.lines_by_node(), since, run.clock_zero)
     violations = list(run.unexpected_exits.values())
     if not run.start_errors:  # a cluster with nodes missing cannot be expected to drain
@@ -236,14 +237,6 @@ def _reports_health(engine: Engine, project: ComposeProject) -> bool:
     return any(node.is_healthy for node in query_node_statuses(engine, project, RESPONSE_TIMEOUT_S))
 
 
-def _verify(engine: Engine, project: ComposeProject) -> tuple[RunEvidence, Report]:
-    run_evidence = RunEvidence.from_project(project, engine, wait_seconds=RESPONSE_TIMEOUT_S)
-    run_evidence.is_original = not project.has_copies and not engine.capabilities.has_remote_files
-    report = check_file(run_evidence, read_for_checker(run_evidence, keep_logs=True))
-    run_evidence.save_verdict(run_evidence.merge_verdict("verify", report.to_json()))
-    return run_evidence, report
-
-
 def _create_record_dir(project: ComposeProject, steps: Sequence[PlannedFault], seed: int) -> Path:
     """Create the directory for the schedule and the verdict."""
     record = project.paths.chaos / f"{datetime.now(UTC):%Y%m%dT%H%M%S}-{seed}"
@@ -256,7 +249,7 @@ def _save_verdict(run_evidence: RunEvidence, result: ChaosResult) -> None:
     """Save the verdict as text and as JSON."""
     project_files.write_file(result.record / "verdict.txt", _render_text(result.page))
     _write_json_lines(result.record / "verdict.jsonl", list(result.to_json()))
-    run_evidence.save_verdict(run_evidence.merge_verdict("chaos", result.to_json()))
+    record_verdict(run_evidence, "chaos", result.to_json())
 
 
 def _render_text(page: Sequence[PagePart]) -> str:

@@ -10,7 +10,9 @@ import typer
 from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption
 from votesync_cli.errors import Inconclusive, UsageError
 from votesync_cli.evidence.reading.custom import read_custom_run
-from votesync_cli.evidence.reading.evidence import EvidenceOverrides, open_run_evidence
+from votesync_cli.evidence.reading.display import RunReader
+from votesync_cli.evidence.reading.evidence import EvidenceOverrides
+from votesync_cli.evidence.reading.finders import open_run_evidence
 from votesync_cli.evidence.reading.locate import find_evidence_source
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.views.explain.custom import explain_custom
@@ -47,8 +49,9 @@ def explain(
     overrides = EvidenceOverrides(history, votes).validated()
     subject = find_evidence_source(global_options, run, needs_votes=votes is None)
     with open_run_evidence(global_options, subject, overrides) as run_evidence:
-        index = run_evidence.index_votes(with_earlier_runs=True)
-        recording = read_custom_run(run_evidence, index)
+        reader = RunReader(run_evidence)
+        index = reader.index_votes(with_earlier_runs=True)
+        recording = read_custom_run(reader, index)
         if recording is not None:
             return explain_custom(target, recording, run_evidence.file_lines())
     if target["round"]:

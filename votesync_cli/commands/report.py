@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -15,17 +14,23 @@ from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.compose.file import template_file
 from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption
 from votesync_cli.errors import Inconclusive
-from votesync_cli.evidence.reading.checking import add_earlier_failures, check_file, read_for_checker
+from votesync_cli.evidence.reading.checking import add_earlier_failures, read_run_histories
 from votesync_cli.evidence.reading.custom import read_custom_run
-from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, EvidenceOverrides, RunEvidence, open_run_evidence
+from votesync_cli.evidence.reading.display import RunReader
+from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, EvidenceOverrides, RunEvidence
+from votesync_cli.evidence.reading.finders import open_run_evidence
 from votesync_cli.evidence.reading.locate import find_evidence_source
 from votesync_cli.evidence.reading.stall import describe_stall
 from votesync_cli.evidence.reading.voting import logs_votes
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.votelog.recording import Recording
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations.verification import CheckOptions, check_run
 from votesync_cli.result import CommandResult
+from votesync_cli.verify.history import Histories
 from votesync_cli.verify.unanswered import find_unanswered
+from votesync_cli.verify.verdict import Report, replace_notes
+from votesync_cli.verify.wording import NO_VOTE_EVENTS
 from votesync_cli.views.report.clients import ClientSummary, OrderReader, find_client_clock_zero, summarize_clients
 from votesync_cli.views.report.markdown import render_markdown
 from votesync_cli.views.report.model import ReportEvidence, RunReport, build_report
@@ -79,9 +84,9 @@ def report(
 
 def compute_report(run_evidence: RunEvidence) -> RunReport:
     """Read the evidence, check the file, and compute the report. Raises: Inconclusive if there is nothing at all, OSError."""
-    evidence = replace(read_for_checker(run_evidence, keep_logs=True), notes=())  # the report has notes of its own
-    histories = evidence.histories
-    index = run_evidence.index_votes()
+    run_evidence, verdict, histories = _check_for_report(run_evidence)
+    reader = RunReader(run_evidence)
+    index = reader.index_votes()
     recording = index.read_outline()
     if not (run_evidence.file.is_file() or histories or recording.events):
         raise Inconclusive(
@@ -94,37 +99,41 @@ def compute_report(run_evidence: RunEvidence) -> RunReport:
     recording.base = recording.base or find_client_clock_zero(histories, recording.clocks)
     client_stats = summarize_clients(histories, recording.base, recording.clocks) if histories else None
     order = OrderReader(histories, client_stats.sends if client_stats else {})
-    file = project_files.relative_to_cwd(run_evidence.file)  # a relative path, since the report is read on other machines
-    verdict = None
-    with contextlib.suppress(Inconclusive, FileNotFoundError):  # there is no file, and no proof that there was one
-        verdict = check_file(replace(run_evidence, file=file), evidence, observers=[order.feed])
-    if verdict is not None:
-        run_verdict = run_evidence.merge_verdict("verify", verdict.to_json())
-        if run_evidence.read_verdict().word not in ("", run_verdict.word):  # `runs` must not contradict the report
-            run_evidence.save_verdict(run_verdict)
-        verdict = add_earlier_failures(verdict, run_verdict)
-    del evidence  # the checker's copy of the votes is large, and no longer needed
     scan = scan_rounds(recording, read_windows(index))
     verdict_rows = verdict.to_json() if verdict else ()
     violations = locate_violations(scan.round_spans, scan.rounds_by_offset, verdict_rows, run_evidence.file_lines())
-    fairness = order.result() if run_evidence.size else None
-    actions = run_evidence.manual_actions(recording.clocks, recording.base)
-    printed = read_custom_run(run_evidence, index)  # as the timeline reads it, so that both count from the same time
+    fairness = order.read_file(run_evidence.file, run_evidence.size) if run_evidence.size else None
+    actions = reader.read_actions(recording.clocks, recording.base)
+    printed = read_custom_run(reader, index)  # as the timeline reads it, so that both count from the same time
     start = (printed.base or 0) + printed.custom.start - (recording.base or 0) if printed and printed.custom else None
     material = ReportEvidence(
         index, recording, scan, actions, client_stats, verdict, violations, fairness, has_votes, run_evidence.node_names, start
     )
-    model = build_report(run_evidence.title, material, tuple(_report_notes(run_evidence, recording, client_stats)))
+    model = build_report(run_evidence.title, material, tuple(_report_notes(reader, recording, client_stats)))
     stall = verdict.stall if verdict else describe_stall(run_evidence, find_unanswered(histories, run_evidence.observed_at))
     return replace(model, story=(*model.story, *stall))
 
 
-def _report_notes(run_evidence: RunEvidence, recording: Recording, client_stats: ClientSummary | None) -> Iterator[str]:
-    if names := run_evidence.name_earlier_runs(skipped=len(run_evidence.list_continued_parts())):
+def _check_for_report(found: RunEvidence) -> tuple[RunEvidence, Report | None, Histories | None]:
+    """Return what the report needs of the check. The checker's copy of the votes is large, and is not among that."""
+    found = replace(found, file=project_files.relative_to_cwd(found.file))  # the report is read on other machines
+    try:
+        checked = check_run(found, CheckOptions(saves="if it differs", keeps_logs=True))  # `runs` must not contradict it
+    except (Inconclusive, FileNotFoundError):  # there is no file, and no proof that there was one
+        return found, None, read_run_histories(found)
+    verdict = add_earlier_failures(checked.report, checked.run_verdict)
+    sources = {*checked.run_evidence.problems, *checked.run_evidence.notes, NO_VOTE_EVENTS}  # the report says that in its words
+    notes = [note for note in verdict.findings if note.sentence not in sources]
+    return checked.run_evidence, replace_notes(verdict, notes), checked.evidence.histories
+
+
+def _report_notes(reader: RunReader, recording: Recording, client_stats: ClientSummary | None) -> Iterator[str]:
+    run_evidence = reader.evidence
+    if names := run_evidence.name_earlier_runs(skipped=len(reader.continued_parts)):
         yield f"The file was started in {names}. The rounds, votes and elections below are only those of this run."
     run = run_evidence.run
     has_older_logs = run is not None and any(event.ts < run.started.timestamp() for event in recording.events[:1])
-    if run is not None and run.continues and has_older_logs and not run_evidence.list_continued_parts():
+    if run is not None and run.continues and has_older_logs and not reader.continued_parts:
         yield (
             f"The nodes began in run {run.continues}, whose evidence is not here. So the logs of the nodes that were removed "
             "before this run are missing, and so are the kills and pauses of that time."

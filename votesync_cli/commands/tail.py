@@ -17,6 +17,7 @@ from votesync_cli.commands import completions
 from votesync_cli.commands.options import RunOption, parse_point_in_time
 from votesync_cli.errors import Inconclusive, UsageError
 from votesync_cli.evidence.reading.evidence import RunEvidence
+from votesync_cli.evidence.reading.finders import find_recorded_evidence
 from votesync_cli.evidence.reading.locate import find_evidence_source
 from votesync_cli.evidence.reading.voting import logs_votes
 from votesync_cli.evidence.runs.logs import LogFiles
@@ -96,7 +97,7 @@ def tail(
         return show_recorded_lines(run_evidence, printing, display) if printing else show_recorded_run(run_evidence, display)
 
     if isinstance(subject, Path):
-        return show_files(RunEvidence.from_recorded_run(subject))
+        return show_files(find_recorded_evidence(subject))
     assert isinstance(subject, ComposeProject)
     keep = _parse_last(last, follow=follow)
     with open_engine(global_options, subject) as engine:

@@ -11,7 +11,9 @@ import typer
 from votesync_cli.advice import format_command_line
 from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption
 from votesync_cli.errors import Inconclusive, UsageError
-from votesync_cli.evidence.reading.evidence import EvidenceOverrides, open_run_evidence
+from votesync_cli.evidence.reading.display import RunReader
+from votesync_cli.evidence.reading.evidence import EvidenceOverrides
+from votesync_cli.evidence.reading.finders import open_run_evidence
 from votesync_cli.evidence.reading.locate import find_evidence_source
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
 from votesync_cli.evidence.votelog.recording import Recording
@@ -70,13 +72,14 @@ def timeline(
     overrides = EvidenceOverrides(history, votes).validated()
     subject = find_evidence_source(global_options, run, needs_votes=votes is None)
     with open_run_evidence(global_options, subject, overrides) as run_evidence:
-        index = run_evidence.index_votes()
-        verdict_rows = _read_verdict_file(verdict) if verdict is not None else run_evidence.saved_verdict()
+        reader = RunReader(run_evidence)
+        index = reader.index_votes()
+        verdict_rows = _read_verdict_file(verdict) if verdict is not None else reader.read_saved_verdict()
         if html is not None and svg is None and shiviz is None and scope == WHOLE_RUN:
-            save_page(html, render_whole_run(run_evidence, index, verdict_rows))
+            save_page(html, render_whole_run(reader, index, verdict_rows))
             return 0
         needs_messages = clients or has_violations(verdict_rows)
-        recording = read_recording(run_evidence, index, _select_rounds(index, scope), with_messages=needs_messages)
+        recording = read_recording(reader, index, _select_rounds(index, scope), with_messages=needs_messages)
     scope = _limit_to_last(scope, recording)
     _require_rounds(rounds, scope, index, recording)
     diagram = build_timeline(run_evidence, recording, verdict_rows, scope)

@@ -15,7 +15,7 @@ from votesync_cli.cluster.engines.context import last_lines, open_project
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands.options import TimeoutOption
-from votesync_cli.evidence.reading.evidence import RunEvidence
+from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.evidence.reading.stall import describe_stall
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.votelog.sampling import Sampler
@@ -89,7 +89,7 @@ def who(global_options: GlobalOptions, timeout: TimeoutOption = 2.0) -> CommandR
 
 def _add_stall(result: CommandResult, engine: Engine, project: ComposeProject) -> CommandResult:
     """Add the messages that have no answer, and the nodes that have ended, to the output of `who`."""
-    run_evidence = RunEvidence.from_project(project, engine)
+    run_evidence = find_project_evidence(project, engine)
     histories = read_histories(files_in(run_evidence.history, "*.jsonl"))
     notes = describe_stall(run_evidence, find_unanswered(histories, run_evidence.observed_at))
     return replace(result, page=[*result.page, *notes], rows=[{**row, "notes": notes} for row in result.rows])

@@ -14,19 +14,15 @@ from typing import Annotated
 import typer
 
 from votesync_cli.advice import advise_for
+from votesync_cli.cluster.project.compose.sources import OVERRIDES
 from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption
-from votesync_cli.errors import UsageError
-from votesync_cli.evidence.reading.checking import check_with_own_votes, read_for_checker
-from votesync_cli.evidence.reading.evidence import (
-    ROUND_END_WAIT_SECONDS,
-    EvidenceOverrides,
-    EvidenceSource,
-    open_run_evidence,
-)
+from votesync_cli.errors import EnvironmentFault, UsageError
+from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, EvidenceOverrides, EvidenceSource
+from votesync_cli.evidence.reading.finders import open_run_evidence
 from votesync_cli.evidence.reading.locate import find_evidence_source, find_other_project
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.notes import Weight, format_quote
-from votesync_cli.operations.verification import verify_run
+from votesync_cli.operations.verification import CheckOptions, check_run, open_checked_text, verify_run
 from votesync_cli.progress import print_progress
 from votesync_cli.result import CommandResult
 from votesync_cli.verify import self_test as selftest
@@ -78,26 +74,20 @@ def verify(
         raise UsageError("FILE and --run cannot be combined.", "A run has its own output.txt: omit FILE.")
     if strict and self_test:
         raise UsageError("--strict and --self-test cannot be combined.", "Omit one of them.")
-    overrides = EvidenceOverrides(history, votes, journals)
-    for path in filter(None, overrides):
-        path.stat()  # fails if it does not exist
+    overrides = EvidenceOverrides(history, votes, journals).validated(EnvironmentFault)
+    options = CheckOptions(target, show_progress=partial(_show_progress, global_options))
     other_project = find_other_project(global_options, target) if target is not None else None
     if other_project is not None:
         global_options = replace(global_options, file=other_project)
+        # --file selects that file alone, so a command with it would start the project without its override file.
+        can_advise = not any((other_project.parent / name).exists() for name in OVERRIDES)
+        # A project that was not asked for, such as a backup, stays as it is.
+        options = options._replace(saves="never", can_advise=can_advise)
     with advise_for(global_options.project_flags):
         subject = find_evidence_source(global_options, run, target, needs_votes=False)
         if self_test:
-            return _run_self_test(global_options, subject, overrides, target)
-        show_progress = partial(_show_progress, global_options)
-        report = verify_run(
-            global_options,
-            subject,
-            overrides,
-            target,
-            other_project=other_project,
-            is_about_run=run is not None,
-            show_progress=show_progress,
-        )
+            return _run_self_test(global_options, subject, overrides, options._replace(saves="never"))
+        report = verify_run(global_options, subject, overrides, options, is_about_run=run is not None)
     if global_options.json or not sys.stdout.isatty():
         return replace(_move_details_to_stderr(report), is_strict=strict)
     return replace(report, is_strict=strict, is_brief=True)
@@ -120,14 +110,16 @@ def _move_details_to_stderr(report: Report) -> Report:
 
 
 def _run_self_test(
-    global_options: GlobalOptions, subject: EvidenceSource, overrides: EvidenceOverrides, target: Path | None
+    global_options: GlobalOptions, subject: EvidenceSource, overrides: EvidenceOverrides, options: CheckOptions
 ) -> Report | CommandResult:
-    with open_run_evidence(global_options, subject, overrides, target, ROUND_END_WAIT_SECONDS) as run_evidence:
+    with open_run_evidence(global_options, subject, overrides, options.target, ROUND_END_WAIT_SECONDS) as run_evidence:
         run_evidence.require_file()
         if not run_evidence.file.is_file():
             raise UsageError("--self-test has to read the file more than once, which a pipe does not allow.", "Name a file.")
-        _, evidence = check_with_own_votes(run_evidence, read_for_checker(run_evidence))
-    return selftest.self_test(run_evidence.file, evidence, run_evidence.size, is_for_terminal=sys.stdout.isatty())
+        checked = check_run(run_evidence, options)
+    with open_checked_text(checked.run_evidence, options) as (text, _):
+        result = selftest.self_test(text.file, checked.evidence, text.size)
+    return checked.report if isinstance(result, Report) else result
 
 
 @contextlib.contextmanager

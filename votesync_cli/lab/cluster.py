@@ -36,7 +36,6 @@ from votesync_cli.cluster.project.project_files import HISTORY_DIR
 from votesync_cli.cluster.project.spec import project_name
 from votesync_cli.commands.options import ClusterOptions
 from votesync_cli.errors import CommandFailed, UsageError, VotesyncError
-from votesync_cli.evidence.reading.evidence import EvidenceOverrides
 from votesync_cli.evidence.reading.locate import find_evidence_source
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.lab.cluster_settings import ClusterSettings
@@ -499,7 +498,7 @@ class Cluster:
             OSError: The file cannot be read, for example because the cluster was never started.
         """
         with _OperationScope(self._global_options) as options:
-            return verify_run(options, find_evidence_source(options, None, needs_votes=False), EvidenceOverrides())
+            return verify_run(options, find_evidence_source(options, None, needs_votes=False))
 
     # --- helpers ---
 

@@ -40,7 +40,7 @@ def explain_failure(report: Report, path: Path, evidence: Evidence, edits: Sourc
 
     For `can_restore`, see `diagnose`.
     """
-    corrected = withdraw_form_failures(report, path, evidence, edits)
+    corrected = _withdraw_form_failures(report, path, evidence, edits)
     if corrected is report:
         if report.failed and edits.files:
             report = add_notes(report, Note(f"{edits.describe()} These rules are those of the unedited nodes."))
@@ -50,7 +50,7 @@ def explain_failure(report: Report, path: Path, evidence: Evidence, edits: Sourc
     return diagnose(corrected, path, replace(evidence, histories=None), can_restore=can_restore)
 
 
-def withdraw_form_failures(report: Report, path: Path, evidence: Evidence, edits: SourceEdits) -> Report:
+def _withdraw_form_failures(report: Report, path: Path, evidence: Evidence, edits: SourceEdits) -> Report:
     """Return the report without the failures that only another form of the lines causes; `report` itself if they have none."""
     if not report.failed or not path.is_file() or not evidence.node_kind.is_built_in:
         return report

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import tempfile
 import time
 from collections.abc import Callable, Iterable, Sequence
@@ -14,9 +15,10 @@ import msgspec
 
 from votesync_cli.cluster.deploy.failures import has_crashed, has_ended, has_finished
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL
-from votesync_cli.cluster.project.node_source import SourceEdits
 from votesync_cli.cluster.project.recovery import recovery_notes
+from votesync_cli.cluster.project.services import JOURNAL_DIR
 from votesync_cli.errors import Inconclusive, VotesyncError
+from votesync_cli.evidence.reading.earlier_runs import read_vote_logs
 from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, RunEvidence
 from votesync_cli.evidence.reading.sections import read_printed_sections
 from votesync_cli.evidence.reading.stall import describe_run
@@ -27,8 +29,7 @@ from votesync_cli.evidence.runs.verdicts import Row, RunVerdict
 from votesync_cli.notes import Note, Weight
 from votesync_cli.result import plural
 from votesync_cli.verify.check import Evidence, check, check_missing
-from votesync_cli.verify.edited_source import withdraw_form_failures
-from votesync_cli.verify.history import read_histories
+from votesync_cli.verify.history import Histories, read_histories
 from votesync_cli.verify.own_votes import select_own_votes
 from votesync_cli.verify.promises import RULES, VOTES
 from votesync_cli.verify.reader import BlockBatch
@@ -39,31 +40,18 @@ from votesync_cli.verify.vote_evidence import VoteIndex, load_votes
 from votesync_cli.verify.wording import NO_VOTE_EVENTS
 
 
-def check_file(
-    run_evidence: RunEvidence,
-    evidence: Evidence,
-    progress: Callable[[int], None] | None = None,
-    observers: Sequence[Callable[[BlockBatch], None]] = (),
-) -> Report:
-    """Check the file. One that is missing fails if the evidence proves that it had content. Raises: as `require_file`."""
-    report, evidence = check_with_own_votes(run_evidence, evidence, progress, observers)
-    return withdraw_form_failures(report, run_evidence.file, evidence, SourceEdits())
-
-
 def check_with_own_votes(
-    run_evidence: RunEvidence,
-    evidence: Evidence,
-    progress: Callable[[int], None] | None = None,
-    observers: Sequence[Callable[[BlockBatch], None]] = (),
+    run_evidence: RunEvidence, evidence: Evidence, progress: Callable[[int], None] | None
 ) -> tuple[Report, Evidence]:
-    """Check the file as `check_file` does, and also return the evidence that the report rests on.
+    """Check the file, and return the report with the evidence that it rests on. Raises: as `require_file`.
 
+    A file that is missing fails if the evidence proves that it had content.
     If the vote logs show a violation, they are read again, to check the file without the lines of another history.
     """
     unanswered = find_unanswered(evidence.histories, run_evidence.observed_at)
     absent = {message.block for message in unanswered if message.is_given_up}
     try:
-        report = _check_once(run_evidence, evidence, progress, [*observers, partial(drop_written, absent)])
+        report = _check_once(run_evidence, evidence, progress, [partial(drop_written, absent)])
     except Inconclusive as error:  # the nodes may hang before they have written anything
         raise Inconclusive("\n".join((error.message, *map(str, describe_run(run_evidence, unanswered)))), error.hint) from error
     if own_evidence := _drop_other_histories(run_evidence, evidence, report):
@@ -143,7 +131,7 @@ def _drop_other_histories(run_evidence: RunEvidence, evidence: Evidence, report:
 
 
 def _chain_vote_logs(run_evidence: RunEvidence) -> Iterable[bytes]:
-    return chain(run_evidence.earlier_lines(), run_evidence.logs.lines_by_node())
+    return chain(read_vote_logs(run_evidence.earlier_runs), run_evidence.logs.lines_by_node())
 
 
 def read_for_checker(run_evidence: RunEvidence, *, keep_logs: bool = False) -> Evidence:
@@ -162,18 +150,16 @@ def read_for_checker(run_evidence: RunEvidence, *, keep_logs: bool = False) -> E
     if votes.unusable:
         count = plural(votes.unusable.total(), "event")
         notes.append(Note(f"Left out: {count} of the vote logs with a missing or invalid field: {', '.join(votes.unusable)}."))
-    paths = files_in(run_evidence.history, "*.jsonl")
-    histories = read_histories(paths, run_evidence.history_sizes) if paths else None
     recorded = run_evidence.run if run_evidence.directory is not None else None
     return Evidence(
-        histories,
+        read_run_histories(run_evidence),
         votes if votes.event_count else None,
         _find_journals(run_evidence),
         tuple(notes),
         run_evidence.copies,
         run_evidence.copy_sizes,
         recorded_size=recorded.size if recorded and recorded.messages is not None else None,
-        is_running=recorded is not None or (isinstance(run_evidence.logs, ClusterLogs) and run_evidence.logs.is_growing),
+        is_running=recorded is not None or run_evidence.is_growing,
         unfinished_hint=_explain_unfinished_round(run_evidence),
         is_bare=run_evidence.is_bare,
         session_noun=run_evidence.node_names.session_noun,
@@ -184,6 +170,12 @@ def read_for_checker(run_evidence: RunEvidence, *, keep_logs: bool = False) -> E
     )
 
 
+def read_run_histories(run_evidence: RunEvidence) -> Histories | None:
+    """Read the clients' histories; None if there are none."""
+    paths = files_in(run_evidence.history, "*.jsonl")
+    return read_histories(paths, run_evidence.history_sizes) if paths else None
+
+
 def _explain_unfinished_round(run_evidence: RunEvidence) -> str:
     """Return why the user's nodes would leave the last round unfinished, if their states show that."""
     nodes = [each for each in run_evidence.services if each.role == "node"]
@@ -192,7 +184,7 @@ def _explain_unfinished_round(run_evidence: RunEvidence) -> str:
         return "The clients have finished, so your program never ends that round with 56 # and a newline, or is stuck before."
     if any(map(has_ended, nodes)):
         return "A node has ended, perhaps within that round."
-    if isinstance(run_evidence.logs, ClusterLogs) and run_evidence.logs.is_growing:
+    if run_evidence.is_growing:
         return "The nodes are still running, and have not finished that round."
     return ""
 
@@ -208,7 +200,7 @@ def _read_votes(run_evidence: RunEvidence, notes: list[Note], keep_logs: bool) -
         if cluster and not run_evidence.node_kind.is_built_in and not votes.event_count:
             notes.append(Note(NO_VOTE_EVENTS, Weight.REPETITION))
             return votes
-        if not (cluster and cluster.is_growing) or votes.written_size >= run_evidence.size or time.monotonic() > deadline:
+        if not run_evidence.is_growing or votes.written_size >= run_evidence.size or time.monotonic() > deadline:
             return votes
         time.sleep(POLL_INTERVAL)
 
@@ -219,4 +211,6 @@ def _find_journals(run_evidence: RunEvidence) -> Sequence[Path]:
         return find_journal_dirs(run_evidence.overrides.journals)
     if run_evidence.directory and (recorded := run_evidence.directory / store.JOURNALS).is_dir():
         return find_journal_dirs(recorded)
-    return run_evidence.data_dirs
+    nodes = run_evidence.project.nodes if run_evidence.project else ()
+    data_dirs = [node.data_dir for node in nodes if node.data_dir is not None]
+    return data_dirs if any(os.path.exists(path / JOURNAL_DIR) for path in data_dirs) else ()

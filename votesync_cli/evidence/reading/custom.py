@@ -15,6 +15,7 @@ from pathlib import PurePath
 from node_runtime.protocol.link_records import MAX_CONTENT
 from votesync_cli.cluster.project.node_kinds import PRINTED_FILE
 from votesync_cli.cluster.project.spec import parse_node_service_name
+from votesync_cli.evidence.reading.display import RunReader
 from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.reading.voting import logs_votes
 from votesync_cli.evidence.runs import store
@@ -34,11 +35,12 @@ MAX_MESSAGES = 50_000
 MAX_PRINTED = 20_000
 
 
-def read_custom_run(evidence: RunEvidence, index: VoteLogIndex) -> Recording | None:
+def read_custom_run(reader: RunReader, index: VoteLogIndex) -> Recording | None:
     """Return a recording with `custom` filled in, or None if the nodes are votesync's own or log votes.
 
     Raises: OSError, VotesyncError.
     """
+    evidence = reader.evidence
     if logs_votes(evidence.node_kind, index.list_outline_lines()):
         return None
     recording = index.read_outline()
@@ -49,7 +51,7 @@ def read_custom_run(evidence: RunEvidence, index: VoteLogIndex) -> Recording | N
     messages = sorted((message.shifted(-clock_origin_us) for message in logs.messages), key=attrgetter("t"))
     printed = sorted((line._replace(t=line.t - clock_origin_us) for line in logs.printed), key=attrgetter("t"))
     sections = read_sections(logs.lines.items(), -clock_origin_us).sections
-    actions = evidence.manual_actions(recording.clocks, clock_origin_us)
+    actions = reader.read_actions(recording.clocks, clock_origin_us)
     times = [event.t for event in recording.events]
     times += [action.time_on_axis(clock_origin_us) for action in actions]
     times += [line.t for line in printed]

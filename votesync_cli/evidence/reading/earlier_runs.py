@@ -7,18 +7,15 @@ missing. Each byte of the file is compared with one matching run at most, so the
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
-from itertools import islice
+from collections.abc import Iterator, Sequence
 from math import inf
 from pathlib import Path
-from typing import NamedTuple
 
 from votesync_cli.cluster.engines.log_files import lines_from_chunks, read_chunks
 from votesync_cli.cluster.project.recovery import current_generation
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.extent import files_in
-from votesync_cli.evidence.runs.logs import find_first_event_line, read_file_lines
 from votesync_cli.evidence.runs.store import Run
 
 _CHUNK_BYTES = 64 * 1024
@@ -117,42 +114,3 @@ def _count_repeated_bytes(earlier_copy: Path, log: Path) -> int:
     """Return the size of the earlier copy if the log continues it, and otherwise 0."""
     size = earlier_copy.stat().st_size
     return size if have_same_bytes(earlier_copy, log, max(0, size - _LOG_END_BYTES), size) else 0
-
-
-# --- for display ---
-
-
-class EarlierPart(NamedTuple):
-    """What the vote logs of an earlier run have and later logs lack: a number of lines at the start of each log.
-
-    `is_continued` means that a node kept running into the next run, as when `up` only removed or replaced other nodes.
-    """
-
-    run: Run
-    line_counts: dict[Path, int]
-    is_continued: bool
-
-    def read_lines(self) -> Iterator[bytes]:
-        """Yield those lines, one node after the other. Raises: OSError."""
-        for log, count in self.line_counts.items():
-            yield from islice(read_file_lines(log), count)
-
-
-def find_earlier_parts(runs: Sequence[Run], first_lines: Iterable[bytes]) -> Iterator[EarlierPart]:
-    """Yield the part of each run, newest first. `first_lines` has the first event of each log that follows the runs.
-
-    Raises: OSError.
-    """
-    later_first_lines = set(filter(None, first_lines))
-    for run in reversed(runs):
-        line_counts = {}
-        is_continued = False
-        for log in list_own_logs(run):
-            line_counts[log] = 0
-            for line in read_file_lines(log):
-                if line.rstrip() in later_first_lines:
-                    is_continued = True
-                    break
-                line_counts[log] += 1
-        later_first_lines.update(filter(None, (find_first_event_line(read_file_lines(log)) for log in line_counts)))
-        yield EarlierPart(run, line_counts, is_continued)

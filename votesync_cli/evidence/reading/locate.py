@@ -39,7 +39,7 @@ def find_evidence_source(
     """Return the run or the file that was named, or else the project.
 
     With `needs_votes`, the project's last run is returned if its cluster is gone. Without it, no compose file is required.
-    A command that `gives_verdict` gets that run only if it has the project's file.
+    A command that `gives_verdict` gets that run only if it has the project's file and its copies as they are now.
     Raises: VotesyncError.
     """
     if run is not None and (directory := resolve_run_directory(run)):
@@ -78,11 +78,17 @@ def find_evidence_source(
     if not runs or _has_nodes(global_options, project):
         return project
     is_same_file = store.has_recorded(runs[-1], project.output)
-    if gives_verdict and not is_same_file:
+    if gives_verdict and not _has_same_files(runs[-1], project):
         return project
     remark = "" if is_same_file else f", whose {OUTPUT_FILE} differs from the current one"
     print_progress(f"The cluster no longer exists. Reading its recorded run {runs[-1].name}{remark}.")
     return relative_to_cwd(runs[-1].path)
+
+
+def _has_same_files(run: store.Run, project: ComposeProject) -> bool:
+    """Return whether each file that the nodes write is as the run has recorded it. Raises: OSError."""
+    sizes = {path: run.copies.get(node, run.size) for node, path in project.outputs.items()}
+    return all(path.is_file() and path.stat().st_size == size and store.has_recorded(run, path) for path, size in sizes.items())
 
 
 def _has_nodes(global_options: GlobalOptions, project: ComposeProject) -> bool:

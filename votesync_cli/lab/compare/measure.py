@@ -9,13 +9,11 @@ from node_runtime.protocol.block_parser import BODY_START
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.polling import poll_for, wait_until
 from votesync_cli.errors import CommandFailed
-from votesync_cli.evidence.reading.checking import read_for_checker
-from votesync_cli.evidence.reading.evidence import EvidenceOverrides, RunEvidence
+from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.lab.compare.results import Contender, Cost
 from votesync_cli.lab.grade.reader import FileWatcher
 from votesync_cli.lab.testbed import TemporaryCluster
-from votesync_cli.verify.check import check
-from votesync_cli.verify.history import Histories
+from votesync_cli.verify.history import read_histories
 from votesync_cli.views.report.clients import OrderReader, summarize_clients
 from votesync_cli.views.stats import compute_distribution, jain_index
 
@@ -35,13 +33,9 @@ def measure_cost(contender: Contender, nodes: int, messages: int, engine: str | 
         file = FileWatcher(cluster.output)
         wait_until(lambda: file.read().count(BODY_START) >= load.acked, WRITE_TIMEOUT, 0.05)
         sent = count_peer_messages(cluster.status) - before
-        run_evidence = RunEvidence.from_file("compare", cluster.output, EvidenceOverrides(history=cluster.history))
-        evidence = read_for_checker(run_evidence)
-        histories = evidence.histories or Histories()
+        histories = read_histories(files_in(cluster.history, "*.jsonl"))
         client_stats = summarize_clients(histories, None)
-        reader = OrderReader(histories, client_stats.sends)
-        check(run_evidence.file, evidence, observers=[reader.feed])
-    order = reader.result()
+        order = OrderReader(histories, client_stats.sends).read_file(cluster.output)
     acked = len(client_stats.waits)
     messages_per_entry = None  # unknown if acknowledged entries are missing from the file
     if order.messages >= acked:

@@ -29,7 +29,8 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands.options import ClusterOptions, RunOption
 from votesync_cli.commands.up import up
 from votesync_cli.errors import CommandFailed
-from votesync_cli.evidence.reading.evidence import open_run_evidence
+from votesync_cli.evidence.reading.display import RunReader
+from votesync_cli.evidence.reading.finders import open_run_evidence
 from votesync_cli.evidence.reading.following import VIEWER_NICENESS
 from votesync_cli.evidence.reading.locate import find_evidence_source
 from votesync_cli.global_options import GlobalOptions
@@ -109,7 +110,8 @@ def _list_host_names(guest_url: str | None) -> frozenset[str]:
 def render_recorded_page(global_options: GlobalOptions, run: Path) -> str:
     """Return the page of a recorded run. Raises: VotesyncError."""
     with open_run_evidence(global_options, find_evidence_source(global_options, run)) as case:
-        return "".join(render_whole_run(case, case.index_votes(), case.saved_verdict()))
+        reader = RunReader(case)
+        return "".join(render_whole_run(reader, reader.index_votes(), reader.read_saved_verdict()))
 
 
 def _announce(global_options: GlobalOptions, own_url: str, guest_url: str | None, *, open_browser: bool) -> None:

@@ -10,12 +10,13 @@ from array import array
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import NamedTuple
 
 from votesync_cli.evidence.votelog.clocks import Clocks
 from votesync_cli.evidence.votelog.recording import clock_offset, session_sort_key
 from votesync_cli.verify.history import NEVER, Histories, SessionHistory
-from votesync_cli.verify.reader import BlockBatch
+from votesync_cli.verify.reader import BlockBatch, read_blocks
 from votesync_cli.views.stats import Distribution, compute_distribution, count_inversions
 
 
@@ -181,6 +182,14 @@ class OrderReader:
     unplaced: int = 0
     _clients: dict[bytes, int] = field(default_factory=dict)  # the numbers of the sessions in `order`
     _blocks: Counter[bytes] = field(default_factory=Counter)
+
+    def read_file(self, path: Path, size: int | None = None) -> Overtaking:
+        """Measure the overtaking in a file, or in its first `size` bytes. Raises: OSError."""
+        with path.open("rb") as file:
+            for batch in read_blocks(file, size):
+                if isinstance(batch, BlockBatch):
+                    self.feed(batch)
+        return self.result()
 
     def feed(self, batch: BlockBatch) -> None:
         """Add the next blocks of the file."""

@@ -22,6 +22,7 @@ from votesync_cli.cluster.project.node_source import LINE_FORM_FILE, find_source
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.evidence import RunEvidence
+from votesync_cli.evidence.reading.finders import find_project_evidence, find_recorded_evidence
 from votesync_cli.evidence.reading.following import ClusterFollower, start_of_last_rounds
 from votesync_cli.evidence.reading.locate import find_evidence_source
 from votesync_cli.evidence.reading.round_messages import ByteReader, read_from_files, read_from_project, read_messages
@@ -55,7 +56,7 @@ def show_last_rounds(global_options: GlobalOptions, count: int | None) -> int:
     display = DisplayOptions(global_options, Selection(), count, follow=False, dense=None)
     subject = find_evidence_source(global_options, None)
     if isinstance(subject, Path):
-        return show_recorded_run(RunEvidence.from_recorded_run(subject), display)
+        return show_recorded_run(find_recorded_evidence(subject), display)
     assert isinstance(subject, ComposeProject)
     with open_engine(global_options, subject) as engine:
         kept = find_kept_logs(engine, subject)
@@ -68,7 +69,7 @@ def find_kept_logs(engine: Engine, project: ComposeProject) -> RunEvidence | Non
         return None
     print_progress(f"The {engine.name} engine has no nodes of this project. Reading the vote logs that they kept.")
     _warn_of_edited_line_form(project)
-    return RunEvidence.from_project(project, None)
+    return find_project_evidence(project, None)
 
 
 def _warn_of_edited_line_form(project: ComposeProject) -> None:

@@ -11,6 +11,7 @@ from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.compose.file import template_file
 from votesync_cli.errors import Inconclusive
 from votesync_cli.evidence.reading.custom import read_custom_run
+from votesync_cli.evidence.reading.display import RunReader
 from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.votelog.blocks import parse_file_rounds
 from votesync_cli.evidence.votelog.events import RoundEvent
@@ -26,16 +27,16 @@ from votesync_cli.views.timeline.verdict import add_violations
 VerdictRows = Sequence[Mapping[str, Any]]  # what `verify --json` prints
 
 
-def read_recording(run_evidence: RunEvidence, index: VoteLogIndex, rounds: range, *, with_messages: bool) -> Recording:
+def read_recording(reader: RunReader, index: VoteLogIndex, rounds: range, *, with_messages: bool) -> Recording:
     """Decode some rounds of a run, and optionally the clients' histories. Raises: Inconclusive if it has no votes."""
-    if (custom := read_custom_run(run_evidence, index)) is not None:
+    if (custom := read_custom_run(reader, index)) is not None:
         return custom
     recording = index.read_rounds(rounds)
     if not recording.events:
         hint = f"Name a recorded run (--run latest) or log files (--votes), or start a cluster with {format_command('up')}."
         raise Inconclusive("There are no vote logs.", hint)
     if with_messages:
-        add_histories(recording, run_evidence.history_lines())
+        add_histories(recording, reader.evidence.history_lines())
     return recording
 
 
@@ -44,11 +45,12 @@ def has_violations(verdict: VerdictRows) -> bool:
     return any(row.get("status") == "FAIL" for row in verdict)
 
 
-def render_whole_run(run_evidence: RunEvidence, index: VoteLogIndex, verdict: VerdictRows) -> Iterator[str]:
+def render_whole_run(reader: RunReader, index: VoteLogIndex, verdict: VerdictRows) -> Iterator[str]:
     """Return the chunks of the interactive page for all rounds of a run. Raises: Inconclusive if it has no votes."""
+    run_evidence = reader.evidence
     if len(index.split_rounds()) > 1:
         return _write_long_page(run_evidence, index, verdict)
-    recording = read_recording(run_evidence, index, index.rounds, with_messages=has_violations(verdict))
+    recording = read_recording(reader, index, index.rounds, with_messages=has_violations(verdict))
     timeline = build_timeline(run_evidence, recording, verdict)
     return iter([render_run_page(run_evidence, recording, verdict, timeline)])
 

@@ -14,7 +14,8 @@ from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
 from votesync_cli.escapes import escape_codes
-from votesync_cli.evidence.reading.evidence import RunEvidence
+from votesync_cli.evidence.reading.display import RunReader
+from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.evidence.reading.following import VIEWER_NICENESS, ClusterFollower, start_of_last_rounds
 from votesync_cli.evidence.votelog.events import LogReader, RoundEvent
 from votesync_cli.evidence.votelog.rounds import RoundView
@@ -119,15 +120,14 @@ class ClusterControls:
 
     def explain(self, view: RoundView) -> Result:
         """Explain a round, like `votesync explain r7`."""
-        run_evidence = RunEvidence.from_project(self.project, self.engine)
-        return explain_round(
-            f"r{view.round}", view.round, run_evidence.index_votes(since=view.ts - CONTEXT_SECONDS), run_evidence.file_lines()
-        )
+        run_evidence = find_project_evidence(self.project, self.engine)
+        index = RunReader(run_evidence).index_votes(since=view.ts - CONTEXT_SECONDS)
+        return explain_round(f"r{view.round}", view.round, index, run_evidence.file_lines())
 
     def timeline(self, first: RoundView) -> Timeline:
         """Draw the rounds from `first` on, like `votesync timeline --rounds 7..`."""
-        run_evidence = RunEvidence.from_project(self.project, self.engine)
-        index = run_evidence.index_votes(since=first.ts - CONTEXT_SECONDS)
+        run_evidence = find_project_evidence(self.project, self.engine)
+        index = RunReader(run_evidence).index_votes(since=first.ts - CONTEXT_SECONDS)
         return draw_timeline(index.read_rounds(index.rounds), DiagramScope(first.round))
 
     def log(self, node: int) -> Result:

@@ -85,7 +85,9 @@ def test_verify_reads_standard_input_too(tmp_path):
     assert passes_without(HISTORIES, VOTES, JOURNALS) in python(*MAIN, "verify", "-", cwd=tmp_path, input=text).stdout
     votesync(tmp_path, "verify", "-", code=3)
     assert "which a pipe does not allow" in python(*MAIN, "verify", "-", "--self-test", code=2, cwd=tmp_path, input=text).stderr
-    assert "There is no nowhere" in python(*MAIN, "verify", "-", "--votes", "nowhere", code=4, cwd=tmp_path, input=text).stderr
+    assert (
+        "nowhere does not exist" in python(*MAIN, "verify", "-", "--votes", "nowhere", code=4, cwd=tmp_path, input=text).stderr
+    )
 
 
 def test_a_closed_pipe_is_not_an_error(tmp_path):

@@ -14,9 +14,9 @@ from votesync_cli.cluster.engines import node_status
 from votesync_cli.cluster.engines.base import ContainerFacts, LogLine
 from votesync_cli.cluster.engines.idle_clients import idle_clients_hint, idle_clients_line
 from votesync_cli.errors import CommandFailed
-from votesync_cli.evidence.reading.checking import check_file, read_for_checker
-from votesync_cli.evidence.reading.evidence import RunEvidence
+from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.evidence.runs import recorder
+from votesync_cli.operations.verification import CheckOptions, check_run
 from votesync_cli.views.tail import run_news
 
 COMPOSE = "services:\n" + NODE.format(0) + NODE.format(1) + "  client0: {image: a, x-votesync: {role: client}}\n"
@@ -118,9 +118,8 @@ def test_an_overlap_fails_only_nodes_with_peers_also_after_down(tmp_path, monkey
     write(lab, 1, 2)
     start = time.time() - 100
     lab.printed = {f"node{n}": [f"ENTER {start + n:.6f}", f"LEAVE {start + n + 1.5:.6f}"] for n in range(2)}
-    evidence = RunEvidence.from_project(lab.project, lab)
-    evidence.is_original = True
-    problems = check_file(evidence, read_for_checker(evidence)).problems
+    evidence = find_project_evidence(lab.project, lab)
+    problems = check_run(evidence, CheckOptions(saves="never")).report.problems
     assert problems == (() if code else ("two nodes may have had the permission at once",))
     running = lab.run("verify", code=code)
     lab.remove_all()
@@ -208,8 +207,8 @@ def test_on_a_terminal_a_pass_ends_with_the_problems_of_the_run(lab, numbers, ag
     lab.printed["node1"] = printed
     if exit_code is not None:
         lab.services["node1"] = replace(lab.services["node1"], state="exited", exit_code=exit_code)
-    evidence = RunEvidence.from_project(lab.project, lab)
-    report = check_file(evidence, read_for_checker(evidence))
+    evidence = find_project_evidence(lab.project, lab)
+    report = check_run(evidence, CheckOptions(saves="never")).report
     assert (report.exit_code, report.page[-1]) == (0, report.sentence)
     sentence = report.sentence.replace(" block", " message")
     assert replace(report, is_brief=True).page[-1] == (f"But {problems} (see above)." if problems else sentence)

@@ -9,7 +9,7 @@ from tests.support.memory_engine import MemoryEngine
 from tests.support.verify_builders import file_of, good_rounds, write_histories
 from tests.support.waiting import LIMIT
 from votesync_cli.evidence.reading.checking import read_for_checker
-from votesync_cli.evidence.reading.evidence import RunEvidence
+from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.verify.check import check
 
 MORE = good_rounds(6, sessions=2)
@@ -49,24 +49,24 @@ def test_the_copy_is_chosen_after_the_histories_are_measured(copies):
         return ()
 
     engine.fetch_files = fetch
-    case = RunEvidence.from_project(copies, engine)
+    case = find_project_evidence(copies, engine)
     assert (case.file, case.size) == (copies.outputs[0], len(file_of(MORE[:5])))
     assert verdicts(case)["no-loss"] == "PASS"
 
 
 def test_what_is_acknowledged_after_the_file_was_measured_is_not_lost(copies):
-    case = RunEvidence.from_project(copies, None)
+    case = find_project_evidence(copies, None)
     write(copies, 1, MORE)
     assert (case.size, verdicts(case)["no-loss"]) == (len(file_of(ROUNDS)), "PASS")
 
 
 def test_what_was_acknowledged_before_and_is_in_no_copy_is_lost(copies):
     write_histories(copies.shared_dir / "history", MORE)
-    assert verdicts(RunEvidence.from_project(copies, None))["no-loss"] == "FAIL"
+    assert verdicts(find_project_evidence(copies, None))["no-loss"] == "FAIL"
 
 
 def test_a_copy_that_stays_behind_has_lost_nothing(copies):
-    assert verdicts(RunEvidence.from_project(copies, None, file=copies.outputs[0]))["no-loss"] != "FAIL"
+    assert verdicts(find_project_evidence(copies, None, file=copies.outputs[0]))["no-loss"] != "FAIL"
 
 
 def test_a_round_that_is_being_written_is_waited_for(copies):
@@ -75,6 +75,6 @@ def test_a_round_that_is_being_written_is_waited_for(copies):
         stream.write(whole[:-20])
         late = threading.Timer(0.1, stream.write, [whole[-20:]])
         late.start()
-        case = RunEvidence.from_project(copies, None, wait_seconds=LIMIT)
+        case = find_project_evidence(copies, None, wait_seconds=LIMIT)
         late.join()
     assert case.size == len(whole)

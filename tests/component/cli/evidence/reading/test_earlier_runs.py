@@ -15,14 +15,16 @@ from tests.support.cli import votesync
 from tests.support.local_projects import node, project
 from tests.support.run_builders import EPOCH, FakeCluster
 from tests.support.successive_runs import ROUNDS, Lab
-from votesync_cli.evidence.reading.checking import check_file, read_for_checker
-from votesync_cli.evidence.reading.evidence import RunEvidence
+from votesync_cli.evidence.reading.display import RunReader
+from votesync_cli.evidence.reading.earlier_runs import read_vote_logs
+from votesync_cli.evidence.reading.finders import find_recorded_evidence
 from votesync_cli.evidence.runs import recorder, store
+from votesync_cli.operations.verification import CheckOptions, check_run
 
 
 def verify(evidence):
     """Return the number of rounds whose votes were checked, and the notes."""
-    report = check_file(evidence, read_for_checker(evidence))
+    report = check_run(evidence, CheckOptions(saves="never")).report
     assert not report.failed
     coverage = next(verdict.coverage for verdict in report.verdicts if verdict.rule == "majority")
     return coverage.checked if coverage else 0, " ".join(report.notes)
@@ -37,7 +39,7 @@ def test_the_votes_of_each_recorded_run_are_checked_whoever_started_and_stopped_
         recorded = [run for run in runs if run and run.kept]
         assert verify(lab.find_evidence())[0] == len(recorded), steps
         for count, run in enumerate(recorded, 1):
-            assert verify(RunEvidence.from_recorded_run(run.path))[0] == count, steps
+            assert verify(find_recorded_evidence(run.path))[0] == count, steps
 
 
 @pytest.mark.parametrize("start", ["up", "compose"])
@@ -62,7 +64,7 @@ def test_a_log_that_every_run_has_recorded_from_its_start_is_read_once(tmp_path)
     lab = Lab(tmp_path, has_text_logs=True)
     for _ in ROUNDS:
         lab.run()
-    lines = [line.rstrip() for line in lab.find_evidence().earlier_lines()]
+    lines = [line.rstrip() for line in read_vote_logs(lab.find_evidence().earlier_runs)]
     assert sorted(lines) == sorted(b"".join(lab.logs.values()).splitlines())
 
 
@@ -176,6 +178,6 @@ def test_the_report_says_that_the_logs_of_removed_nodes_are_missing(tmp_path):
 def test_the_displays_of_a_cluster_that_was_started_again_begin_with_that_start(tmp_path):
     lab = Lab(tmp_path)
     lab.run()
-    evidence = RunEvidence.from_recorded_run(lab.run().path)
-    assert {event.term for event in evidence.index_votes().read_outline().events} == {2}
-    assert {event.term for event in evidence.index_votes(with_earlier_runs=True).read_outline().events} == {1, 2}
+    evidence = find_recorded_evidence(lab.run().path)
+    assert {event.term for event in RunReader(evidence).index_votes().read_outline().events} == {2}
+    assert {event.term for event in RunReader(evidence).index_votes(with_earlier_runs=True).read_outline().events} == {1, 2}

@@ -37,16 +37,20 @@ TIMES = ("s", "s"), ("ms", "ms"), ("s", "ms"), ("ns", "s")
 HABITS = "none", "two streams", "shared lines", "REQUEST_ENTER", "TRYENTER", "traced function", "crash", "only the request"
 JUDGE = """
 import json, pathlib, sys
-if pathlib.Path("votesync_cli/evidence/reading").is_dir():
-    from votesync_cli.evidence.reading.checking import check_file, read_for_checker
-    from votesync_cli.evidence.reading.evidence import RunEvidence
-else:  # up to 0.12.0
-    from votesync_cli.evidence.runs.checking import check_file, read_for_checker
-    from votesync_cli.evidence.runs.evidence import RunEvidence
+if pathlib.Path("votesync_cli/evidence/reading/finders.py").exists():
+    from votesync_cli.evidence.reading.finders import find_recorded_evidence as find
+    from votesync_cli.operations.verification import CheckOptions, check_run
+    check = lambda run: check_run(run, CheckOptions(saves="never")).report
+else:
+    if pathlib.Path("votesync_cli/evidence/reading").is_dir():  # 0.13.0
+        from votesync_cli.evidence.reading import checking, evidence
+    else:
+        from votesync_cli.evidence.runs import checking, evidence
+    find = evidence.RunEvidence.from_recorded_run
+    check = lambda run: checking.check_file(run, checking.read_for_checker(run))
 statuses = {}
 for path in pathlib.Path(sys.argv[1]).iterdir():
-    run = RunEvidence.from_recorded_run(path)
-    rows = check_file(run, read_for_checker(run)).to_json()
+    rows = check(find(path)).to_json()
     statuses[path.name] = next(row["status"] for row in rows if row.get("rule") == "one-writer")
 print(json.dumps(statuses))
 """

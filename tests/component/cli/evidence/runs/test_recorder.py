@@ -23,7 +23,7 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands.options import ClusterOptions
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.evidence.reading.checking import read_for_checker
-from votesync_cli.evidence.reading.evidence import RunEvidence
+from votesync_cli.evidence.reading.finders import find_recorded_evidence
 from votesync_cli.evidence.runs import gather, recorder, store
 from votesync_cli.evidence.runs.gather import CopyBudget
 from votesync_cli.evidence.runs.recorder import RunStart
@@ -141,7 +141,7 @@ def test_invariant_71_is_judged_in_a_recorded_run_which_stores_only_a_copy_that_
         path.write_text(text)
     run = recorder.record_run(Engine(), made, end=True)
     assert [name for name in files(run) if name.startswith("copies/")] == ["copies/node_2.txt"] * differs
-    case = RunEvidence.from_recorded_run(run.path)
+    case = find_recorded_evidence(run.path)
     verdict = check(case.file, read_for_checker(case), case.size).verdicts[-1]
     assert (verdict.rule, verdict.detail) == ("copies", "4 copies, behind: node 1, node 2, node 3")
     what = verdict.counterexample.what if verdict.counterexample is not None else ""

@@ -9,7 +9,8 @@ import pytest
 from tests.support.cli import votesync
 from tests.support.successive_runs import NOON, Lab
 from tests.support.verify_builders import write_histories
-from votesync_cli.evidence.reading.evidence import RunEvidence
+from votesync_cli.evidence.reading.display import RunReader
+from votesync_cli.evidence.reading.finders import find_recorded_evidence
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.verdicts import make_failure_row, read_verdict, write_verdict
 from votesync_cli.views.timeline.page import describe_verdict
@@ -38,7 +39,7 @@ def collect_verdicts(run):
         {0: "PASS", 1: "FAIL"}[votesync(directory, "verify", "--run", "latest", code=None).returncode],
         json.loads(votesync(directory, "runs", "--json").stdout)["verdict"],
         json.loads(votesync(directory, "runs", "show", "--json").stdout)["verdicts"]["verdict"],
-        describe_verdict(RunEvidence.from_recorded_run(run).saved_verdict())["verdict"],
+        describe_verdict(RunReader(find_recorded_evidence(run)).read_saved_verdict())["verdict"],
     }
 
 
@@ -106,7 +107,7 @@ def test_a_stored_pass_is_kept_but_is_no_evidence(tmp_path, run):
 def test_the_page_shows_a_verdict_on_a_shorter_file_as_outdated_unless_it_failed(run, word, shown):
     rule = {"rule": "framing", "status": "FAIL" if word == "FAIL" else "PASS", "detail": ""}
     add_check(run, "verify", rule, {"verdict": word, "size": 10, "blocks": 1, "rounds": 1})
-    on_page = describe_verdict(RunEvidence.from_recorded_run(run).saved_verdict())
+    on_page = describe_verdict(RunReader(find_recorded_evidence(run)).read_saved_verdict())
     assert on_page["verdict"] == shown
     assert ("has grown" in on_page["text"]) == ("1 block in 1 round" in on_page.get("before", "")) == (word != "FAIL")
     assert collect_verdicts(run) == {"PASS"}, "after a check of the whole file"

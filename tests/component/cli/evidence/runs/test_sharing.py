@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from votesync_cli.evidence.reading.evidence import RunEvidence
+from votesync_cli.evidence.reading.finders import find_recorded_evidence
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.pack import pack_run
 from votesync_cli.evidence.runs.results import size_notice
@@ -43,7 +43,7 @@ def test_three_runs_take_the_space_of_one(runs):
 
 def test_an_older_run_is_read_and_packed_as_it_was_recorded(runs, tmp_path):
     assert json.loads((runs[0].path / "run.json").read_text())["format"] == 2
-    case = RunEvidence.from_recorded_run(runs[0].path)
+    case = find_recorded_evidence(runs[0].path)
     assert case.file.read_bytes() == (case.history / "client_1.jsonl").read_bytes() == LARGE
     assert json.loads((runs[0].path / "run.json").read_text())["format"] == 1
 

@@ -11,7 +11,7 @@ from tests.support.run_builders import EPOCH, FakeCluster, sample_run
 from tests.support.verify_builders import write_history
 from votesync_cli.cluster.project.node_names import NUMBERED
 from votesync_cli.commands.report import compute_report
-from votesync_cli.evidence.reading.evidence import RunEvidence
+from votesync_cli.evidence.reading.finders import find_recorded_evidence
 from votesync_cli.evidence.votelog.downtimes import Downtime
 from votesync_cli.evidence.votelog.fault_intervals import FaultPeriod
 from votesync_cli.evidence.votelog.incidents import list_incidents
@@ -152,7 +152,7 @@ def test_what_was_acknowledged_after_the_file_was_read_is_counted_apart(tmp_path
     run = maker.write_run(tmp_path / "run")
     sizes = {run / "history" / path.name: path.stat().st_size for path in (measured / "history").iterdir()}
     size = (measured / "output.txt").stat().st_size
-    model = compute_report(replace(RunEvidence.from_recorded_run(run), size=size, history_sizes=sizes))
+    model = compute_report(replace(find_recorded_evidence(run), size=size, history_sizes=sizes))
     facts = {name: (value, note) for name, value, note in tables.list_facts(model)}
     assert facts["messages"] == ("3", "in the file")
     assert facts["sent"] == ("5", "3 acknowledged; 2 more acknowledged after the file was read")
