@@ -2,31 +2,22 @@
 
 from __future__ import annotations
 
-import time
-from collections.abc import Iterable, Mapping, Sequence
-from pathlib import Path
+from collections.abc import Iterable
 from typing import Annotated
 
 import typer
 
 from votesync_cli.advice import format_command_line
-from votesync_cli.cluster.engines.context import open_engine
-from votesync_cli.cluster.project.services import ComposeProject, parse_container_name
-from votesync_cli.cluster.project.spec import parse_node_id, parse_node_service_name
 from votesync_cli.commands import completions
 from votesync_cli.commands.options import RunOption, parse_point_in_time
-from votesync_cli.errors import Inconclusive, UsageError
-from votesync_cli.evidence.reading.evidence import RunEvidence
-from votesync_cli.evidence.reading.finders import find_recorded_evidence
-from votesync_cli.evidence.reading.locate import find_evidence_source
-from votesync_cli.evidence.reading.voting import logs_votes
-from votesync_cli.evidence.runs.logs import LogFiles
+from votesync_cli.errors import UsageError
+from votesync_cli.evidence.reading.locate import open_vote_source
 from votesync_cli.evidence.votelog.events import CLUSTER_EVENT_KINDS
 from votesync_cli.evidence.votelog.rounds import ROUND
 from votesync_cli.evidence.votelog.stream import Selection
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.views.tail.options import DisplayOptions
-from votesync_cli.views.tail.show import find_kept_logs, show_cluster, show_recorded_lines, show_recorded_run
+from votesync_cli.views.tail.show import show_votes
 
 DEFAULT_LAST_ROUNDS = 20  # earlier rounds that are shown before following
 
@@ -81,67 +72,11 @@ def tail(
       votesync tail --event leader      the last elections, then new ones
       votesync tail --run latest        a recorded run
     """
-    subject = find_evidence_source(global_options, run)
-    events = _parse_events(event or ())
-    given = _parse_last(last, follow=False)
-
-    def show_files(run_evidence: RunEvidence) -> int:
-        assert isinstance(run_evidence.logs, LogFiles)
-        node_ids = run_evidence.logs.node_ids()
-        # The faults of custom nodes are events, which --json and --event select.
-        wants_faults = node_ids and events != {ROUND} and (events or global_options.json)
-        shows_events = wants_faults or logs_votes(run_evidence.node_kind, run_evidence.logs.lines_by_node())
-        printing = {} if shows_events else _find_printing_nodes(run_evidence.logs)
-        selection = _select_in_run(run_evidence, sorted(printing.values()) or node_ids, node or (), events, since)
-        display = DisplayOptions(global_options, selection, keep=given, follow=False, dense=dense, last_lines=given)
-        return show_recorded_lines(run_evidence, printing, display) if printing else show_recorded_run(run_evidence, display)
-
-    if isinstance(subject, Path):
-        return show_files(find_recorded_evidence(subject))
-    assert isinstance(subject, ComposeProject)
-    keep = _parse_last(last, follow=follow)
-    with open_engine(global_options, subject) as engine:
-        if kept := find_kept_logs(engine, subject):
-            return show_files(kept)
-        node_ids = frozenset(subject.find_node(name).id for name in node or ())
-        start = parse_point_in_time(since, time.time()) if since else None
-        selection = Selection(node_ids, events, start)
-        return show_cluster(engine, subject, DisplayOptions(global_options, selection, keep, follow, dense, given))
-
-
-def _find_printing_nodes(logs: LogFiles) -> dict[str, int]:
-    """Return the ids of a run's nodes by service."""
-    return {path.stem: node for path in logs.paths if (node := parse_node_service_name(path.stem)) is not None}
-
-
-def _select_in_run(
-    run_evidence: RunEvidence, nodes: Sequence[int], names: Sequence[str], events: frozenset[str], since: str | None
-) -> Selection:
-    """Return the selection for a recorded run; `since` counts back from its end.
-
-    Raises: Inconclusive if the run has no vote logs; UsageError.
-    """
-    if not nodes:
-        raise Inconclusive(f"Run {run_evidence.title} has no vote logs.", run_evidence.advise_on_missing_file())
-    end = run_evidence.run.kept.timestamp() if run_evidence.run and run_evidence.run.kept else time.time()
-    project = run_evidence.run.project if run_evidence.run else ""
-    services = run_evidence.run.node_names if run_evidence.run else {}
-    node_ids = frozenset(_find_recorded_node(parse_container_name(project, name) or name, nodes, services) for name in names)
-    start = parse_point_in_time(since, end) if since else None
-    return Selection(node_ids, events, start)
-
-
-def _find_recorded_node(text: str, nodes: Sequence[int], services: Mapping[int, str]) -> int:
-    """Find a node of a recorded run by its id or service name. `services` is empty if the names are those of `generate`.
-
-    Raises: UsageError.
-    """
-    node = parse_node_id(text)
-    if services and not text.isdigit():
-        node = next((node for node, name in services.items() if name == text), None)
-    if node is None or node not in nodes:
-        raise UsageError(f"There is no node {text!r} in this run.", f"Its nodes are {', '.join(map(str, nodes))}.")
-    return node
+    with open_vote_source(global_options, run) as source:
+        selection = Selection(events=_parse_events(event or ()))
+        keep = _parse_last(last, follow=follow)
+        display = DisplayOptions(global_options, selection, keep, follow, dense, _parse_last(last, follow=False))
+        return show_votes(source, display, node or (), lambda now: parse_point_in_time(since, now) if since else None)
 
 
 def _parse_events(names: Iterable[str]) -> frozenset[str]:

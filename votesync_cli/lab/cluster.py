@@ -36,7 +36,8 @@ from votesync_cli.cluster.project.project_files import HISTORY_DIR
 from votesync_cli.cluster.project.spec import project_name
 from votesync_cli.commands.options import ClusterOptions
 from votesync_cli.errors import CommandFailed, UsageError, VotesyncError
-from votesync_cli.evidence.reading.locate import find_evidence_source
+from votesync_cli.evidence.reading.locate import find_evidence_source, open_vote_source
+from votesync_cli.evidence.votelog.stream import Selection
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.lab.cluster_settings import ClusterSettings
 from votesync_cli.lab.load import Load
@@ -61,7 +62,8 @@ from votesync_cli.progress import redirect_progress
 from votesync_cli.result import Said
 from votesync_cli.verify.verdict import Report
 from votesync_cli.views.start_summary import summarize_start
-from votesync_cli.views.tail.show import show_last_rounds
+from votesync_cli.views.tail.options import DisplayOptions
+from votesync_cli.views.tail.show import show_votes
 
 Node = int | str
 """The id of a node, the name of its service, or a role: `leader`, `follower`, `writer`, `minority`, `majority` or `all`."""
@@ -484,7 +486,9 @@ class Cluster:
             UsageError: `last` is neither a number of rounds nor `all`.
         """
         with _OperationScope(self._global_options) as options, contextlib.redirect_stdout(_TerminalBuffer()) as printed:
-            show_last_rounds(options, _parse_last_rounds(last))
+            count = _parse_last_rounds(last)
+            with open_vote_source(options, None) as source:
+                show_votes(source, DisplayOptions(options, Selection(), count, follow=False, dense=None, last_lines=count))
         return printed.getvalue()
 
     def verify(self) -> Report:

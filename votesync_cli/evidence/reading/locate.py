@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import contextlib
 import os
+from collections.abc import Iterator
 from pathlib import Path
+from typing import NamedTuple
 
 from node_runtime.protocol.layout import SHARED_DIR_NAME
 from node_runtime.state_paths import StatePaths
 from votesync_cli import system
 from votesync_cli.advice import format_command, format_command_line, format_compose_command, quote_word
 from votesync_cli.cluster.engines import selection
-from votesync_cli.cluster.engines.context import compose_sources, load_selected_project
+from votesync_cli.cluster.engines.base import Engine
+from votesync_cli.cluster.engines.context import compose_sources, load_selected_project, open_engine
+from votesync_cli.cluster.engines.kept_logs import list_kept_logs
 from votesync_cli.cluster.engines.other_cluster import RolesNotAssumed
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.file import authorship, read_project_name, read_text
@@ -22,7 +26,8 @@ from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.same_entry import is_same_entry
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.errors import ComposeFileError, EnvironmentFault, Inconclusive, UsageError, VotesyncError
-from votesync_cli.evidence.reading.evidence import EvidenceSource, StandaloneFile
+from votesync_cli.evidence.reading.evidence import EvidenceSource, RunEvidence, StandaloneFile
+from votesync_cli.evidence.reading.finders import find_project_evidence, find_recorded_evidence
 from votesync_cli.evidence.runs import store
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
@@ -83,6 +88,29 @@ def find_evidence_source(
     remark = "" if is_same_file else f", whose {OUTPUT_FILE} differs from the current one"
     print_progress(f"The cluster no longer exists. Reading its recorded run {runs[-1].name}{remark}.")
     return relative_to_cwd(runs[-1].path)
+
+
+class ExistingCluster(NamedTuple):
+    """A project whose logs are read through its engine."""
+
+    engine: Engine
+    project: ComposeProject
+
+
+@contextlib.contextmanager
+def open_vote_source(global_options: GlobalOptions, run: Path | None) -> Iterator[ExistingCluster | RunEvidence]:
+    """Yield what `tail` shows: the cluster, or a run whose logs are files. Raises: VotesyncError."""
+    subject = find_evidence_source(global_options, run)
+    if isinstance(subject, Path):
+        yield find_recorded_evidence(subject)
+        return
+    assert isinstance(subject, ComposeProject)
+    with open_engine(global_options, subject) as engine:
+        if not list_kept_logs(subject) or any(service.role == "node" for service in engine.observe(subject)):
+            yield ExistingCluster(engine, subject)
+        else:
+            print_progress(f"The {engine.name} engine has no nodes of this project. Reading the vote logs that they kept.")
+            yield find_project_evidence(subject, None)
 
 
 def _has_same_files(run: store.Run, project: ComposeProject) -> bool:

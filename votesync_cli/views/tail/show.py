@@ -4,30 +4,30 @@ from __future__ import annotations
 
 import contextlib
 import sys
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from votesync_cli import system
 from votesync_cli.advice import format_command_line
 from votesync_cli.cluster.engines.base import Engine, NodeStatus
-from votesync_cli.cluster.engines.context import open_engine
 from votesync_cli.cluster.engines.idle_clients import idle_clients_hint, idle_clients_reason
-from votesync_cli.cluster.engines.kept_logs import list_kept_logs
 from votesync_cli.cluster.engines.node_status import ask_node, observe_nodes, query_node_statuses
 from votesync_cli.cluster.engines.polling import poll_for
 from votesync_cli.cluster.project.node_names import NodeNames
 from votesync_cli.cluster.project.node_source import LINE_FORM_FILE, find_source_edits
-from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.errors import VotesyncError
+from votesync_cli.cluster.project.services import ComposeProject, parse_container_name
+from votesync_cli.cluster.project.spec import parse_node_id, parse_node_service_name
+from votesync_cli.errors import Inconclusive, UsageError, VotesyncError
 from votesync_cli.evidence.reading.evidence import RunEvidence
-from votesync_cli.evidence.reading.finders import find_project_evidence, find_recorded_evidence
 from votesync_cli.evidence.reading.following import ClusterFollower, start_of_last_rounds
-from votesync_cli.evidence.reading.locate import find_evidence_source
+from votesync_cli.evidence.reading.locate import ExistingCluster
 from votesync_cli.evidence.reading.round_messages import ByteReader, read_from_files, read_from_project, read_messages
-from votesync_cli.evidence.reading.voting import cluster_logs_votes
+from votesync_cli.evidence.reading.voting import cluster_logs_votes, logs_votes
 from votesync_cli.evidence.runs.logs import LogFiles
+from votesync_cli.evidence.runs.store import Run
 from votesync_cli.evidence.votelog.events import ClusterEvent
 from votesync_cli.evidence.votelog.rounds import ROUND, RoundView
 from votesync_cli.evidence.votelog.sampling import Sampler
@@ -51,25 +51,54 @@ if TYPE_CHECKING:
 WRITE_TIMEOUT = 1.0  # seconds; a healthy cluster writes a round within this time
 
 
-def show_last_rounds(global_options: GlobalOptions, count: int | None) -> int:
-    """Print the project's last `count` rounds, or all of them for None, without waiting for new ones. Return the exit code."""
-    display = DisplayOptions(global_options, Selection(), count, follow=False, dense=None)
-    subject = find_evidence_source(global_options, None)
-    if isinstance(subject, Path):
-        return show_recorded_run(find_recorded_evidence(subject), display)
-    assert isinstance(subject, ComposeProject)
-    with open_engine(global_options, subject) as engine:
-        kept = find_kept_logs(engine, subject)
-        return show_cluster(engine, subject, display) if kept is None else show_recorded_run(kept, display)
+def show_votes(
+    source: ExistingCluster | RunEvidence,
+    display: DisplayOptions,
+    node_names: Sequence[str] = (),
+    find_since: Callable[[float], float | None] = lambda _: None,
+) -> int:
+    """Print what `tail` prints, and return the exit code. Raises: VotesyncError.
+
+    `node_names` and `find_since` narrow the selection. The latter gets the time from which `--since` counts back.
+    """
+    events = display.selection.events
+    if isinstance(source, ExistingCluster):
+        selected = frozenset(source.project.find_node(name).id for name in node_names)
+        return _show_cluster(*source, replace(display, selection=Selection(selected, events, find_since(time.time()))))
+    assert isinstance(source.logs, LogFiles)
+    if source.project is not None:
+        _warn_of_edited_line_form(source.project)
+    node_ids = source.logs.node_ids()
+    # The faults of custom nodes are events, which --json and --event select.
+    wants_faults = node_ids and events != {ROUND} and (events or display.global_options.json)
+    shows_events = wants_faults or logs_votes(source.node_kind, source.logs.lines_by_node())
+    printing = {} if shows_events else _find_printing_nodes(source.logs)
+    if not (printing or node_ids):
+        raise Inconclusive(f"Run {source.title} has no vote logs.", source.advise_on_missing_file())
+    selected = frozenset(_find_recorded_node(name, sorted(printing.values()) or node_ids, source.run) for name in node_names)
+    end = source.run.kept.timestamp() if source.run and source.run.kept else time.time()
+    display = replace(display, selection=Selection(selected, events, find_since(end)), keep=display.last_lines, follow=False)
+    if printing:
+        return _show_recorded_lines(source, printing, display)
+    pipeline = _build_pipeline(display, node_ids, partial(read_from_files, [source.file]))
+    return print_logs_to_end(source.logs.lines_by_time(display.selection.since), pipeline)
 
 
-def find_kept_logs(engine: Engine, project: ComposeProject) -> RunEvidence | None:
-    """Return the vote logs that the nodes have kept in files, if the nodes themselves no longer exist."""
-    if not list_kept_logs(project) or any(service.role == "node" for service in engine.observe(project)):
-        return None
-    print_progress(f"The {engine.name} engine has no nodes of this project. Reading the vote logs that they kept.")
-    _warn_of_edited_line_form(project)
-    return find_project_evidence(project, None)
+def _find_printing_nodes(logs: LogFiles) -> dict[str, int]:
+    """Return the ids of a run's nodes by service."""
+    return {path.stem: node for path in logs.paths if (node := parse_node_service_name(path.stem)) is not None}
+
+
+def _find_recorded_node(text: str, nodes: Sequence[int], run: Run | None) -> int:
+    """Find a node of a recorded run by its id, its service or its container. Raises: UsageError."""
+    text = parse_container_name(run.project if run else "", text) or text
+    services = run.node_names if run else {}  # empty if the names are those of `generate`
+    node = parse_node_id(text)
+    if services and not text.isdigit():
+        node = next((node for node, name in services.items() if name == text), None)
+    if node is None or node not in nodes:
+        raise UsageError(f"There is no node {text!r} in this run.", f"Its nodes are {', '.join(map(str, nodes))}.")
+    return node
 
 
 def _warn_of_edited_line_form(project: ComposeProject) -> None:
@@ -78,7 +107,7 @@ def _warn_of_edited_line_form(project: ComposeProject) -> None:
         print_note(f"{edits.describe()} If the file's lines now have another form, their messages are not shown.")
 
 
-def show_cluster(engine: Engine, project: ComposeProject, display: DisplayOptions) -> int:
+def _show_cluster(engine: Engine, project: ComposeProject, display: DisplayOptions) -> int:
     """Print the last rounds of a cluster and, with --follow, new ones as they come. Return the exit code."""
     nodes = _look_at_nodes(engine, project)
     global_options = display.global_options
@@ -204,7 +233,7 @@ def _show_printed_lines(engine: Engine, project: ComposeProject, display: Displa
     return 0
 
 
-def show_recorded_lines(run_evidence: RunEvidence, nodes: Mapping[str, int], display: DisplayOptions) -> int:
+def _show_recorded_lines(run_evidence: RunEvidence, nodes: Mapping[str, int], display: DisplayOptions) -> int:
     """Print the output of the custom nodes of a recorded run. `nodes` has their ids by log. Return the exit code."""
     from votesync_cli.evidence.reading.stall import BUFFERING_HINT, describe_run
     from votesync_cli.views.tail.printed import print_output, read_recorded_lines
@@ -244,13 +273,6 @@ def _wait_for_written_round(engine: Engine, project: ComposeProject, last: int) 
 def _rounds_to_read(keep: int) -> int:
     """Return how many rounds to read so that the last `keep` are complete, even if some rounds are not shown."""
     return 2 * keep + 64
-
-
-def show_recorded_run(run_evidence: RunEvidence, display: DisplayOptions) -> int:
-    """Print the rounds of a run whose vote logs are files. Return the exit code."""
-    assert isinstance(run_evidence.logs, LogFiles)
-    pipeline = _build_pipeline(display, run_evidence.logs.node_ids(), partial(read_from_files, [run_evidence.file]))
-    return print_logs_to_end(run_evidence.logs.lines_by_time(display.selection.since), pipeline)
 
 
 def _build_pipeline(display: DisplayOptions, nodes: Sequence[int], read_file: ByteReader) -> TailPipeline:

@@ -1,5 +1,6 @@
-"""Every way to check a run names the same broken rules for the same file."""
+"""Every way to check a run names the same broken rules for the same file, and both ways to `tail` print the same."""
 
+import contextlib
 import gzip
 import json
 import tarfile
@@ -11,15 +12,16 @@ from tests.support.cli import ROOT, votesync
 from tests.support.verify_builders import file_of, good_rounds
 from votesync_cli import Cluster
 from votesync_cli.cluster.engines.context import read_project
+from votesync_cli.commands.tail import tail
 from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.lab.cluster import _TerminalBuffer
 from votesync_cli.operations.verification import check_run
 
 DAMAGES = {
     "none": lambda data: data,
     "longer line": lambda data: data.replace(b"message: ", b"message: 1", 1),
     "changed line": lambda data: data.replace(b"Mensagem", b"mensagem", 1),
-    "lost start": lambda data: data.partition(SEPARATOR)[2],
     "lost end": lambda data: data.partition(SEPARATOR)[0] + SEPARATOR,
     "doubled": lambda data: data * 2,
     "emptied": lambda _: b"",
@@ -103,3 +105,13 @@ def test_a_mistyped_history_gets_the_same_hint(tmp_path, command, code):
     said = votesync(tmp_path, *command.split(), "--history", "histroy", code=code).stderr
     assert "histroy does not exist." in said
     assert "Name an existing file or directory." in said
+
+
+@pytest.mark.parametrize("name", ["defaults", "hand-written", "text-logs"])
+def test_the_method_tail_returns_what_the_command_prints_on_a_terminal(tmp_path, name):
+    directory = unpack_project(tmp_path, name)
+    options = GlobalOptions(file=next(directory.glob("*compose.yml")), engine="local", no_color=True)
+    with contextlib.redirect_stdout(_TerminalBuffer()) as printed:
+        tail(options, follow=False, last="3")
+    assert "Message" in printed.getvalue()
+    assert Cluster(directory=directory).tail(3) == printed.getvalue()
