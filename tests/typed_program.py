@@ -3,6 +3,7 @@
 mypy has to reject each line that has a `type: ignore`, because it reports such a comment if the comment is not needed.
 """
 
+from contextlib import aclosing, closing
 from typing import assert_type
 
 import votesync
@@ -15,6 +16,13 @@ def use_the_api() -> None:
         assert_type(cluster.status()[0]["term"], int)
         assert_type(cluster.ps()[0]["client_address"], str | None)
         assert_type(votesync.open(cluster.directory).append("hello"), votesync.Entry)
+
+
+async def close_readers() -> None:
+    with closing(votesync.open().read()) as entries:
+        assert_type(next(entries), votesync.Entry)
+    async with aclosing(votesync.open_async().read()) as later_entries:
+        assert_type(await anext(later_entries), votesync.Entry)
 
 
 def make_mistakes(cluster: Cluster) -> None:

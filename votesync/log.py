@@ -13,7 +13,7 @@ import sys
 import threading
 import time
 import weakref
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncGenerator, Callable, Generator, Iterable, Sequence
 from concurrent.futures import Future
 from functools import lru_cache, partial
 from typing import Any
@@ -403,16 +403,17 @@ class AsyncLog:
             Timeout: No node has answered within the timeout of the log.
         """
         access = self.locator.location().access
+        query = _written_query(error)
         try:
             async with time_limit(self.timeout):
-                return bool(await run_query_async(_written_query(error), access))
+                return bool(await run_query_async(query, access))
         except (TimeoutError, ClientError) as failure:
             await asyncio.to_thread(self.locator.refresh)  # for the next call: the addresses or the token may be new
             if isinstance(failure, ClientError):
                 raise
-            raise Timeout(f"no node answered within {self.timeout} s") from None
+            raise Timeout(query.explain_timeout(self.timeout)) from None
 
-    def read(self, *, follow: bool = False, after: int | Entry | None = None) -> AsyncIterator[Entry]:
+    def read(self, *, follow: bool = False, after: int | Entry | None = None) -> AsyncGenerator[Entry, None]:
         """Read the entries of all writers in log order, including every message that was acknowledged so far.
 
         Args:
@@ -644,7 +645,7 @@ class Log:
             locator.refresh()  # for the next call: the addresses or the token may be new
             raise
 
-    def read(self, *, follow: bool = False, after: int | Entry | None = None) -> Iterator[Entry]:
+    def read(self, *, follow: bool = False, after: int | Entry | None = None) -> Generator[Entry, None, None]:
         """Read the entries of all writers in log order, including every message that was acknowledged so far.
 
         Args:

@@ -62,10 +62,10 @@ class _RecordQueue(BlockingDriver):
         if self._queued - self._written - self._failed >= self._capacity:
             self._overflowed += 1
             self._last_error = ""
-            self._report_drops(write_to_stderr)
         else:
             self._queued += 1
             has_worker = self._submit_text(text, self._record_done)
+        self._report_drops(write_to_stderr)  # the worker cannot, if the process has no descriptor left for it
         if not has_worker:
             self.finish()
 
@@ -86,12 +86,12 @@ class _RecordQueue(BlockingDriver):
 
     def _report_drops(self, write: Callable[[str], None]) -> None:
         """Say that records were dropped, and why: at the first drop, and then once in `DROP_REPORT_INTERVAL_S` at most."""
-        has_searched = self.writer.session.name or self.writer.search_error  # before that, the cause is not known
-        if self.dropped == self._reported_drops or not has_searched or monotonic() < self._report_drops_at:
+        knows_cause = self._last_error or self.writer.session.name or self.writer.search_error
+        if self.dropped == self._reported_drops or not knows_cause or monotonic() < self._report_drops_at:
             return
         self._reported_drops = self.dropped
         self._report_drops_at = monotonic() + DROP_REPORT_INTERVAL_S
-        is_served = self.writer.session.is_ready and self.writer.session.last_rejection is None
+        is_served = self.writer.session.is_ready
         delay = "records come faster than the nodes acknowledge them" if is_served else self.writer.explain_delay()
         cause = self._last_error or f"the queue is full: {delay}."
         write(f"dropped {plural(self.dropped, 'log record')} so far: {cause}")

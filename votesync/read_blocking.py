@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import secrets
 import time
-from collections.abc import Generator, Iterator
+from collections.abc import Generator
 from contextlib import closing
 from weakref import WeakSet
 
@@ -22,7 +22,7 @@ RECEIVE_SIZE = 64 * 1024
 
 def read_entries(
     locator: Locator, followers: WeakSet[Cursor], *, after: int | Entry | None, follow: bool, timeout: float
-) -> Iterator[Entry]:
+) -> Generator[Entry, None, None]:
     """Iterate over the entries after `after`, in log order. With `follow`, wait for new ones until `followers` is cleared.
 
     Raises: TypeError, ValueError for `after`; while iterating, see `Read.run`.
@@ -32,7 +32,9 @@ def read_entries(
     return _parse_chunks(chunks, cursor, followers if follow else WeakSet())
 
 
-def _parse_chunks(chunks: Generator[bytes, None, None], cursor: Cursor, readers: WeakSet[Cursor]) -> Iterator[Entry]:
+def _parse_chunks(
+    chunks: Generator[bytes, None, None], cursor: Cursor, readers: WeakSet[Cursor]
+) -> Generator[Entry, None, None]:
     """Yield the entries in chunks that `cursor` has accepted, for as long as it stays in `readers`."""
     readers.add(cursor)
     parser = EntryParser()

@@ -297,7 +297,7 @@ class Read:
         code = str(reply.get("code"))
         if code == "bad_offset":
             raise self._cursor.mismatch_error(str(reply.get("error")))
-        raise NodeFailed(_CAUSES.get(code, FailureCause.UNAVAILABLE), str(reply.get("error")))
+        raise NodeFailed(_CAUSES.get(code, FailureCause.UNAVAILABLE), str(reply.get("error")).removesuffix("."))
 
     def _check_end(self, end: int) -> None:
         if not self._cursor.is_within(end):

@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import math
 import socket
-import ssl
 import threading
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
@@ -17,6 +16,7 @@ from node_runtime.client.background import JOB_POLL_S
 from node_runtime.client.credentials import NO_CREDENTIALS, Access, Credentials, direct_session
 from node_runtime.client.failover import ADDRESS_TIMEOUT_S, CONNECT_TIMEOUT_S, Link
 from node_runtime.client.lookups import Lookups
+from node_runtime.client.obstacles import is_shortage
 from node_runtime.client.queries import Query
 from node_runtime.client.real_time import monotonic
 from node_runtime.client.session import Session
@@ -204,10 +204,8 @@ class AsyncDriver:
             host = None if tls is None else link.address.host
             transport, _ = await loop.create_connection(lambda: connection, sock=sock, ssl=tls, server_hostname=host)
             self._credentials.check(transport)
-        except ssl.SSLCertVerificationError:
-            self._session.drop_untrusted(link, monotonic())
-        except (OSError, UnicodeError, ClientProtocolError):  # refused, unreachable, an unknown name, or not a node
-            self._session.drop(link, monotonic())
+        except (OSError, UnicodeError, ClientProtocolError) as error:  # refused, unreachable, an unknown name, or not a node
+            self._session.drop_unopened(link, error, monotonic())
         else:
             transport.write(self._session.connected(link, monotonic()))
         self._pump_soon()
@@ -220,16 +218,14 @@ class AsyncDriver:
         while (addresses := self._lookups.resolve(link.address)) is None:
             await sleep(JOB_POLL_S)
         while addresses:
-            family, kind, protocol, _, address = addresses.pop(0)
+            found = addresses.pop(0)
             link.deadline = monotonic() + CONNECT_TIMEOUT_S
-            with contextlib.suppress(OSError), contextlib.ExitStack() as cleanup:
-                sock = cleanup.enter_context(socket.socket(family, kind, protocol))
-                sock.setblocking(False)
-                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            try:
                 async with time_limit(ADDRESS_TIMEOUT_S) if addresses else contextlib.nullcontext():
-                    await asyncio.get_running_loop().sock_connect(sock, address)
-                cleanup.pop_all()
-                return sock
+                    return await _connect_socket(found)
+            except OSError as error:
+                if is_shortage(error):
+                    raise
         raise ConnectionRefusedError(f"cannot connect to {link.address}")
 
     def _send(self, now: float) -> None:
@@ -252,6 +248,18 @@ class AsyncDriver:
     def _timer_fired(self) -> None:
         self._timer_at = math.inf
         self.pump()
+
+
+async def _connect_socket(found: Any) -> socket.socket:
+    """Return a socket that is connected to one result of `socket.getaddrinfo`. Raises: OSError."""
+    family, kind, protocol, _, address = found
+    with contextlib.ExitStack() as cleanup:
+        sock = cleanup.enter_context(socket.socket(family, kind, protocol))
+        sock.setblocking(False)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        await asyncio.get_running_loop().sock_connect(sock, address)
+        cleanup.pop_all()
+        return sock
 
 
 def _step_generator(generator: AsyncGenerator[None, None]) -> None:

@@ -19,6 +19,12 @@ class Query(Session):
     def start_sending(self, link: Link, reply: HelloReply) -> None:
         self.answer = reply.last_seq
 
+    def explain_timeout(self, seconds: float) -> str:
+        """Return the text of the error for a query that has no answer after this time."""
+        obstacle = self.obstacle
+        reason = "" if obstacle is None else f": {obstacle.text}"
+        return f"no node answered within {seconds} s{reason}"
+
 
 class IdentityQuery(Query):
     """Asks whether the first node can be reached and has the expected `cluster_id`. Unlike `hello`, this needs no majority."""

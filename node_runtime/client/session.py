@@ -17,12 +17,14 @@ A driver keeps a connection open for each of `failover.links`, reports `connecte
 from __future__ import annotations
 
 import math
+import ssl
 from collections import deque
 from collections.abc import Iterable, Sequence
 from itertools import islice
 from typing import Any, NamedTuple, Protocol
 
 from node_runtime.client.failover import Failover, HelloReply, Link
+from node_runtime.client.obstacles import Obstacle, Obstacles
 from node_runtime.errors import ClientProtocolError, NodeError
 from node_runtime.protocol.client_lines import append_requests, hello_request, status_request
 from node_runtime.protocol.config import Address
@@ -148,6 +150,7 @@ class Session:
         self._is_name_shared = False  # the session is renamed as soon as the outcome of all sent messages is known
         self._displaced: list[Message] = []  # another writer got their numbers; they are sent again after the renaming
         self._token: str | None = None
+        self._obstacles = Obstacles()
         self._unidentified: set[Address] = set()  # their `hello` named no cluster; up to 0.9.0, only `status` does
 
     @property
@@ -155,6 +158,11 @@ class Session:
         """Whether a node has answered and is still connected."""
         link = self.failover.link
         return link is not None and link.is_ready
+
+    @property
+    def obstacle(self) -> Obstacle | None:
+        """Why no node serves the session, if more is known than that none answers."""
+        return None if self.is_ready else self._obstacles.choose_main(address for _, address in self.failover.nodes)
 
     def set_cluster(
         self, nodes: Sequence[tuple[NodeId, Address]], cluster: str | None, token: str | None, cluster_id: str | None = None
@@ -254,6 +262,7 @@ class Session:
     def connected(self, link: Link, now: float) -> bytes:
         """Note that the connection of a link is open, and return its first request."""
         self.has_connected = True
+        self._obstacles.note_connection()
         link.deadline = now + self._silence_s
         link.acked_before_hello = self.acked_seq
         claims_name = self._writer is not None and not self._is_name_shared
@@ -271,12 +280,24 @@ class Session:
         if link.is_ready:
             self.events.append(NodeDisconnected(link.node, is_silent=now >= link.deadline))
 
-    def drop_untrusted(self, link: Link, now: float) -> None:
+    def drop_unopened(self, link: Link, error: Exception, now: float) -> None:
+        """Drop a link whose connection could not be opened."""
+        if isinstance(error, ssl.SSLCertVerificationError):
+            self._drop_untrusted(link, now)
+        else:
+            self._obstacles.note_failure(link.address, error)
+            self.drop(link, now)
+
+    def _note_rejection(self, link: Link, code: str, text: str) -> None:
+        self.last_rejection = (code, text)
+        self._obstacles.note_rejection(link.address, code, text)
+
+    def _drop_untrusted(self, link: Link, now: float) -> None:
         """Drop a link whose node has a certificate from another authority."""
         reason = (
             f"the node at {link.address} has the certificate of another authority; get new credentials with `votesync access`"
         )
-        self.last_rejection = ("wrong_authority", reason)
+        self._note_rejection(link, "wrong_authority", reason)
         self.drop(link, now)
         if not self.knows_last_seq:
             self._refuse_credentials(ClientProtocolError("wrong_authority", reason))
@@ -313,7 +334,7 @@ class Session:
             self._refuse(link, str(reply["code"]), str(reply.get("error")), seq, now)
         else:
             if "code" in reply:
-                self.last_rejection = (str(reply["code"]), str(reply.get("error")))
+                self._note_rejection(link, str(reply["code"]), str(reply.get("error")))
             self.drop(link, now)
         return []
 
@@ -330,7 +351,7 @@ class Session:
                 self.cluster = self.cluster or reply["cluster"]
         elif self.nodes_tell_id and not self.has_tls and not (link.has_named_cluster or names_cluster(reply, self.cluster)):
             self._unidentified.add(link.address)
-            self.last_rejection = ("wrong_cluster", f"{link.address}: {UNIDENTIFIED_NODE}")
+            self._note_rejection(link, "wrong_cluster", f"{link.address}: {UNIDENTIFIED_NODE}")
             self.drop(link, now)
             return
         if type(reply.get("node")) is int:
@@ -361,6 +382,7 @@ class Session:
             self._restart_numbers(reply.last_seq)
         self._invoked = max(self._invoked, self.acked_seq)
         self.last_rejection = None
+        self._obstacles.clear()
         if self._writer is not None and (reply.is_in_use or reply.last_seq > self._invoked):
             self._is_name_shared = True
         if self._is_name_shared and self._invoked == self.acked_seq:
@@ -413,7 +435,7 @@ class Session:
     def _refuse(self, link: Link, code: str, text: str, seq: int | None, now: float) -> None:
         """Process a final refusal. That of a message ends the session: its number stays unused, so no later one can follow."""
         if code in ("no_token", "wrong_token"):
-            self.last_rejection = (code, text)
+            self._note_rejection(link, code, text)
             self.drop(link, now)
             self._refuse_credentials(ClientProtocolError(code, f"the node refused this client: {text}"))
             return

@@ -17,6 +17,7 @@ from node_runtime.client.background import JOB_POLL_S, Job
 from node_runtime.client.credentials import Access, Credentials, direct_session
 from node_runtime.client.failover import ADDRESS_TIMEOUT_S, CONNECT_TIMEOUT_S, Link
 from node_runtime.client.lookups import Lookups
+from node_runtime.client.obstacles import is_shortage
 from node_runtime.client.queries import Query
 from node_runtime.client.real_time import monotonic
 from node_runtime.client.session import Session
@@ -147,8 +148,10 @@ class _Connection:
             try:
                 self.is_connected = self._try_address()
                 return self.is_connected
-            except OSError:
+            except OSError as error:
                 self.close()
+                if is_shortage(error):
+                    raise
         raise ConnectionRefusedError(f"cannot connect to {self._link.address}")
 
     def _try_address(self) -> bool:
@@ -335,10 +338,8 @@ def _continue_opening(session: Session, link: Link, connection: _Connection) -> 
         connection.continue_opening()
         if connection.is_open:
             connection.send(session.connected(link, monotonic()))
-    except ssl.SSLCertVerificationError:
-        session.drop_untrusted(link, monotonic())
-    except FAILURES:
-        session.drop(link, monotonic())
+    except FAILURES as error:
+        session.drop_unopened(link, error, monotonic())
 
 
 def run_query(session: Query, access: Access, timeout: float) -> int:
@@ -361,6 +362,6 @@ def run_query(session: Query, access: Access, timeout: float) -> int:
                 raise session.error
             if session.answer is not None:
                 return session.answer
-        raise Timeout(f"no node answered within {timeout} s")
+        raise Timeout(session.explain_timeout(timeout))
     finally:
         sockets.reset(session)

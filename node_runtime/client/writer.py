@@ -24,6 +24,7 @@ from node_runtime.client.calls import Append, AwaitCalls, Call, Cancel, Close, C
 from node_runtime.client.credentials import NO_CREDENTIALS, direct_session
 from node_runtime.client.history import History
 from node_runtime.client.name_lock import NameLock
+from node_runtime.client.obstacles import Obstacle
 from node_runtime.client.places import Locator
 from node_runtime.client.real_time import monotonic, unix_time
 from node_runtime.client.session import Event, NodeConnected, Renamed, Session
@@ -103,6 +104,7 @@ class Writer:
         self._flushed_acks = 0
         self._search: Job[object] | None = None
         self.search_error: Exception | None = None  # why the latest search for the cluster has failed
+        self._reported_obstacle = ""  # the code of the one that the latest warning of this outage has named
 
     @property
     def is_busy(self) -> bool:
@@ -171,13 +173,15 @@ class Writer:
 
     def explain_delay(self) -> str:
         """Return why a call is not answered yet."""
+        return self._find_obstacle().text
+
+    def _find_obstacle(self) -> Obstacle:
         if self.search_error is not None and self._locator.cached_location is None:
-            return str(self.search_error).removesuffix(".")
-        if self.session.last_rejection is not None:
-            return self.session.last_rejection[1]
+            return Obstacle("not_found", str(self.search_error).removesuffix("."))
         if self.session.is_ready:
-            return "the nodes have no majority, or are busy; if a majority is gone for good, see `votesync recover`"
-        return "no node answers"
+            text = "the nodes have no majority, or are busy; if a majority is gone for good, see `votesync recover`"
+            return Obstacle("no_quorum", text)
+        return self.session.obstacle or Obstacle("no_answer", "no node answers")
 
     # --- calls ---
 
@@ -333,6 +337,7 @@ class Writer:
                     self._locator.remember_cluster(session.cluster, session.cluster_id)
                 self._settings.search_at = math.inf
                 self._settings.search_pause = FIRST_SEARCH_S
+                self._reported_obstacle = ""
                 if event.missing:
                     lost = f"{event.missing} acknowledged messages of {session.name} are not in it"
                     self.log_records.append((logging.WARNING, f"the log was replaced: {lost}"))
@@ -405,12 +410,20 @@ class Writer:
     def _needs_node(self) -> bool:
         return bool(self.session.pending or self.starting_clients) or any(call.messages for call in self._waiting)
 
+    def _warn_of_waiting_records(self) -> None:
+        """Say why log records wait, unless the latest warning has given the same reason."""
+        # Other calls have a deadline, at which their caller hears of the delay.
+        has_log_records = not self._deadlines and any(type(call) is Append for call in (*self._running, *self._waiting))
+        obstacle = self._find_obstacle()
+        if has_log_records and obstacle.code != self._reported_obstacle:
+            self._reported_obstacle = obstacle.code
+            self.log_records.append((logging.WARNING, f"log records wait for the cluster: {obstacle.text}."))
+
     def _end_search(self, error: Exception | None, now: float) -> None:
         settings = self._settings
-        # Other calls have a deadline, at which their caller hears of the delay. The pause has this length once in an outage.
-        has_log_records = not self._deadlines and any(type(call) is Append for call in (*self._running, *self._waiting))
-        if has_log_records and settings.search_pause == MAX_SEARCH_S / 2:
-            self.log_records.append((logging.WARNING, f"log records wait for the cluster: {self.explain_delay()}."))
+        has_found_cluster = error is None and not self.session.name  # so no node was asked yet
+        if settings.search_pause >= MAX_SEARCH_S / 2 and not has_found_cluster:  # a short outage needs no warning
+            self._warn_of_waiting_records()
         settings.search_pause = min(2 * settings.search_pause, MAX_SEARCH_S)
         settings.search_at = math.inf if self.session.is_ready else now + settings.search_pause
         if error is not None:

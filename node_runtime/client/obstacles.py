@@ -1,0 +1,66 @@
+"""Why no node serves a session, for the errors and warnings that a program gets. No I/O."""
+
+from __future__ import annotations
+
+import errno
+import ssl
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from node_runtime.errors import ClientProtocolError
+from node_runtime.protocol.config import Address
+
+_SHORTAGES = {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM}
+
+
+class Obstacle(NamedTuple):
+    """A reason, without a final full stop. Reasons with the same `code` differ only in details, such as the node."""
+
+    code: str
+    text: str
+
+
+def is_shortage(error: Exception) -> bool:
+    """Return whether an error means that this process lacks descriptors or memory, so that it says nothing about a node."""
+    return isinstance(error, OSError) and error.errno in _SHORTAGES
+
+
+class Obstacles:
+    """What the latest attempt at each node has shown."""
+
+    def __init__(self) -> None:
+        self._by_address: dict[Address, Obstacle] = {}
+        self._shortage: Obstacle | None = None
+
+    def note_rejection(self, address: Address, code: str, text: str) -> None:
+        """Note that a node has rejected the session, or that the session has rejected the node."""
+        self._shortage = None
+        self._by_address[address] = Obstacle(code, text.removesuffix("."))
+
+    def note_failure(self, address: Address, error: Exception) -> None:
+        """Note that a connection could not be opened."""
+        if is_shortage(error):
+            self._shortage = Obstacle("shortage", f"this program cannot open a connection: {error}")
+        elif isinstance(error, ssl.SSLError):
+            text = f"TLS with {address} has failed ({error.reason}); get new credentials with `votesync access`"
+            self.note_rejection(address, "no_tls", text)
+        elif isinstance(error, ClientProtocolError):
+            self.note_rejection(address, error.code, f"{address}: {error}")
+        else:
+            self._shortage = None
+            self._by_address.pop(address, None)
+
+    def note_connection(self) -> None:
+        """Note that a connection was opened."""
+        self._shortage = None
+
+    def clear(self) -> None:
+        """Forget everything, because a node has accepted the session."""
+        self._shortage = None
+        self._by_address.clear()
+
+    def choose_main(self, addresses: Iterable[Address]) -> Obstacle | None:
+        """Return the most common obstacle at these addresses. Unlike the latest one, it does not change with each attempt."""
+        known = [self._by_address[address] for address in addresses if address in self._by_address]
+        codes = [obstacle.code for obstacle in known]
+        return self._shortage or max(known, key=lambda obstacle: codes.count(obstacle.code), default=None)
