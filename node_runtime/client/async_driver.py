@@ -6,6 +6,8 @@ import asyncio
 import contextlib
 import math
 import socket
+import ssl
+import sys
 import threading
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
@@ -70,6 +72,21 @@ class _Connection(asyncio.Protocol):
     def _opening_ended(self, opening: asyncio.Task[None]) -> None:
         if opening.cancelled():  # the end of `asyncio.run` cancels all tasks, but messages may still need a connection
             self.connection_lost(None)
+
+    async def open_transport(self, sock: socket.socket, tls: ssl.SSLContext | None) -> asyncio.Transport:
+        """Hand a connected socket over to the event loop, and wait for the TLS handshake. Raises: OSError."""
+        loop = asyncio.get_running_loop()
+        self.socket = sock
+        host = None if tls is None else self._link.address.host
+        try:
+            transport, _ = await loop.create_connection(lambda: self, sock=sock, ssl=tls, server_hostname=host)
+        finally:
+            # uvloop closes the descriptor itself. Up to 0.22.1, it does not tell the socket after a cancellation, so the socket
+            # would later close another file that has got the same number.
+            uvloop = sys.modules.get("uvloop")
+            if uvloop is not None and isinstance(loop, uvloop.Loop):
+                sock.detach()
+        return transport
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast("asyncio.Transport", transport)  # uvloop's does not inherit from it
@@ -197,12 +214,9 @@ class AsyncDriver:
                 self._connections[link] = _Connection(self, link)
 
     async def _connect(self, link: Link, connection: _Connection) -> None:
-        loop = asyncio.get_running_loop()
         tls = self._credentials.tls
         try:
-            sock = connection.socket = await self._open_socket(link)
-            host = None if tls is None else link.address.host
-            transport, _ = await loop.create_connection(lambda: connection, sock=sock, ssl=tls, server_hostname=host)
+            transport = await connection.open_transport(await self._open_socket(link), tls)
             self._credentials.check(transport)
         except (OSError, UnicodeError, ClientProtocolError) as error:  # refused, unreachable, an unknown name, or not a node
             self._session.drop_unopened(link, error, monotonic())
