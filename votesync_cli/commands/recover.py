@@ -11,6 +11,7 @@ from typing import Annotated, Any
 import typer
 
 from node_runtime import platform
+from node_runtime.file_system import is_same_path
 from node_runtime.recovery.evidence import Basis, Disagreement
 from node_runtime.recovery.salvage import DiscardingSink, Salvage
 from node_runtime.recovery.survivors import Survivor
@@ -129,7 +130,7 @@ def _preview(project: ComposeProject, remains: Remains) -> CommandResult:
     if remains.newer:
         alternative = "If you still have the newer journals, put them back."
     advice = f"Nothing was changed. {alternative} Otherwise run {format_command('recover --yes')}."
-    page: tuple[PagePart, ...] = (_survivor_table(remains), *_describe_losses(remains, salvage, lost_acks), advice)
+    page: tuple[PagePart, ...] = (_survivor_table(remains), *_describe_losses(project, remains, salvage, lost_acks), advice)
     return CommandResult(page, [_remains_facts(project, remains, salvage, lost_acks) | {"recovered": False}])
 
 
@@ -142,7 +143,7 @@ def _recover(global_options: GlobalOptions, engine: Engine, project: ComposeProj
     project = install_recovery(global_options, engine, project, plan)
     page: tuple[PagePart, ...] = (
         _survivor_table(remains),
-        *_describe_losses(remains, salvage, plan.lost_acks),
+        *_describe_losses(project, remains, salvage, plan.lost_acks),
         _describe_outcome(engine, project, plan),
     )
     return CommandResult(page, [_remains_facts(project, remains, salvage, plan.lost_acks) | _plan_facts(project, plan)])
@@ -176,7 +177,7 @@ def _condition(remains: Remains, survivor: Survivor) -> str:
     return survivor.problem or "not a voting member"
 
 
-def _describe_losses(remains: Remains, salvage: Salvage, lost_acks: int) -> Iterator[str]:
+def _describe_losses(project: ComposeProject, remains: Remains, salvage: Salvage, lost_acks: int) -> Iterator[str]:
     """Yield a sentence for each thing that is kept or lost."""
     size = salvage.log.last.end
     voters = f"{len(remains.quorum.able_to_vote)} of {plural(len(remains.quorum.voters), 'node')} can still vote"
@@ -203,7 +204,20 @@ def _describe_losses(remains: Remains, salvage: Salvage, lost_acks: int) -> Iter
         yield f"Damaged in every copy, and kept as they are: bytes {damaged.start:,} to {damaged.stop:,}."
     if lost_acks:
         yield f"Lost: {plural(lost_acks, 'acknowledged message')}, according to the clients' histories."
-    yield f"May be lost: whatever the lost nodes decided after byte {size:,}, even if it was acknowledged."
+    if lost_acks or not _keeps_whole_shared_file(project, remains, salvage):
+        yield f"May be lost: whatever the lost nodes decided after byte {size:,}, even if it was acknowledged."
+    else:
+        yield (
+            "No acknowledged message is lost, unless the shared file has lost its end, for example in a power failure"
+            " or by a restore from a backup."
+        )
+
+
+def _keeps_whole_shared_file(project: ComposeProject, remains: Remains, salvage: Salvage) -> bool:
+    """Return whether all nodes wrote to one file, and all of it is kept. A message is acknowledged once it is there."""
+    if project.has_copies or salvage.damaged or salvage.evidence.disagreements:
+        return False
+    return any(is_same_path(file.path, project.output) and 0 < file.size <= salvage.log.last.end for file in remains.files)
 
 
 def _describe_disagreement(disagreement: Disagreement) -> str:

@@ -198,6 +198,28 @@ def test_a_project_of_another_name_is_recovered_from_its_file_alone(project, tmp
     assert state_of(restored, thorough=True) is ProjectState.STOPPED
 
 
+@pytest.mark.parametrize(
+    ("options", "content", "may_lose_acks"),
+    [
+        pytest.param([], OUTPUT, False, id="intact"),
+        pytest.param([], file_with(5), False, id="ahead of the journal"),
+        pytest.param([], b"", True, id="emptied"),
+        pytest.param([], OUTPUT + b"junk" + OUTPUT, True, id="partly left out"),
+        pytest.param([], OUTPUT.replace(b"writer", b"others"), True, id="changed"),
+        pytest.param(["--copies"], OUTPUT, True, id="copies"),
+    ],
+)
+def test_recover_warns_of_acknowledged_messages_unless_it_keeps_a_whole_shared_file(tmp_path, options, content, may_lose_acks):
+    votesync(tmp_path, "generate", "--nodes", "3", "--clients", "0", "--engine", "local", *options)
+    project = read_project(GlobalOptions(file=tmp_path / "compose.yml"))
+    has_run(project)
+    for node in project.nodes[:2]:
+        shutil.rmtree(node.data_dir)
+    project.output.write_bytes(content)
+    said = run(project, "recover").stdout
+    assert ("May be lost" in said, "No acknowledged message is lost" in said) == (may_lose_acks, not may_lose_acks)
+
+
 def test_a_cluster_that_has_grown_keeps_its_initial_members_when_all_journals_are_lost(project):
     run(project, "generate", "--nodes", "4", "--clients", "0")
     shutil.rmtree(project.state_dir / "data")
