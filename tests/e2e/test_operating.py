@@ -46,9 +46,9 @@ class Operator(Workspace):
         assert done.returncode == 0, f"{code}\n{done.stdout}{done.stderr}"
         return done.stdout
 
-    def follow(self, heading):
+    def follow(self, heading, prelude=""):
         self.used.add(heading)
-        return self.run(BLOCKS[heading])
+        return self.run(prelude + BLOCKS[heading])
 
 
 class Writer(threading.Thread):
@@ -111,7 +111,9 @@ def do_routine_work(operator, writer):
     owed = writer.wait_for_more() - earlier
     operator.follow("Copy a running cluster")
     writer.wait_for_more()
-    assert "PASS" in operator.follow("Try a backup")
+    said = operator.follow("Try a backup", "exec 2>&1\n")
+    assert "PASS" in said
+    assert "Using the" not in said, "the trial had to choose an engine"
     operator.follow("Restore a backup")
     assert owed <= read_messages(operator.output)
     writer.wait_for_more()
