@@ -126,6 +126,10 @@ class Listing(Lines):
             self.action_choose()
         self.move_cursor(row)
 
+    def on_resize(self) -> None:
+        """Keep the cursor in view."""
+        self.move_cursor(self.cursor)
+
     def on_focus(self) -> None:
         """Show the cursor."""
         self._redraw(self.cursor)

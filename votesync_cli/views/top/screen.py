@@ -26,6 +26,7 @@ from votesync_cli.views.page import CELL_STYLES
 from votesync_cli.views.rounds import DenseTable
 from votesync_cli.views.timeline.text import DiagramRow
 from votesync_cli.views.top import text as top
+from votesync_cli.views.top.layout import divide_height
 from votesync_cli.views.top.listing import Listing
 from votesync_cli.views.top.snapshot import ClusterSnapshot
 from votesync_cli.views.top.watch import ClusterControls
@@ -37,8 +38,6 @@ NODE_COLUMNS = {"node": 5, "role": 14, "no link": 9, "term": 5, "round": 7, "wri
 STATE_COLUMNS = {"node": 5, "state": 14}  # for nodes that report no details
 NUMBER_COLUMNS = frozenset({"term", "round", "written", "lag"})
 TIMELINE_ROUNDS = 20
-RESERVED_LINES = 10  # the heading of the nodes, the margins, the keys, and the smallest list of rounds
-MIN_PROBLEM_LINES = 3
 NAVIGATION_KEYS = (
     ("tab", "Switch between nodes, rounds and events"),
     ("↑ ↓ j k", "Move the cursor"),
@@ -142,9 +141,7 @@ class TopApp(Application):
         + """
     #headline { height: auto; }
     #troubles { height: auto; }
-    Nodes { height: auto; margin-top: 1; }
-    Rounds { height: 2fr; min-height: 4; margin-top: 1; }
-    #events { height: 1fr; min-height: 3; margin-top: 1; }
+    Nodes, Rounds, #events { height: 1; }
     """
     )
     BINDINGS: ClassVar[list[BindingType]] = [
@@ -195,13 +192,20 @@ class TopApp(Application):
 
     def show(self, snapshot: ClusterSnapshot) -> None:
         """Update the screen."""
-        if len(self.query("#headline, Nodes, #troubles, Rounds, #events")) < 5:
+        if len(self.query("#headline, Nodes, #troubles, Rounds, #events, Keys")) < 6:
             return  # the app is closing, and some of its parts are gone already
         self.snapshot = snapshot
-        headline = top.headline_lines(snapshot)
-        free_lines = max(MIN_PROBLEM_LINES, self.size.height - len(headline) - len(snapshot.nodes) - RESERVED_LINES)
+        width, height = self.size
+        headline = [part for line in top.headline_lines(snapshot) for part in page.wrap_line(line, width)]
+        free_lines = height - len(headline) - self.query_one(Keys).outer_size.height
+        problems = top.fit_problem_lines(snapshot, width, height)
+        heights = divide_height(free_lines, len(snapshot.nodes) + 1, len(problems), has_rounds=snapshot.has_details)
+        for selector, line_count in ("Nodes", heights.nodes), ("Rounds", heights.rounds), ("#events", heights.events):
+            styles = self.query_one(selector).styles
+            styles.height = line_count
+            styles.margin = (heights.margin, 0, 0, 0)
         self._set_text("#headline", headline)
-        self._set_text("#troubles", top.fit_problem_lines(snapshot, self.size.width, free_lines))
+        self._set_text("#troubles", top.fit_problem_lines(snapshot, width, heights.problems))
         self.query_one(Nodes).draw(snapshot)
         self.query_one(Rounds).display = snapshot.has_details
         self.query_one(Rounds).draw(snapshot)

@@ -13,6 +13,7 @@ from textual.worker import WorkerFailed
 from tests.support.memory_engine import MemoryEngine
 from tests.support.run_builders import FakeCluster
 from tests.support.waiting import LIMIT, eventually, run
+from votesync_cli.chaos.inject import inject_fault
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import LogLine, ServiceState
 from votesync_cli.cluster.project.services import ComposeProject
@@ -122,6 +123,16 @@ def test_the_cluster_fits_the_terminal(lab, project, size):
         await seen.sees("follower", "    31 ")
 
     drive(lab, project, test, size)
+
+
+@pytest.mark.parametrize("fault_count", [1, 3, 9])
+def test_the_newest_rounds_and_events_stay_in_view_during_faults(lab, project, fault_count):
+    async def test(seen: Seen) -> None:
+        for number in range(1, fault_count + 1):
+            inject_fault(lab, project, ["delay", "0:1", f"{number}ms"], None, None)
+        await seen.sees(f"delay {min(3, fault_count)} ms", "\n    30 ", "\n    31 ", "leads term 1 with the votes", "Quit")
+
+    drive(lab, project, test)
 
 
 def test_keys_do_what_the_commands_do_to_the_node_under_the_cursor(lab, project):
