@@ -6,38 +6,45 @@ import re
 import shutil
 import textwrap
 import time
+from collections.abc import Collection
 
+from votesync_cli.chaos.stalls import StallDetector
 from votesync_cli.cluster.engines.base import Engine
+from votesync_cli.cluster.project.project_files import HISTORY_DIR
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.following import ClusterFollower, read_file_stamp
+from votesync_cli.evidence.reading.open_messages import find_open_messages
 from votesync_cli.evidence.votelog.events import Leader, LogReader, Start, StepDown, Timeout
-from votesync_cli.evidence.votelog.outages import MIN_OUTAGE_US
 from votesync_cli.evidence.votelog.stream import HOLD_BACK_SECONDS
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import format_note, print_progress
 
 # The reader needs the faults to correct the times of a node whose clock is skewed.
 _NEEDED_LINE = re.compile(r'"event": ?"(leader|step_down|timeout|start|fault|heal)"')
-_STALL_S = MIN_OUTAGE_US / 1e6
 
 
 class ChaosNews:
     """Prints lines that begin with the seconds since `started_at`. The caller starts and stops its `follower`."""
 
-    def __init__(self, global_options: GlobalOptions, engine: Engine, project: ComposeProject) -> None:
+    def __init__(
+        self, global_options: GlobalOptions, engine: Engine, project: ComposeProject, leader: int | None = None
+    ) -> None:
         self.held: list[tuple[float, str]] = []  # Unix time and text; a line waits a moment for its cause in another log
         self._watches_file = not engine.capabilities.has_remote_files
         self._reader = LogReader()
-        self.started_at = self._written_at = now = time.time()
-        self._is_stalled = False
+        self.started_at = now = time.time()
+        self._stalls = StallDetector(len(project.nodes), leader, now)
         self._seen: set[str] = set()  # a log that is opened again repeats the lines that a skewed clock has dated ahead
         self.follower = ClusterFollower(
             global_options, engine, project, now, None, lambda line: bool(_NEEDED_LINE.search(line))
         )
 
-    def update(self, *, is_last: bool = False) -> None:
-        """Print what has happened since the last call. With `is_last`, nothing is held back, and no stall begins."""
+    def update(self, down: Collection[str] = (), *, is_last: bool = False) -> None:
+        """Print what has happened since the last call. `down` names the services that are killed, stopped or paused.
+
+        With `is_last`, nothing is held back, and no stall begins.
+        """
         now = time.time()
         try:
             for line in self.follower.take_lines():
@@ -45,24 +52,33 @@ class ChaosNews:
                     continue
                 self._seen.add(line.line)
                 if isinstance(event := self._reader.read(line.line), Leader | StepDown | Timeout | Start):
+                    self._stalls.apply(event)
                     self.held.append((min(event.ts, now), f"  {event.fill(event.sentence)}"))
         except VotesyncError as error:  # the follower opens the log again
             self.held.append((now, format_note(error.message)))
-        if self._watches_file and (self._is_stalled or not is_last):
-            self._watch_file(now)
+        if self._watches_file and (self._stalls.stalled_since is not None or not is_last):
+            self._watch_file(now, down)
         self.held.sort()
         while self.held and (is_last or self.held[0][0] < now - HOLD_BACK_SECONDS):
             ts, text = self.held.pop(0)
             text = f"{max(0, ts - self.started_at):7.2f} s  {text}"
             print_progress(textwrap.fill(text, max(40, shutil.get_terminal_size().columns), subsequent_indent=" " * 15))
 
-    def _watch_file(self, now: float) -> None:
-        file = self.follower.project.output
-        written_at = max(self._written_at, read_file_stamp(file)[1] / 1e9)
-        if self._is_stalled and written_at > self._written_at:
-            self._is_stalled = False
-            self.held.append((written_at, f"  {file.name} is written again, after {written_at - self._written_at:.1f} s"))
-        elif not self._is_stalled and now - written_at >= _STALL_S:
-            self._is_stalled = True
-            self.held.append((written_at + _STALL_S, f"  {file.name} has not grown for {_STALL_S:g} s"))
-        self._written_at = written_at
+    def _watch_file(self, now: float, down: Collection[str]) -> None:
+        project = self.follower.project
+        file = project.output
+        nodes = [node.id for node in project.nodes if node.name in down]
+        written_at = read_file_stamp(file)[1] / 1e9
+        if change := self._stalls.update(now, written_at, nodes, lambda: self._measure_wait(now, down)):
+            ts, text = change
+            self.held.append((ts, f"  {file.name} {text}"))
+
+    def _measure_wait(self, now: float, down: Collection[str]) -> float:
+        """Return for how long the oldest open message has waited, or 0. A client that was killed waits for nothing."""
+        project = self.follower.project
+        killed = {str(client.id).encode() for client in project.clients if client.name in down}
+        try:
+            messages = find_open_messages(project.shared_dir / HISTORY_DIR, self.started_at, now)
+        except OSError:  # the final check reports a history that cannot be read
+            return 0.0
+        return max((message.seconds for message in messages if message.session not in killed), default=0.0)

@@ -86,7 +86,7 @@ class ChaosRun:
     def print_news(self, *, is_last: bool = False) -> None:
         """On a terminal, print what the faults have done since the last call."""
         if self.news is not None:
-            self.news.update(is_last=is_last)
+            self.news.update({*self._down, *self.unexpected_exits}, is_last=is_last)
 
     def _inject_all(self) -> None:
         start = checked_at = time.monotonic()

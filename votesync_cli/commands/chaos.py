@@ -22,6 +22,7 @@ from votesync_cli.chaos.news import ChaosNews
 from votesync_cli.chaos.plan import CHAOS_KINDS, DEFAULT_KINDS, PlannedFault, draw_chaos_plan, schedule_table, without_roles
 from votesync_cli.chaos.results import ChaosResult, find_inconclusive_reasons, timeline_table
 from votesync_cli.chaos.run import ChaosRun
+from votesync_cli.cluster.deploy.readiness import agreed_leader
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.engines.context import (
     compose_file_path,
@@ -122,7 +123,7 @@ def chaos(
             steps = without_roles(steps)
         if global_options.json or not (sys.stdout.isatty() and is_progress_on_terminal()):
             return _run_chaos(engine, project, steps, seed, for_, drain, None)
-        news = ChaosNews(global_options, engine, project)
+        news = ChaosNews(global_options, engine, project, agreed_leader(statuses))
         with news.follower:
             result = _run_chaos(engine, project, steps, seed, for_, drain, news)
     return replace(result, advice=f"To see what each fault did: {format_command_line('report')}")
