@@ -344,6 +344,22 @@ def test_a_job_completes_before_the_nodes_start_and_does_not_run_again_beside_th
 
 
 @on_docker
+def test_a_job_is_built_like_a_node_named_after_an_edit_and_removed_by_down(project):
+    write_listeners(project)
+    project.edit("Dockerfile", COPY_NODE, "COPY . /app/\n")
+    project.edit("Dockerfile.dockerignore", "**/*.env", "compose.yml")
+    node = {**NODE, "depends_on": {"job": {"condition": "service_completed_successfully"}}}
+    services = {"a": node, "b": node, "job": {**NODE, "command": "test ! -e /app/.votesync"}}
+    (project.directory / "compose.yml").write_text(json.dumps({"services": services}), "utf-8")
+    project.cli(*UP)
+    assert "Everything is up to date" in project.cli(*UP).stdout
+    project.edit("compose.yml", "test ! -e", "test -e")
+    assert "The job job was edited" in project.cli(*UP).stdout
+    project.cli("down")
+    assert containers("lab") == networks("lab") == []
+
+
+@on_docker
 def test_only_commands_that_compare_settings_ask_compose(project, tmp_path, monkeypatch):
     write_project(project, "nothing special")
     project.cli(*UP)

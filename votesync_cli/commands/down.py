@@ -44,8 +44,8 @@ def down(
         print_note(roles)
     with show_steps(global_options):
         result = remove_project(global_options, project, record=keep, volumes=volumes)
-    if project.other_services:
-        print_note(describe_other_services(project.other_services))
+    if left := [name for name in project.other_services if name not in map(project.to_service_name, result.others)]:
+        print_note(describe_other_services(left))
     keeps_data = volumes and not project.services and any(project.paths.data.glob("*/*"))
     removed = result.services
     run = result.run

@@ -63,7 +63,7 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
     services = sorted(engine.observe(project), key=lambda observed: (observed.role == "node", -observed.id))
     has_nodes = any(service.role == "node" for service in services)
     report_services(services, "waiting", "pending")
-    if any(service.state in ACTIVE_STATES for service in services):
+    if any(service.state in ACTIVE_STATES for service in services) or (services and project.needed_services):
         stop_cluster(engine, project, services)
     run = None
     if record and has_nodes:

@@ -10,6 +10,7 @@ from votesync_cli.cluster.deploy.plan import Operation, effective_operations
 from votesync_cli.cluster.deploy.readiness import agreed_leader
 from votesync_cli.cluster.engines.base import EXITED_STATES, NodeStatus
 from votesync_cli.cluster.project.services import DECLARE_CLIENT_HINT, OUTPUT_FILE, ComposeProject
+from votesync_cli.operations.up.compose_backend import describe_outdated_job
 from votesync_cli.operations.up.steps import StartResult
 from votesync_cli.result import CommandResult, Said, Table, plural
 
@@ -55,8 +56,10 @@ def summarize_start(started: StartResult) -> Said:
     )
     edit_advice = _advise_on_edits(started)
     if not started.changes:
-        headline += " Nothing was restarted." if edit_advice and started.engine == "local" else " Everything is up to date."
+        may_be_outdated = started.outdated_jobs or (edit_advice and started.engine == "local")
+        headline += " Nothing was restarted." if may_be_outdated else " Everything is up to date."
     lines = [headline, *edit_advice, *_advise_on_ended_clients(started)]
+    lines += map(describe_outdated_job, started.outdated_jobs)
     if project.insecure_warning:
         lines.append(project.insecure_warning)
     unstarted = [name for name in project.other_services if name not in started.dependencies]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import chain, islice
@@ -210,8 +210,8 @@ def _describe_failures(failures: Sequence[Failure]) -> str:
     return "\n".join(filter(None, [*parts, describe_doubt(failures)]))
 
 
-def save_output(engine: Engine, project: ComposeProject, names: Collection[str]) -> None:
-    """Save what these services have printed, before a rollback removes them. A failure is only printed."""
+def save_output(engine: Engine, project: ComposeProject, names: Collection[str], more: Iterable[str]) -> None:
+    """Save what these services have printed, and `more` lines, before a rollback removes them. A failure is only printed."""
     path = project.paths.locate_rollback_log(project.name)
     try:
         existing = [each.service for each in engine.observe(project) if each.service in names and not each.problem]
@@ -220,8 +220,9 @@ def save_output(engine: Engine, project: ComposeProject, names: Collection[str])
             for name in sorted(existing)
             for line in read_log_lines(engine, project, name)
         )
-        if first := next(lines, ""):
-            write_chunks(path, chain([first], lines))
+        output = chain(more, lines)
+        if first := next(output, ""):
+            write_chunks(path, chain([first], output))
             print_progress(f"Saved what the services printed in {relative_to_cwd(path)}")
     except VotesyncError as error:
         print_warning(f"What the services printed is not saved. {error.message}")

@@ -4,20 +4,21 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from node_runtime.errors import RECOVER_HINT
 from votesync_cli.advice import add_project_flags, format_command, format_retry
 from votesync_cli.cluster.deploy.exits import check_services, explain_timeout
 from votesync_cli.cluster.deploy.fault_hints import prepend_fault_hint
-from votesync_cli.cluster.deploy.plan import Operation, list_awaited
+from votesync_cli.cluster.deploy.plan import Operation, order_start
 from votesync_cli.cluster.deploy.readiness import ClusterProgress, UnmetCondition, unmet_conditions, unrepairable_nodes
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, NodeStatus
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.engines.open_ports import PortPatience, describe_hidden, list_hidden_addresses, may_finish
 from votesync_cli.cluster.engines.polling import poll_until
 from votesync_cli.cluster.project.compose.assumed_roles import WRITING_CLIENT_HINT
+from votesync_cli.cluster.project.dependencies import COMPLETED, HEALTHY
 from votesync_cli.cluster.project.node_kinds import names_runtime
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import parse_node_service_name
@@ -96,8 +97,8 @@ class StartMonitor:
         if time.monotonic() > self.deadline:
             raise TimedOut(f"Timed out before {step.activity} {step.service}.", "Allow more time with --timeout.")
 
-    def wait_until_ready(self) -> Sequence[NodeStatus]:
-        """Wait until the cluster is ready, and return the last status of its nodes.
+    def wait_until_ready(self, without: Collection[str] = ()) -> Sequence[NodeStatus]:
+        """Wait until the cluster is ready `without` some nodes, and return the last status of the others.
 
         Raises: CommandFailed if a node exited, CheckFailed if a majority lost part of their journals, TimedOut.
         """
@@ -105,11 +106,11 @@ class StartMonitor:
         progress = ""
         began = time.monotonic()
         for _ in self.poll():
-            nodes = self.query_nodes()
+            nodes = [node for node in self.query_nodes() if node.service not in without]
             finished = [node for node in nodes if node.state in EXITED_STATES and may_finish(self.project, node.service)]
             unmet = unmet_conditions([node for node in nodes if node not in finished])
             if not is_built_in or any(node.state in EXITED_STATES for node in nodes):
-                self.check_alive("node")
+                self.check_alive("node", without)
             _report_readiness(nodes, unmet)
             if not unmet or self._give_up_on_undeclared_ports(unmet, began):
                 report_activity("")
@@ -166,37 +167,52 @@ class StartMonitor:
             also = f" The same holds for {', '.join(others)}." if others else ""
             print_warning(f"{first} {describe_hidden(hidden[first])}.{also} Listen on 0.0.0.0 instead.")
 
-    def wait_for_dependencies(self, steps: Sequence[Operation]) -> None:
-        """Wait until the conditions are met under which the services of these steps depend on the rest of the cluster.
+    def schedule(
+        self, names: Sequence[str], find_other_jobs: Callable[[set[str]], set[str]] | None = None
+    ) -> Iterator[list[str]]:
+        """Yield these services in groups, each as soon as its own dependencies allow. The caller starts each group.
 
-        Without `wait`, only clients that have to complete are waited for. A job may take any time, unless --timeout is given.
+        If that is left to Compose, `find_other_jobs` returns which of some jobs outside of the cluster still run. Compose keeps
+        the order within a group, but waits for no service outside of it.
 
         Raises: CommandFailed if a service has failed, TimedOut.
         """
+        order = order_start(self.project)
+        pending = list(names)
+        while pending:
+            for _ in self.poll():
+                jobs = order.find_awaited(pending, COMPLETED).difference(pending)
+                running, unhealthy = self._find_unmet(jobs, order.find_awaited(pending, HEALTHY).difference(pending))
+                if find_other_jobs is not None:
+                    running |= find_other_jobs(jobs.intersection(self.project.other_services))
+                if ready := order.list_startable(pending, running, unhealthy, keeps_order=find_other_jobs is not None):
+                    break
+                if running:  # a job may take any time, unless --timeout is given
+                    self.extend_deadline()
+                report_activity(f"Waiting for {', '.join(sorted(running or unhealthy))}, as `depends_on` says")
+            else:
+                raise _explain_unmet(sorted(running), sorted(unhealthy))
+            yield ready
+            pending = [name for name in pending if name not in ready]
+
+    def _find_unmet(self, jobs: set[str], checked: set[str]) -> tuple[set[str], set[str]]:
+        """Return which of the cluster's `jobs` still run, and which of its `checked` services are not healthy yet.
+
+        Without `wait`, only clients that have to complete are waited for.
+        """
         nodes = {node.name for node in self.project.nodes}
-        jobs = list_awaited(self.project, steps, "service_completed_successfully") - (set() if self.wait else nodes)
-        checked = list_awaited(self.project, steps, "service_healthy") if self.wait else set()
+        if not self.wait:
+            jobs = jobs - nodes
+            checked = set()
         if not jobs and not checked:
-            return
-        watched = jobs | checked | (nodes if self._are_nodes_ready else set())
-        for _ in self.poll():
-            observed = [each for each in self.engine.observe(self.project) if each.service in watched]
-            ended = [each for each in observed if each.exit_code or each.service in checked]
-            check_services(self.engine, self.project, with_clients=False, observed=ended)
-            check_services(self.engine, self.project, with_clients=True, observed=ended)
-            running = [each.service for each in observed if each.service in jobs and each.state in {"running", "restarting"}]
-            unhealthy = [each.service for each in observed if each.service in checked and each.health not in {"", "healthy"}]
-            if not running and not unhealthy:
-                return
-            if running:
-                self.extend_deadline()
-            report_activity(f"Waiting for {', '.join(running or unhealthy)}, as `depends_on` says")
-        if running:
-            raise TimedOut(f"Timed out waiting for {', '.join(running)} to finish.", "Allow more time with --timeout.")
-        raise TimedOut(
-            f"A {steps[0].role} depends on {', '.join(unhealthy)}, whose health check has not passed.",
-            "Correct the `healthcheck`, or allow more time with --timeout.",
-        )
+            return set(), set()
+        watched = jobs | checked | (nodes - self.project.checkers if self._are_nodes_ready else set())
+        observed = [each for each in self.engine.observe(self.project) if each.service in watched]
+        ended = [each for each in observed if each.exit_code or each.service in checked]
+        check_services(self.engine, self.project, with_clients=False, observed=ended)
+        check_services(self.engine, self.project, with_clients=True, observed=ended)
+        running = {each.service for each in observed if each.state in {"running", "restarting"}}
+        return jobs & running, checked & {each.service for each in observed if each.health not in {"", "healthy"}}
 
     def _advise_on_timeout(self, nodes: Sequence[NodeStatus], unmet: UnmetCondition) -> str:
         retry = format_retry("up --no-wait", has_started=True)
@@ -215,12 +231,22 @@ class StartMonitor:
             hint += f" {add_project_flags(RECOVER_HINT)}"
         return hint
 
-    def check_alive(self, role: str) -> None:
+    def check_alive(self, role: str, without: Collection[str] = ()) -> None:
         """For the role "client", check that no client has failed. For "node", check that no other service has exited.
 
         Raises: CommandFailed, EnvironmentFault.
         """
-        check_services(self.engine, self.project, with_clients=role == "client")
+        observed = [each for each in self.engine.observe(self.project) if each.service not in without]
+        check_services(self.engine, self.project, with_clients=role == "client", observed=observed)
+
+
+def _explain_unmet(running: Sequence[str], unhealthy: Sequence[str]) -> TimedOut:
+    if running:
+        return TimedOut(f"Timed out waiting for {', '.join(running)} to finish.", "Allow more time with --timeout.")
+    return TimedOut(
+        f"A service depends on {', '.join(unhealthy)}, whose health check has not passed.",
+        "Correct the `healthcheck`, or allow more time with --timeout.",
+    )
 
 
 def _report_readiness(nodes: Sequence[NodeStatus], unmet: Sequence[UnmetCondition]) -> None:

@@ -13,6 +13,7 @@ from typing import Literal
 
 from votesync_cli.cluster.deploy.recreation import Cause, Recreation, find_recreations
 from votesync_cli.cluster.engines.base import ServiceState
+from votesync_cli.cluster.project.dependencies import COMPLETED, DependencyGraph
 from votesync_cli.cluster.project.services import ComposeProject, Service
 
 OperationKind = Literal["create", "start", "unpause", "recreate", "remove", "stop", "pause", "nothing"]
@@ -154,37 +155,22 @@ def plan_rollback(done: Sequence[Operation], *, keeps_recreated: bool = False) -
     return tuple(Operation(opposite[step.kind], step.service, step.role) for step in reversed(done) if step.kind in opposite)
 
 
-def map_dependencies(project: ComposeProject) -> dict[str, dict[str, str]]:
-    """Return for each service the others of the cluster that it starts after, with their conditions from `depends_on`.
+def order_start(project: ComposeProject) -> DependencyGraph:
+    """Return the dependencies that `up` follows. A job also counts if it is awaited through services outside of the cluster.
 
     The links start first in any case, and votesync's own programs wait for the nodes themselves.
     """
-    roles = {service.name: service.role for service in project.services}
-    dependencies = {}
-    for service in project.services:
-        awaited = {"client"} if service.runs_votesync else {"client", "node"}
-        dependencies[service.name] = {name: each for name, each in service.depends_on.items() if roles.get(name) in awaited}
-    return dependencies
-
-
-def list_awaited(project: ComposeProject, operations: Iterable[Operation], condition: str) -> set[str]:
-    """Return the other services of the cluster that those of these operations depend on under a condition."""
-    names = {step.service for step in operations}
-    sections = (section for name, section in map_dependencies(project).items() if name in names)
-    return {name for section in sections for name in section if section[name] == condition} - names
-
-
-def split_into_waves(project: ComposeProject, operations: Iterable[Operation]) -> list[list[Operation]]:
-    """Return the operations that do something, in waves. A service is in a later wave than those that it depends on."""
-    dependencies = map_dependencies(project)
-    remaining = list(effective_operations(operations))
-    waves = []
-    while remaining:
-        names = {step.service for step in remaining}
-        wave = [step for step in remaining if names.isdisjoint(dependencies.get(step.service, ()))]
-        waves.append(wave or remaining)  # services that depend on each other start together
-        remaining = [step for step in remaining if step not in waves[-1]]
-    return waves
+    graph = project.dependencies
+    nodes = {node.name for node in project.nodes}
+    names = {*nodes, *(client.name for client in project.clients), *project.needed_services}
+    own_programs = {service.name for service in project.services if service.runs_votesync}
+    conditions = {}
+    for name in names:
+        jobs = graph.find_jobs([name], through=project.other_services)
+        awaited = {**graph.conditions.get(name, {}), **dict.fromkeys(jobs, COMPLETED)}
+        followed = names - nodes if name in own_programs else names
+        conditions[name] = {other: condition for other, condition in awaited.items() if other in followed}
+    return DependencyGraph(conditions)
 
 
 def group_operations(operations: Iterable[Operation]) -> list[list[Operation]]:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from votesync_cli.cluster.deploy.membership import transfer_leadership
 from votesync_cli.cluster.deploy.monitor import StartMonitor
-from votesync_cli.cluster.deploy.plan import Operation, group_operations, split_into_waves
+from votesync_cli.cluster.deploy.plan import Operation, effective_operations, group_operations
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.project.services import ComposeProject
@@ -34,8 +34,9 @@ class Rollout:
         """
         monitor = self.monitor
         limit = monitor.engine.parallel_limit
-        for group in (each for wave in split_into_waves(monitor.project, steps) for each in group_operations(wave)):
-            monitor.wait_for_dependencies(group)
+        by_name = {step.service: step for step in effective_operations(steps)}
+        waves = ([by_name[name] for name in names] for names in monitor.schedule(list(by_name)))
+        for group in (each for wave in waves for each in group_operations(wave)):
             if limit == 1:
                 change_in_parallel(group, self.execute_step, limit, before=self._begin_step, after=monitor.report_end)
             else:  # All are created before the first one starts, so that no node runs long without its peers.

@@ -33,18 +33,11 @@ def stop_cluster(engine: Engine, project: ComposeProject, services: Sequence[Ser
             report_services(running, "stopped", "busy")
             services = [service for service in services if service not in running]
     stop_all(engine, project, services)
-    stop_dependencies(compose, list_cluster_dependencies(compose, project))
-
-
-def list_cluster_dependencies(compose: ComposeTool, project: ComposeProject) -> Sequence[str]:
-    """Return the other services that are started and stopped with the cluster."""
-    if not (project.has_assumed_roles and project.other_services):
-        return ()
-    return compose.list_needed_services([service.name for service in project.services])
+    stop_dependencies(compose, project.needed_services)
 
 
 def stop_dependencies(compose: ComposeTool, names: Sequence[str]) -> None:
-    """Stop other services that `up` starts. Their containers stay, since they may hold data."""
+    """Stop other services that `up` starts. Their containers may hold data, so `teardown` removes only those of jobs."""
     if names:
         print_progress(f"Stopping {', '.join(names)}, which the cluster depends on")
         try_to_stop(compose, names)

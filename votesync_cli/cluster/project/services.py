@@ -21,6 +21,7 @@ from node_runtime.protocol.config import CLUSTER_NAME
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from node_runtime.state_paths import StatePaths
 from votesync_cli.advice import format_compose_command, name_compose
+from votesync_cli.cluster.project.dependencies import DependencyGraph
 from votesync_cli.cluster.project.path_text import encode_resolved_path
 from votesync_cli.cluster.project.spec import DEFAULT_BASE_IMAGE, node_service_name
 from votesync_cli.cluster.project.typed_names import parse_display_name
@@ -291,6 +292,7 @@ class ComposeProject:
     converts_windows_paths: bool = False  # COMPOSE_CONVERT_WINDOWS_PATHS, from the shell or from `.env`
     python_image: str = DEFAULT_BASE_IMAGE  # VOTESYNC_BASE_IMAGE, from the same places
     other_services: tuple[str, ...] = ()  # not part of the cluster; like the next two, they are not in `services`
+    dependencies: DependencyGraph = field(default_factory=DependencyGraph, compare=False)  # of all active services
     inactive_services: tuple[str, ...] = ()  # their profiles are not enabled
     switched_off: tuple[Service, ...] = ()  # by `replicas: 0`
     with_own_image: frozenset[str] = frozenset()  # the services to which the user has given an `image`, but no `build`
@@ -338,11 +340,30 @@ class ComposeProject:
     @property
     def repeatable_clients(self) -> tuple[Service, ...]:
         """The clients, without the jobs that have to complete before a node starts. Such a job may empty the file."""
-        waiting = list(self.nodes)
-        for service in waiting:
-            jobs = [name for name, condition in service.depends_on.items() if condition == "service_completed_successfully"]
-            waiting += [client for client in self.clients if client.name in jobs and client not in waiting]
-        return tuple(client for client in self.clients if client not in waiting)
+        jobs = self.dependencies.find_jobs({node.name for node in self.nodes} - self.checkers)
+        return tuple(client for client in self.clients if client.name not in jobs)
+
+    @property
+    def checkers(self) -> set[str]:
+        """The services that count as nodes only for their mounts, and await the end of what the other nodes do without them.
+
+        They await a node, a service that depends on one, or a declared client. A service with a PORT serves clients, so a
+        client that it awaits is taken for its job.
+        """
+        graph = self.dependencies
+        nodes = {node.name for node in self.nodes}
+        guessed = {node.name for node in self.nodes if node.has_assumed_role and not node.has_declared_role}
+        without_port = guessed - {node.name for node in self.nodes if "PORT" in node.environment}
+        declared_clients = {client.name for client in self.clients if not client.has_assumed_role}
+        checkers = set()
+        for job in graph.find_jobs(guessed):
+            waiting = {name for name in nodes if job in graph.find_jobs([name])}
+            rest = nodes - waiting
+            leaves_cluster = waiting <= guessed and (len(rest) >= 2 or not rest <= guessed)
+            follows_nodes = not rest.isdisjoint([job, *graph.list_needed([job])])
+            if leaves_cluster and (follows_nodes or (job in declared_clients and waiting <= without_port)):
+                checkers |= waiting
+        return checkers
 
     @property
     def own_clients(self) -> tuple[Service, ...]:
@@ -367,8 +388,18 @@ class ComposeProject:
     @property
     def needs_other_job(self) -> bool:
         """Whether a node with an assumed role awaits the completion of one of the `other_services`, which only Compose runs."""
-        conditions = [node.depends_on.get(name) for node in self.nodes for name in self.other_services]
-        return self.has_assumed_roles and "service_completed_successfully" in conditions
+        return not self.dependencies.find_jobs([node.name for node in self.nodes]).isdisjoint(self.needed_services)
+
+    @property
+    def other_jobs(self) -> set[str]:
+        """The jobs among the `needed_services`."""
+        return self.dependencies.find_jobs([service.name for service in self.services]).intersection(self.needed_services)
+
+    @property
+    def needed_services(self) -> list[str]:
+        """The `other_services` that Compose starts with the cluster. In a file that declares its nodes, all are left alone."""
+        others = self.other_services if self.has_assumed_roles else ()
+        return self.dependencies.list_needed([service.name for service in self.services], among=others)
 
     @property
     def takes_requests(self) -> bool:

@@ -10,12 +10,11 @@ from typing import Any
 
 from votesync_cli.cluster.deploy.client_groups import announce_client_group
 from votesync_cli.cluster.deploy.monitor import StartMonitor
-from votesync_cli.cluster.deploy.plan import Operation, map_dependencies
+from votesync_cli.cluster.deploy.plan import Operation, order_start
 from votesync_cli.cluster.deploy.stopping import stop_all
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, ServiceState
 from votesync_cli.cluster.engines.cluster_id import record_cluster_id
-from votesync_cli.cluster.project.compose.assumed_roles import list_dependencies
 from votesync_cli.cluster.project.services import ComposeProject
 
 
@@ -49,6 +48,7 @@ class Backend(ABC):
         self.before = before
         self.previous = previous
         self.steps: Sequence[Operation] = ()
+        self.outdated_jobs: Sequence[str] = ()  # outside of the cluster: edited or added, and not run
         self.can_roll_back = True
         self.has_claimed_engine = False  # until then, no service has been touched
         self._has_resources = False
@@ -118,6 +118,10 @@ class Backend(ABC):
     def execute_step(self, step: Operation) -> None:
         """Execute one step that creates nothing."""
 
+    def read_job_output(self) -> Iterable[str]:
+        """Return what the jobs outside of the cluster have printed, as lines for `save_output`."""
+        return ()
+
     def finish_rollback(self) -> None:  # noqa: B027 - a back end may have nothing left to do
         """Deal with the services that the steps of a rollback have left out."""
 
@@ -138,13 +142,13 @@ class Backend(ABC):
         """Execute the steps of `start_clients`."""
 
     def _list_client_steps(self) -> list[Operation]:
-        """Return the steps that follow once the nodes are ready: those of the clients that no node depends on."""
-        needed = list_dependencies([node.name for node in self.project.nodes], self._read_depends_on())
-        return [step for step in self.steps if step.role == "client" and step.kind != "remove" and step.service not in needed]
-
-    def _read_depends_on(self) -> Mapping[str, Iterable[str]]:
-        """Return what each service that may be started depends on."""
-        return map_dependencies(self.project)
+        """Return the steps that follow once the nodes are ready: those of the checkers, and of clients that no node needs."""
+        checkers = self.project.checkers
+        if checkers and not self.monitor.wait:  # Compose lets them wait only for the nodes that it starts with them
+            return []
+        needed = order_start(self.project).list_needed({node.name for node in self.project.nodes} - checkers)
+        later = checkers.union(client.name for client in self.project.clients).difference(needed)
+        return [step for step in self.steps if step.service in later]
 
 
 def find_misplaced_nodes(observed: Sequence[ServiceState]) -> list[ServiceState]:

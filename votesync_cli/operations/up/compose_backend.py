@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 
@@ -20,7 +20,7 @@ from votesync_cli.cluster.deploy.failures import QUOTED_LINES
 from votesync_cli.cluster.deploy.monitor import StartMonitor
 from votesync_cli.cluster.deploy.plan import Operation, effective_operations
 from votesync_cli.cluster.deploy.rollout import change_state
-from votesync_cli.cluster.deploy.stopping import list_cluster_dependencies, stop_dependencies, try_to_stop
+from votesync_cli.cluster.deploy.stopping import stop_dependencies, try_to_stop
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, ServiceState
 from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.project import journals
@@ -39,6 +39,14 @@ if TYPE_CHECKING:
 _OVERTIME = 10.0  # seconds after --timeout in which Compose may finish what it has begun
 
 
+def describe_outdated_job(name: str) -> str:
+    """Return the sentences that name a job which `up` leaves out, and say how to run it."""
+    return (
+        f"The job {name} was edited or has no container. It is not run beside running nodes, whose file it might change."
+        f" To run it: {format_command('down')}, then {format_command('up')}."
+    )
+
+
 class ComposeBackend(Backend):
     """The steps of `up`, if Compose decides what to recreate."""
 
@@ -52,11 +60,12 @@ class ComposeBackend(Backend):
         self._changes: Sequence[Operation] = ()
         self._left_to_compose = frozenset[str]()  # the services that it recreates without being told to
         self._stopped = frozenset[str]()
-        self._started_dependencies: Sequence[str] = ()
+        self._old_exits: dict[str, tuple[int, str]] = {}  # of the other services that were started, from before that
         self._is_guess = False  # the dry run has failed, so only `compose up` can tell whether the nodes are up to date
 
     def plan_steps(self) -> None:
         self.steps = self._ask_for_steps(dry_run=False)
+        self.outdated_jobs = self._list_outdated_jobs()
 
     def _ask_for_steps(self, *, dry_run: bool) -> Sequence[Operation]:
         """Find out what is going to happen, and return it. In a `dry_run`, the images have not been built."""
@@ -131,11 +140,6 @@ class ComposeBackend(Backend):
         later = self._list_client_steps()
         self._run_compose([step for step in remaining if step not in later], unconfirmed)
 
-    def _read_depends_on(self) -> Mapping[str, Iterable[str]]:
-        if not self.project.has_assumed_roles:
-            return super()._read_depends_on()
-        return self.compose.read_depends_on([*self.project.other_services, *(each.name for each in self.project.services)])
-
     def _run_clients(self, steps: Sequence[Operation]) -> None:
         self._run_compose(effective_operations(steps))
         if not effective_operations(self.steps) and not self._is_guess:
@@ -146,25 +150,35 @@ class ComposeBackend(Backend):
         self._changes = list_changes(self.steps, self.before, after)
 
     def _run_compose(self, steps: Sequence[Operation], unconfirmed: Sequence[str] = ()) -> None:
-        self.monitor.wait_for_dependencies(steps)  # Compose waits only for the services that it is told to start
+        """Execute these steps, and start the other services that they need."""
+        dependencies = self._list_missing_dependencies(steps)
+        names = [*(step.service for step in steps), *unconfirmed, *dependencies]
+        for group in self.monitor.schedule(names, self._find_running_jobs):
+            if missing := [name for name in dependencies if name in group]:
+                print_progress(f"Starting {', '.join(missing)}, which the cluster depends on")
+                with self.monitor.pause_deadline():
+                    self.compose.create(missing)
+                self._old_exits |= self.compose.map_exits(missing)
+            self._start_group(group, [step for step in steps if step.service in group])
+
+    def _start_group(self, group: Sequence[str], steps: Sequence[Operation]) -> None:
+        names = list(group)
         for step in steps:
             self.monitor.check_deadline(step)
             self.monitor.report(step, step.activity, "busy", step.progress_line)
             if step.kind == "unpause":  # `compose up` fails for a paused container
                 change_state(self.engine, self.project, step)
-        names = [*(step.service for step in steps if step.kind != "unpause"), *unconfirmed]
+                names.remove(step.service)
         forced = [step.service for step in steps if step.kind == "recreate" and step.service not in self._left_to_compose]
-        dependencies = self._create_dependencies([name for name in names if name not in unconfirmed])
-        old_exits = self.compose.map_exits(dependencies)
         planned = [step.service for step in self.steps if step.kind != "remove"]
         timeout = self.monitor.deadline - time.monotonic() + _OVERTIME if self.monitor.patience is None else None
         try:
             if names:
-                self.compose.up([*names, *dependencies], forced, planned, timeout)
+                self.compose.up(names, forced, planned, timeout)
         except TimedOut as error:
             raise explain_timeout(self.engine, self.project, error) from None
         except VotesyncError:  # Compose only says that a dependency has failed, and that service says why
-            self._check_dependencies(old_exits)
+            self._check_dependencies(self._old_exits)
             old_starts = {each.service: each.started_at for each in self.before}
             started = [each for each in self.engine.observe(self.project) if each.started_at != old_starts.get(each.service)]
             has_clients = any(step.role == "client" for step in steps)
@@ -176,44 +190,60 @@ class ComposeBackend(Backend):
         renewed = {step.service for step in steps if step.kind in {"recreate", "start"}}
         warn_of_sidecars(self.engine, self.project, [each for each in self.before if each.service in renewed])
 
-    def _check_dependencies(self, old_exits: Mapping[str, tuple[int, str]]) -> None:
-        """Raise ServiceExited, with its last lines, if one of these other services has failed since its exit in `old_exits`."""
-        for name, (code, time_of_exit) in self.compose.map_exits(old_exits).items():
-            if code and (code, time_of_exit) != old_exits[name]:
-                quote = format_quote((name, line) for line in self.compose.read_last_lines(name, QUOTED_LINES))
+    def _find_running_jobs(self, jobs: set[str]) -> set[str]:
+        running = jobs.intersection(self.compose.list_running_services()) if jobs else set()
+        self._check_dependencies([name for name in jobs - running if self.compose.is_required(name)])
+        return running
+
+    def _check_dependencies(self, names: Iterable[str]) -> None:
+        """Raise ServiceExited, with its last lines, if one of these other services was started and has failed."""
+        for name, (code, time_of_exit) in self.compose.map_exits(self._old_exits.keys() & names).items():
+            if code and (code, time_of_exit) != self._old_exits[name]:
+                quote = format_quote((name, line) for line in self.compose.read_lines(name, QUOTED_LINES))
                 raise ServiceExited(
                     f"{name} exited with exit code {code}. Its last lines:{quote or ' (none)'}",
                     f"Fix the cause and run {format_retry(has_started=True)} again.",
                 )
 
-    def _create_dependencies(self, names: Sequence[str]) -> list[str]:
-        """Create the other services that these need and that do not run, and return them. Compose starts them in order.
+    def _list_missing_dependencies(self, steps: Sequence[Operation]) -> list[str]:
+        """Return the other services that have to be started for these steps.
 
-        A project that declares its nodes has agreed that its other services are left alone. A job that has prepared the
-        files of a running node is not run again, since it may empty them.
+        A job that has prepared the files of a running node is not run again, since it may empty them.
         """
-        needed = self.compose.list_needed_services(names) if self.project.has_assumed_roles else []
+        names = [step.service for step in steps if step.kind in {"create", "recreate", "start"}]
+        needed = self.project.dependencies.list_needed(names, among=self.project.needed_services)
         if not needed:
             return []
-        active = {each.service for each in self.before if each.role == "node" and each.state in ACTIVE_STATES} - self._stopped
-        finished = self.compose.list_finished_jobs(active)
-        satisfied = {*self.compose.list_running_services(), *finished, *self._started_dependencies}
-        missing = [name for name in needed if name not in satisfied]
-        if missing:
-            print_progress(f"Starting {', '.join(missing)}, which the cluster depends on")
-            self._started_dependencies = [*self._started_dependencies, *missing]
-            with self.monitor.pause_deadline():
-                self.compose.create(missing)
-        return missing
+        leaving = {step.service for step in self.steps if step.kind in {"recreate", "remove"}}
+        active = {each.service for each in self.before if each.role == "node" and each.state in ACTIVE_STATES}
+        finished = self.compose.find_finished_jobs(active - leaving)
+        satisfied = {*self.compose.list_running_services(), *finished, *self._old_exits}
+        return [name for name in needed if name not in satisfied]
+
+    def _list_outdated_jobs(self) -> list[str]:
+        """Return the jobs outside of the cluster that the steps do not run, and that may not have run as they are now."""
+        jobs = self.project.other_jobs.difference(self._list_missing_dependencies(self.steps))
+        if not jobs:
+            return []
+        forecast = self.compose.forecast(self.project.needed_services)
+        current = self.compose.map_exits(jobs).keys() - (forecast.recreated if forecast else ())
+        return sorted(jobs - current)
+
+    def read_job_output(self) -> Iterator[str]:
+        for name in sorted(self.project.other_jobs.intersection(self._old_exits)):
+            yield from (f"{name} | {line}\n" for line in self.compose.read_lines(name))
 
     def list_dependencies(self) -> Sequence[str]:
-        return list_cluster_dependencies(self.compose, self.project)
+        return self.project.needed_services
 
     def report_changes(self) -> Sequence[Operation]:
         return self._changes
 
     def predict_steps(self) -> Sequence[Operation]:
-        return self._ask_for_steps(dry_run=True)
+        self.steps = self._ask_for_steps(dry_run=True)
+        for name in self._list_outdated_jobs():
+            print_note(describe_outdated_job(name))
+        return self.steps
 
     def recreate_services(self, steps: Sequence[Operation]) -> None:
         self.steps = steps
@@ -228,7 +258,7 @@ class ComposeBackend(Backend):
 
     def finish_rollback(self) -> None:
         """Clients that were stopped are only named, since they would send their messages again."""
-        stop_dependencies(self.compose, self._started_dependencies)
+        stop_dependencies(self.compose, list(self._old_exits))
         if clients := [client.name for client in self.project.clients if client.name in self._stopped]:
             print_note(f"These clients stay stopped until the next {format_command('up')}: {', '.join(clients)}.")
 

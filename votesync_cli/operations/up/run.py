@@ -79,8 +79,10 @@ class UpRun:
         with backend.change_services(self._options, old_compose, self.undo_on_failure()):
             backend.prepare_engine()
             backend.start_nodes()
-            nodes = backend.monitor.wait_until_ready() if self._options.wait else None
+            nodes = backend.monitor.wait_until_ready(without=self._project.checkers) if self._options.wait else None
             backend.start_clients()
+            if self._options.wait and self._project.checkers:  # they start with the clients
+                nodes = backend.monitor.wait_until_ready()
         return nodes
 
     # --- after a failure ---
@@ -140,7 +142,8 @@ class UpRun:
         _try_undo(lambda: done.extend(backend.list_done()))
         steps = plan_rollback(done, keeps_recreated=self._project.node_kind.is_hand_written)
         if steps:
-            save_output(self._engine, self._project, [step.service for step in steps if step.kind == "remove"])
+            removed = [step.service for step in steps if step.kind == "remove"]
+            save_output(self._engine, self._project, removed, backend.read_job_output())
             print_progress(f"Rolling back {plural(len(steps), 'service')} (--no-rollback keeps them)")
         for group in group_operations(steps):
             change_in_parallel([partial(backend.execute_step, step) for step in group], _try_undo, self._engine.parallel_limit)

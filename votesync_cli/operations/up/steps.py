@@ -47,6 +47,7 @@ class StartResult(NamedTuple):
     ended: Sequence[str] = ()
     continues_file: bool = False
     dependencies: Sequence[str] = ()
+    outdated_jobs: Sequence[str] = ()
 
 
 def start_cluster(
@@ -95,6 +96,7 @@ def _report_result(backend: Backend, nodes: Sequence[NodeStatus] | None, old_beg
         ended=[step.service for step in backend.steps if step.state == "finished"],
         continues_file=bool(old_beginning) and _read_beginning(backend.project).startswith(old_beginning),
         dependencies=backend.list_dependencies(),
+        outdated_jobs=backend.outdated_jobs,
     )
 
 

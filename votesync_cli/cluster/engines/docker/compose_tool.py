@@ -5,26 +5,25 @@ from __future__ import annotations
 import json
 import os
 import re
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from votesync_cli.advice import format_compose_command
-from votesync_cli.cluster.engines.base import ACTIVE_STATES
 from votesync_cli.cluster.engines.docker.compose_refusal import describe_refusal
-from votesync_cli.cluster.engines.docker.containers import ContainerFinder, get_container_name
-from votesync_cli.cluster.engines.docker.labels import DEPENDS_ON, is_oneoff, labelled_service
+from votesync_cli.cluster.engines.docker.containers import ContainerFinder, Summary, get_container_name
+from votesync_cli.cluster.engines.docker.labels import AWAITED_JOBS, is_oneoff, labelled_service
 from votesync_cli.cluster.engines.docker.sdk_errors import known_error
 from votesync_cli.cluster.engines.docker.tool_output import ToolOutput, print_last_lines, run_docker_tool
-from votesync_cli.cluster.project.compose.assumed_roles import list_dependencies
 from votesync_cli.cluster.project.compose_reading import (
     QUERY_TIMEOUT,
     find_current_compose,
     list_file_options,
 )
+from votesync_cli.cluster.project.dependencies import HEALTHY
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut, UsageError, VotesyncError
+from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut, UsageError
 from votesync_cli.programs import find_compose
 from votesync_cli.progress import print_warning
 
@@ -62,14 +61,9 @@ def find_compose_tool(project: ComposeProject, containers: ContainerFinder) -> C
     return ComposeTool(command, project, containers) if command else None
 
 
-def list_hashed_dependencies(version: str, depends_on: Mapping[str, Iterable[str]], names: Sequence[str]) -> list[str]:
-    """Return the other services of `depends_on` that have to be named when this version of Compose creates `names`.
-
-    An old one hashes a service's `depends_on` without the services that are not named. So it would later see a change.
-    """
-    if tuple(map(int, re.findall(r"\d+", version))) >= _FIRST_WITH_STABLE_HASH:
-        return []
-    return list_dependencies(names, depends_on)
+def has_stable_hash(version: str) -> bool:
+    """Return False for an old Compose, which hashes `depends_on` without the services that are not named in a command."""
+    return tuple(map(int, re.findall(r"\d+", version))) >= _FIRST_WITH_STABLE_HASH
 
 
 def _parse_services(config: ToolOutput) -> Mapping[str, Mapping[str, Any]]:
@@ -145,9 +139,10 @@ class ComposeTool:
         """Pull the images of these services."""
         self._change("pull the images", "pull", "--quiet", *names)
 
-    def forecast(self) -> Forecast | None:
-        """Ask Compose what it would replace now. None if it cannot tell, like a version before 2.18."""
-        summaries = self._containers.list_ours(self._project, [service.name for service in self._project.services])
+    def forecast(self, others: Collection[str] = ()) -> Forecast | None:
+        """Ask Compose what it would replace of the cluster, or of `others`. None if it cannot tell, as before version 2.18."""
+        names = [service.name for service in self._project.services]
+        summaries = self._list_containers(others) if others else self._containers.list_ours(self._project, names)
         services = {get_container_name(summary): labelled_service(summary) for summary in summaries}
         if not services:
             return Forecast()
@@ -181,18 +176,17 @@ class ComposeTool:
                     f"Run {format_compose_command('up --build -d')}, which restarts all services of the file.",
                 )
 
-    def up(self, names: Sequence[str], forced: Sequence[str], planned: Iterable[str], timeout: float | None) -> None:
+    def up(self, names: Sequence[str], forced: Sequence[str], planned: Sequence[str], timeout: float | None) -> None:
         """Bring these services up to date, and start them. The `forced` ones are recreated in any case.
 
         Of their dependencies, only those that are `planned` to be up to date may be named too. A running service outside
         of the cluster is only waited for. Raises: TimedOut.
         """
         action = f"start {', '.join(names)}"
-        dependencies = list_hashed_dependencies(find_compose()[1], self.read_depends_on(planned), names)
-        others = self._project.other_services if self._project.has_assumed_roles else ()
-        awaited = self._list_awaited(names, "service_healthy").intersection(others).difference(names)
-        # The images were pulled before the forecast. If the registry did not answer then, the existing ones have to do.
-        up: Sequence[str] = (*_UP, "--pull", "never") if any(map(self.is_pulled_again, (*names, *dependencies))) else _UP
+        graph = self._project.dependencies
+        dependencies = [] if has_stable_hash(find_compose()[1]) else graph.list_needed(names, among=planned)
+        awaited = graph.find_awaited(names, HEALTHY).intersection(self._project.needed_services).difference(names)
+        up = self._choose_up([*names, *dependencies])
         try:
             if set(forced) == set(names) and not dependencies and not awaited:
                 self._change(action, *up, "--detach", "--force-recreate", *names, timeout=timeout)
@@ -206,58 +200,43 @@ class ComposeTool:
         finally:
             self._containers.record_started(self._project, names)
 
-    def list_needed_services(self, names: Sequence[str]) -> list[str]:
-        """Return the services outside of the cluster that these depend on, directly or through others."""
-        return list_dependencies(names, self.read_depends_on([*self._project.other_services, *names]))
-
-    def read_depends_on(self, names: Iterable[str]) -> dict[str, Mapping[str, Any]]:
-        """Return the `depends_on` of these services, with what `links` and similar keys imply."""
-        return {name: self.services.get(name, {}).get("depends_on") or {} for name in names}
-
-    def _list_awaited(self, names: Iterable[str], condition: str) -> set[str]:
-        """Return the services that these depend on under a condition."""
-        sections = self.read_depends_on(names).values()
-        return {name for section in sections for name in section if section[name].get("condition") == condition}
-
-    def list_finished_jobs(self, nodes: Collection[str]) -> set[str]:
-        """Return the jobs that these running nodes await, directly or through others, and that are known to have completed.
-
-        A job's container may have been removed. A container that has waited for it still names it in a label.
-        """
-        started = [*nodes, *list_dependencies(nodes, self.read_depends_on(self.services))]
-        jobs = self._list_awaited(started, "service_completed_successfully")
-        finished = set()
-        for summary in self._containers.list_labelled(self._project) if jobs else ():
-            if summary["Status"].startswith("Exited (0)"):
-                finished.add(labelled_service(summary))
-            elif summary["State"] in ACTIVE_STATES:
-                finished.update(item.partition(":")[0] for item in summary["Labels"].get(DEPENDS_ON, "").split(","))
-        return jobs & finished
-
     def create(self, names: Sequence[str]) -> None:
-        """Create the containers of services outside of the cluster. If a build or a pull fails, an existing image has to do."""
-        words = "up", "--no-deps", "--no-start"
-        try:
-            self._change(f"create {', '.join(names)}", *words, "--build", *names)
-        except VotesyncError as error:
-            if len(names) > 1:  # one failure cancels the builds and pulls of the others
-                for name in names:
-                    self.create([name])
-            elif self._run(*words, "--no-build", "--pull", "never", *names, timeout=None).has_failed:
-                raise
-            else:
-                print_warning(f"{error.message} Continuing with the image that exists.")
+        """Create the containers of services outside of the cluster."""
+        self._change(f"create {', '.join(names)}", *self._choose_up(names), "--no-start", *names)
+        self._containers.record_started(self._project, names)
+
+    def _choose_up(self, names: Sequence[str]) -> Sequence[str]:
+        """The images were pulled before the forecast. If the registry did not answer then, the existing ones have to do."""
+        return (*_UP, "--pull", "never") if any(map(self.is_pulled_again, names)) else _UP
+
+    def is_required(self, name: str) -> bool:
+        """Return whether any service depends on this one without `required: false`."""
+        sections = [service.get("depends_on") or {} for service in self.services.values()]
+        return any(section[name].get("required", True) for section in sections if name in section)
+
+    def find_finished_jobs(self, nodes: Collection[str]) -> set[str]:
+        """Return the jobs that these running nodes await, except those that were added since `up` has started the nodes."""
+        jobs = self._project.dependencies.find_jobs(nodes)
+        finished = set()
+        for summary in self._list_containers({*jobs, *nodes}) if jobs else ():
+            if labelled_service(summary) in nodes:
+                finished.update(summary["Labels"][AWAITED_JOBS].split() if AWAITED_JOBS in summary["Labels"] else jobs)
+            elif summary["Status"].startswith("Exited (0)"):
+                finished.add(labelled_service(summary))
+        return jobs & finished
 
     def map_exits(self, names: Collection[str]) -> dict[str, tuple[int, str]]:
         """Return the last exit code of each of these services that has a container, and the time of that exit."""
-        summaries = self._containers.list_labelled(self._project) if names else []
-        own = [summary for summary in summaries if labelled_service(summary) in names and not is_oneoff(summary)]
-        states = {labelled_service(summary): self._containers.inspect(summary)["State"] for summary in own}
+        states = {labelled_service(each): self._containers.inspect(each)["State"] for each in self._list_containers(names)}
         return {name: (state["ExitCode"], state["FinishedAt"]) for name, state in states.items()}
 
-    def read_last_lines(self, name: str, count: int) -> list[str]:
-        """Return the last lines that a service outside of the cluster has printed."""
-        return self._run("logs", "--no-log-prefix", "--tail", str(count), name, timeout=QUERY_TIMEOUT).list_messages()
+    def _list_containers(self, names: Collection[str]) -> list[Summary]:
+        summaries = self._containers.list_labelled(self._project) if names else []
+        return [summary for summary in summaries if labelled_service(summary) in names and not is_oneoff(summary)]
+
+    def read_lines(self, name: str, count: int | None = None) -> list[str]:
+        """Return what a service outside of the cluster has printed, or the last `count` lines of it."""
+        return self._run("logs", "--no-log-prefix", "--tail", str(count or "all"), name, timeout=QUERY_TIMEOUT).list_messages()
 
     def list_running_services(self) -> list[str]:
         """Return the services that run, also those outside of the cluster."""

@@ -87,10 +87,14 @@ class ContainerFinder:
         Labels of votesync's own would make Compose recreate them at its next `up`.
         """
         recorded = _read_recorded_labels(project)
+        started = {name: {labels.JOB: name} for name in project.other_jobs.intersection(names)}
+        for service in (each for each in project.services if each.name in names):
+            jobs = " ".join(sorted(project.dependencies.find_jobs([service.name])))
+            started[service.name] = {labels.ROLE: service.role, labels.ID: str(service.id), labels.AWAITED_JOBS: jobs}
         kept: dict[str, Mapping[str, str]] = {}
-        for summary in self.list_ours(project):
-            if (name := labels.labelled_service(summary)) in names:
-                kept[summary["Id"]] = {labels.ROLE: project.service(name).role, labels.ID: str(project.service(name).id)}
+        for summary in self.list_labelled(project):
+            if (name := labels.labelled_service(summary)) in started and not labels.is_oneoff(summary):
+                kept[summary["Id"]] = started[name]
             elif summary["Id"] in recorded:
                 kept[summary["Id"]] = recorded[summary["Id"]]
         write_file(

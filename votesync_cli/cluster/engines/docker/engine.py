@@ -229,7 +229,10 @@ class DockerEngine(Engine):
             if compose is None or compose.refusal is not None:
                 self._prepared_images = project, ensure_images(self._api, project, existing)
             else:
-                self._prepared_images = project, ensure_composed_images(self._api, project, compose, existing)
+                needed = project.needed_services if is_composed else []
+                others = sorted(set(needed).difference(compose.list_running_services())) if needed else []
+                users = [*existing, *(each for each in labelled if labelled_service(each) in others)]
+                self._prepared_images = project, ensure_composed_images(self._api, project, compose, others, users)
             if not existing:
                 user = read_image_user(self._api, project) if self.rootless else ""
                 for line in plain_compose_warnings(project, self._isolation, is_adapted=not is_composed, image_user=user):
@@ -316,9 +319,9 @@ class DockerEngine(Engine):
         remove_replaced_images(self._api, project)
 
     def teardown(self, project: ComposeProject) -> Sequence[str]:
-        """Remove what is left: one-off containers, the image's tags, and the networks unless somebody else uses them."""
+        """Remove what is left: jobs, one-off containers, the image's tags, and the networks unless somebody else uses them."""
         containers = self._containers.list_labelled(project)
-        ours = [summary for summary in containers if labels.is_ours(project, summary)]
+        ours = [each for each in containers if labels.is_ours(project, each) or labels.is_started_job(project, each)]
         removed = [get_container_name(summary) for summary in ours]
         for summary in ours:
             self._remove(project, str(summary["Id"]), labelled_service(summary))

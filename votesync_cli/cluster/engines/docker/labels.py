@@ -31,6 +31,9 @@ VERSION = "com.docker.compose.version"
 ROLE = "io.votesync.role"
 ID = "io.votesync.id"
 HASH = "io.votesync.config-hash"
+# These two exist only in the record of the containers that Compose has started for `up`.
+JOB = "io.votesync.job"
+AWAITED_JOBS = "io.votesync.awaited-jobs"  # as the file had them at that start
 
 # The compose version whose labels these are; neither v1 nor v2 compares it with anything.
 _COMPOSE = "2.0.0"
@@ -106,6 +109,13 @@ def is_ours(project: ComposeProject, summary: Mapping[str, Any]) -> bool:
         return ROLE in labels and not project.has_assumed_roles
     is_in_file = labels.get(SERVICE) in {service.name for service in (*project.services, *project.switched_off)}
     return ROLE in labels or is_in_file or names_runtime([str(summary.get("Command", ""))])
+
+
+def is_started_job(project: ComposeProject, summary: Mapping[str, Any]) -> bool:
+    """Return whether `up` has started a container as a job, or as a node or client that now counts as one."""
+    labels = summary.get("Labels") or {}
+    is_job = JOB in labels or (ROLE in labels and labels.get(SERVICE) in project.other_jobs)
+    return is_job and other_directory(project, labels) is None
 
 
 def is_orphan(project: ComposeProject, summary: Mapping[str, Any]) -> bool:

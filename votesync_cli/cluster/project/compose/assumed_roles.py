@@ -7,7 +7,7 @@ service's `x-votesync` takes precedence.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -15,10 +15,10 @@ from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.parser import count_containers, is_id, read_as_client, read_declared_role
 from votesync_cli.cluster.project.compose.sources import ComposeSources
+from votesync_cli.cluster.project.dependencies import DependencyGraph
 from votesync_cli.cluster.project.services import Service
 from votesync_cli.errors import ComposeFileError
 
-_COMPLETED = "service_completed_successfully"
 WRITING_CLIENT_HINT = (
     f"A service that can write to ./{SHARED_DIR_NAME} counts as a node. If one of these is a client,"
     " add `x-votesync: {role: client}` to it."
@@ -28,6 +28,7 @@ WRITING_CLIENT_HINT = (
 def assume_roles(
     source: ComposeDocument,
     names: Sequence[str],
+    graph: DependencyGraph,
     sources: ComposeSources,
     environment: Mapping[str, str],
     obstacles: list[ComposeFileError],
@@ -46,24 +47,21 @@ def assume_roles(
     nodes = [services[name] for name in names if roles[name] == "node" or name in writers]
     if len(nodes) < 2 and "node" not in roles.values():
         return {}
-    depends_on = {name: _list_needed(source, service) for name, service in services.items()}
-    while jobs := _find_first_jobs(nodes, services, depends_on).intersection(writers):
+    while jobs := _find_first_jobs([node.name for node in nodes], graph).intersection(writers):
         remaining = [node for node in nodes if node.name not in jobs]
         # If fewer services wait than are awaited, the latter are the nodes, and the others check their file.
         if len(remaining) < max(2, len(jobs)) and "node" not in roles.values():
             break
         nodes = remaining
-    writing_jobs = set(writers).difference(node.name for node in nodes)
-    nodes = [_await_jobs(node, writing_jobs & _find_awaited_jobs([node.name], services, depends_on)) for node in nodes]
     assumed = {
         node.name: replace(node, role="node", id=number, has_declared_role=node.name not in writers)
         for node, number in zip(nodes, _number(nodes), strict=True)
     }
-    needed = list_dependencies(assumed, depends_on)
+    needed = graph.list_needed(assumed, among=names)
     if not sources.is_composed:
         assumed |= {name: services[name] for name in writers if name not in assumed}
     for service in undeclared:
-        if service.name not in (*assumed, *needed) and source.merge_service(service.name, {"build": True}).get("build"):
+        if service.name not in (*writers, *needed) and source.merge_service(service.name, {"build": True}).get("build"):
             assumed[service.name] = service
     obstacles += [error for name in assumed for error in unread[name]]
     return {name: replace(service, has_assumed_role=True, owns_data_dir=False) for name, service in assumed.items()}
@@ -81,32 +79,10 @@ def _find_writers(services: Sequence[Service], shared_dir: Path) -> list[str]:
     return [name for name, mount in candidates.items() if not mount.read_only]
 
 
-def _find_first_jobs(
-    nodes: Sequence[Service], services: Mapping[str, Service], depends_on: Mapping[str, Iterable[str]]
-) -> set[str]:
+def _find_first_jobs(nodes: Sequence[str], graph: DependencyGraph) -> set[str]:
     """Return those of the `nodes` that have to complete before another one starts, and that wait for no such job themselves."""
-    names = [node.name for node in nodes]
-    jobs = _find_awaited_jobs(names, services, depends_on).intersection(names)
-    return {name for name in jobs if jobs.isdisjoint(list_dependencies([name], depends_on))}
-
-
-def _find_awaited_jobs(
-    names: Sequence[str], services: Mapping[str, Service], depends_on: Mapping[str, Iterable[str]]
-) -> set[str]:
-    """Return the services whose completion these await, directly or through others."""
-    waiting = [services[name] for name in (*names, *list_dependencies(names, depends_on))]
-    return {name for service in waiting for name, condition in service.depends_on.items() if condition == _COMPLETED}
-
-
-def _await_jobs(node: Service, jobs: Iterable[str]) -> Service:
-    """Return the node with a direct dependency on these jobs, since a project does not keep the services in between."""
-    return replace(node, depends_on={**node.depends_on, **dict.fromkeys(sorted(jobs), _COMPLETED)})
-
-
-def _list_needed(source: ComposeDocument, service: Service) -> list[str]:
-    """Return the services that Compose starts before this one."""
-    links = source.merge_service(service.name, {"links": True}).get("links")
-    return [*service.depends_on, *(str(link).partition(":")[0] for link in (links if isinstance(links, list) else ()))]
+    jobs = graph.find_jobs(nodes).intersection(nodes)
+    return {name for name in jobs if jobs.isdisjoint(graph.find_jobs([name]))}
 
 
 def describe_assumed_roles(services: Sequence[Service]) -> str:
@@ -123,12 +99,3 @@ def _number(nodes: Sequence[Service]) -> Sequence[int]:
     """Return the IDs of the nodes if each has one of its own, and otherwise their positions."""
     ids = [int(text) for node in nodes if is_id(text := node.environment.get("ID", ""))]
     return ids if len(set(ids)) == len(nodes) else range(len(nodes))
-
-
-def list_dependencies(names: Iterable[str], depends_on: Mapping[str, Iterable[str]]) -> list[str]:
-    """Return the other services of `depends_on` that these services depend on, directly or through others."""
-    needed = list(names)
-    count = len(needed)
-    for name in needed:
-        needed += [other for other in depends_on.get(name, ()) if other in depends_on and other not in needed]
-    return needed[count:]

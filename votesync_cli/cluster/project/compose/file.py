@@ -277,7 +277,7 @@ def _build_project(
     # Beside an obstacle, these notes would bury the reason why votesync cannot start the services.
     ignored = [] if start_obstacle else list_ignored_parts(source, name, sources.directory, services, roles.others)
     services.sort(key=lambda service: (_ROLES.index(service.role), service.id))
-    notes, start_notes = list_notes(services, roles.others, ignored)
+    notes, start_notes = list_notes(services, roles.others, roles.dependencies, ignored)
     return ComposeProject(
         name=name,
         directory=sources.directory,
@@ -289,6 +289,7 @@ def _build_project(
         warnings=tuple(warnings),
         python_image=environment.get(BASE_IMAGE_VARIABLE) or DEFAULT_BASE_IMAGE,
         other_services=roles.others,
+        dependencies=roles.dependencies,
         inactive_services=roles.inactive,
         switched_off=roles.switched_off,
         overrides=sources.files[1:],

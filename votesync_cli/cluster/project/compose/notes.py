@@ -11,6 +11,7 @@ from votesync_cli.cluster.project.compose.differing_mounts import describe_diffe
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.ignored_keys import notes_on_service
 from votesync_cli.cluster.project.compose.validation import unknown_variables
+from votesync_cli.cluster.project.dependencies import DependencyGraph
 from votesync_cli.cluster.project.node_source import read_source
 from votesync_cli.cluster.project.services import Service, describe_other_services
 
@@ -25,7 +26,9 @@ def list_ignored_parts(
     return [*_notes_on_services(source, services, directory), *_notes_on_file(source, name, others)]
 
 
-def list_notes(services: Sequence[Service], others: Sequence[str], ignored: Sequence[str]) -> tuple[list[str], list[str]]:
+def list_notes(
+    services: Sequence[Service], others: Sequence[str], graph: DependencyGraph, ignored: Sequence[str]
+) -> tuple[list[str], list[str]]:
     """Return all notes on a project, and those of them that do not apply if Compose creates the containers.
 
     `ignored` is the result of `list_ignored_parts`.
@@ -34,7 +37,7 @@ def list_notes(services: Sequence[Service], others: Sequence[str], ignored: Sequ
     role_note = describe_assumed_roles(services)
     if not role_note:
         return [*dependencies, *ignored, describe_other_services(others)], list(ignored)
-    needed = {name for service in services for name in service.depends_on}  # with assumed roles, Compose starts these
+    needed = graph.list_needed([service.name for service in services])  # with assumed roles, Compose starts these
     others_note = describe_other_services([name for name in others if name not in needed])
     return [role_note, *describe_differing_mounts(services), *dependencies, *ignored, others_note], [*dependencies, *ignored]
 

@@ -22,6 +22,7 @@ from votesync_cli.cluster.project.compose.limits import MAX_PORTS
 from votesync_cli.cluster.project.compose.ports import parse_ports
 from votesync_cli.cluster.project.compose.scalars import format_scalar
 from votesync_cli.cluster.project.compose.sources import read_env_file
+from votesync_cli.cluster.project.dependencies import STARTED
 from votesync_cli.cluster.project.node_kinds import role_of_command
 from votesync_cli.cluster.project.services import Build, Healthcheck, Logging, Mount, Port, Role, Service
 from votesync_cli.durations import parse_duration
@@ -180,6 +181,7 @@ CLUSTER_SERVICE: merging.Selection = {
     "pull_policy": True,
     "x-votesync": True,
 }
+_NAMESPACE_KEYS = "network_mode", "ipc", "pid"  # these may say `service:NAME`
 _ROLE_KEYS: merging.Selection = dict.fromkeys(("command", "environment", "env_file", "x-votesync"), True)
 
 
@@ -534,10 +536,24 @@ def _read_healthcheck(fields: _Fields) -> Healthcheck | None:
     return fields.fail(f'`test` is {actual}, but it must be a list such as ["CMD", "python", …]', "test")
 
 
+def read_dependencies(source: ComposeDocument, name: str, environment: Mapping[str, str]) -> dict[str, str]:
+    """Return the `depends_on` of a service of any role, with what Compose adds for the other keys that name a service."""
+    conditions: dict[str, str] = {}
+    with contextlib.suppress(ComposeFileError):  # reported by whoever starts the service
+        raw = source.merge_service(name, dict.fromkeys(("depends_on", "links", "volumes_from", *_NAMESPACE_KEYS), True))
+        fields = _Fields(source, name, ("services", name), raw if isinstance(raw, dict) else {})
+        conditions = _read_depends_on(fields, environment)
+        modes = [str(fields.raw.get(key)) for key in _NAMESPACE_KEYS]
+        shared = [mode.removeprefix("service:") for mode in modes if mode.startswith("service:")]
+        for reference in (*shared, *fields.items("links", str), *fields.items("volumes_from", str)):
+            conditions.setdefault(reference.partition(":")[0], STARTED)
+    return conditions
+
+
 def _read_depends_on(fields: _Fields, environment: Mapping[str, str]) -> dict[str, str]:
     """Return the condition of each dependency, without optional ones that are not part of the project."""
     if not isinstance(fields.raw.get("depends_on"), dict):
-        return dict.fromkeys(fields.get("depends_on", _parse_strings) or (), "service_started")
+        return dict.fromkeys(fields.get("depends_on", _parse_strings) or (), STARTED)
     dependencies = fields.inner("depends_on")
     conditions = {}
     for name, raw in dependencies.raw.items():
@@ -545,7 +561,7 @@ def _read_depends_on(fields: _Fields, environment: Mapping[str, str]) -> dict[st
             dependencies.fail(f"{name} needs a `condition`", name)
         exists = name in fields.source.data["services"] and is_active(fields.source, name, environment)
         if exists or dependencies.inner(name).get("required", _parse_bool) is not False:
-            conditions[name] = str(raw.get("condition", "service_started"))
+            conditions[name] = str(raw.get("condition", STARTED))
     return conditions
 
 

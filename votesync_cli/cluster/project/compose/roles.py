@@ -10,8 +10,16 @@ from votesync_cli.cluster.project.compose.assumed_roles import assume_roles
 from votesync_cli.cluster.project.compose.document import ComposeDocument, advise_to_flatten
 from votesync_cli.cluster.project.compose.hand_written import mark_custom_nodes
 from votesync_cli.cluster.project.compose.missing_nodes import explain_inactive_nodes, explain_missing_nodes
-from votesync_cli.cluster.project.compose.parser import collect_error, count_containers, is_active, is_node, read_service
+from votesync_cli.cluster.project.compose.parser import (
+    collect_error,
+    count_containers,
+    is_active,
+    is_node,
+    read_dependencies,
+    read_service,
+)
 from votesync_cli.cluster.project.compose.sources import ComposeSources
+from votesync_cli.cluster.project.dependencies import DependencyGraph
 from votesync_cli.cluster.project.node_kinds import decide_node_kind
 from votesync_cli.cluster.project.services import NodeKind, Service
 from votesync_cli.errors import ComposeFileError
@@ -26,6 +34,7 @@ class Roles(NamedTuple):
     others: tuple[str, ...]
     inactive: tuple[str, ...]
     unread: Sequence[ComposeFileError]
+    dependencies: DependencyGraph
 
 
 def assign_roles(
@@ -47,7 +56,13 @@ def assign_roles(
     active, inactive = _split_by_profile(source, environment)
     inactive_nodes = tuple(name for name in inactive if is_node(source, name, directory, environment))
     may_assume_roles = is_foreign and "nodes" not in source.settings and not inactive_nodes
-    by_name = _read_services(source, active, sources, environment, unread, may_assume_roles=may_assume_roles)
+    graph = DependencyGraph({name: read_dependencies(source, name, environment) for name in active})
+    by_name = {name: read_service(source, name, directory, environment, unread) for name in active}
+    undecided = [name for name in active if by_name[name] is None]
+    if any(service is not None and service.role != "client" for service in by_name.values()):
+        by_name |= {name: read_service(source, name, directory, environment, unread, has_nodes=True) for name in undecided}
+    elif may_assume_roles:
+        by_name.update(assume_roles(source, undecided, graph, sources, environment, unread))
     members, others = _split_by_membership(by_name, no_nodes)
     kind = decide_node_kind(members, source.settings, directory / STATE_DIR_NAME)
     services, switched_off = _split_by_replicas(source, members, kind)
@@ -55,7 +70,7 @@ def assign_roles(
     if unread and kind.has_admin_socket:
         raise unread[0]
     if any(service.role == "node" for service in services):
-        return Roles(kind, services, switched_off, others, inactive, unread)
+        return Roles(kind, services, switched_off, others, inactive, unread, graph)
     if inactive_nodes:
         error = explain_inactive_nodes(source, inactive_nodes)
     else:
@@ -105,25 +120,3 @@ def _check_top_level(source: ComposeDocument) -> list[ComposeFileError]:
     if not isinstance(source.data.get("services"), dict) or not source.data["services"]:
         raise obstacles[0] if obstacles else ComposeFileError(*source.locate(("services",)), "the file has no services.", "")
     return obstacles
-
-
-def _read_services(
-    source: ComposeDocument,
-    names: Sequence[str],
-    sources: ComposeSources,
-    environment: Mapping[str, str],
-    obstacles: list[ComposeFileError],
-    *,
-    may_assume_roles: bool,
-) -> dict[str, Service | None]:
-    """Return these services by name, with None for each that is neither a node nor a client."""
-    directory = sources.directory
-    by_name = {name: read_service(source, name, directory, environment, obstacles) for name in names}
-    others = [name for name in names if by_name[name] is None]
-    if any(service is not None and service.role != "client" for service in by_name.values()):
-        return by_name | {
-            name: read_service(source, name, directory, environment, obstacles, has_nodes=True) for name in others
-        }
-    if may_assume_roles:
-        by_name.update(assume_roles(source, others, sources, environment, obstacles))
-    return by_name

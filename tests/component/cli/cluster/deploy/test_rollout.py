@@ -13,6 +13,7 @@ from votesync_cli.chaos.inject import inject_fault
 from votesync_cli.cluster.deploy import membership, rolling_update
 from votesync_cli.cluster.deploy.plan import effective_operations, plan
 from votesync_cli.cluster.engines.base import ContainerFacts, ServiceState
+from votesync_cli.cluster.project.dependencies import COMPLETED, DependencyGraph
 from votesync_cli.commands.wait import await_clients
 from votesync_cli.errors import CommandFailed, EnvironmentFault, Interrupted, TimedOut, VotesyncError
 from votesync_cli.operations.up.planned_backend import heal_before_update, refuse_outage
@@ -384,9 +385,7 @@ class JobEngine(MemoryEngine):
 
 
 def await_job(project):
-    condition = {"client_1": "service_completed_successfully"}
-    services = [replace(each, depends_on=condition) if each.role == "node" else each for each in project.services]
-    return replace(project, services=tuple(services))
+    return replace(project, dependencies=DependencyGraph({node.name: {"client_1": COMPLETED} for node in project.nodes}))
 
 
 @pytest.mark.parametrize("wait", [True, False])

@@ -8,9 +8,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.support.projects import generated
-from votesync_cli.cluster.deploy.plan import Operation, effective_operations, plan, plan_rollback, split_into_waves
+from votesync_cli.cluster.deploy.plan import Operation, effective_operations, order_start, plan, plan_rollback
 from votesync_cli.cluster.deploy.recreation import Cause
 from votesync_cli.cluster.engines.base import ContainerFacts, ServiceState
+from votesync_cli.cluster.project.dependencies import COMPLETED, DependencyGraph
 from votesync_cli.cluster.project.services import Mount
 
 
@@ -200,9 +201,12 @@ def test_after_a_plan_was_executed_nothing_is_left_to_do(states, code, other):
 )
 def test_a_service_is_in_a_later_wave_than_what_it_depends_on(depends_on, runs_votesync, waves):
     sections = {name: {other: "service_started"} for name, other in depends_on.items()}
-    services = [replace(each, depends_on=sections.get(each.name, {}), runs_votesync=runs_votesync) for each in TWO.services[:3]]
-    edited = replace(TWO, services=tuple(services))
-    assert [" ".join(step.service for step in wave) for wave in split_into_waves(edited, plan(edited, []))] == waves
+    services = [replace(each, runs_votesync=runs_votesync) for each in TWO.services[:3]]
+    order = order_start(replace(TWO, services=tuple(services), dependencies=DependencyGraph(sections)))
+    pending = [service.name for service in services]
+    for wave in map(str.split, waves):
+        assert order.list_startable(pending, set(), set(), keeps_order=False) == wave
+        pending = [name for name in pending if name not in wave]
 
 
 @pytest.mark.parametrize(
@@ -210,8 +214,8 @@ def test_a_service_is_in_a_later_wave_than_what_it_depends_on(depends_on, runs_v
     [("exited", True, ["client_1"]), ("running", True, []), ("paused", True, []), ("exited", False, [])],
 )
 def test_the_job_of_assumed_nodes_runs_again_only_if_no_node_keeps_running(state, has_assumed_role, started):
-    nodes = [replace(node, depends_on={"client_1": "service_completed_successfully"}) for node in TWO.nodes]
+    graph = DependencyGraph({node.name: {"client_1": COMPLETED} for node in TWO.nodes})
     clients = [replace(client, has_assumed_role=has_assumed_role) for client in TWO.clients]
     observed = [seen("cluster_sync_1", "exited"), seen("cluster_sync_2", state), *all_seen()[2:]]
-    steps = effective_operations(plan(replace(TWO, services=(*nodes, *clients)), observed))
+    steps = effective_operations(plan(replace(TWO, services=(*TWO.nodes, *clients), dependencies=graph), observed))
     assert [step.service for step in steps if step.role == "client"] == started

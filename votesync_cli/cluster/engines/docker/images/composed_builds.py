@@ -44,15 +44,22 @@ class _Target(NamedTuple):
 
 
 def ensure_composed_images(
-    api: APIClient, project: ComposeProject, compose: ComposeTool, containers: Sequence[Mapping[str, Any]]
+    api: APIClient,
+    project: ComposeProject,
+    compose: ComposeTool,
+    others: Sequence[str],
+    containers: Sequence[Mapping[str, Any]],
 ) -> dict[str, str]:
-    """Bring the images of the nodes and clients up to date, and return their identities by their names.
+    """Bring the images of the nodes, the clients and these `others` up to date, and return their identities by their names.
 
     `containers` are those that exist. Raises: EnvironmentFault.
     """
     pull_own_images(api, project)
-    targets = _list_targets(api, project, compose)
-    images = EqualImages(api, project, {each.image: each.build for each in targets}, containers)
+    names = {name: _name_image(project, compose, name) for name in others} | {
+        each.name: each.image for each in project.services
+    }
+    targets = _list_targets(api, project, compose, names)
+    images = EqualImages(api, project, {each.image: each.build for each in targets}, containers, names)
     with images.hold():
         built = _build_what_is_needed(api, project, compose, targets)
         _record_images(project, built, images.inspect_results())
@@ -61,20 +68,22 @@ def ensure_composed_images(
         has_changed = any(images.has_changed(each.image) for each in built if each.title == title)
         report_step(Step("image", title, "built" if has_changed else "up to date", "done"))
     # Of the services with one image the last one pulls it, so those whose policy asks the registry come last.
-    by_policy = sorted(project.services, key=lambda service: compose.is_pulled_again(service.name))
-    others = {service.image: service.name for service in by_policy if service.image not in images.current}
-    _pull(api, compose, others)
-    found = {**images.current, **{name: find_image(api, name) for name in others}}
+    pulled = {names[name]: name for name in sorted(names, key=compose.is_pulled_again) if names[name] not in images.current}
+    _pull(api, compose, pulled)
+    found = {**images.current, **{name: find_image(api, name) for name in pulled}}
     return {name: identify_image(api, image) for name, image in found.items() if image}
 
 
-def _list_targets(api: APIClient, project: ComposeProject, compose: ComposeTool) -> list[_Target]:
-    """Return the builds of the images that the cluster runs, also if another service has that `build`."""
-    images = {service.name: service.image for service in project.services}
+def _name_image(project: ComposeProject, compose: ComposeTool, name: str) -> str:
+    return str(compose.services.get(name, {}).get("image") or f"{project.name}-{name}")
+
+
+def _list_targets(api: APIClient, project: ComposeProject, compose: ComposeTool, images: Mapping[str, str]) -> list[_Target]:
+    """Return the builds of the `images`, which are by service, also if another service has that `build`."""
     builders = {}
     for name in (*(name for name in compose.services if name not in images), *images):  # of several, the last one counts
         section = compose.services.get(name, {})
-        image = images.get(name) or section.get("image") or f"{project.name}-{name}"
+        image = images.get(name) or _name_image(project, compose, name)
         if section.get("build") and image in images.values() and not (name in project.with_own_image and image in builders):
             builders[image] = name
     record = read_image_record(project.state_dir)
@@ -103,17 +112,18 @@ def _build_what_is_needed(
     """Do what `_build` does. If only the builds of services outside of the cluster fail, use their images that exist."""
     try:
         return _build(api, project, compose, targets)
-    except VotesyncError as error:
+    except VotesyncError:
         declared = {service.image for service in project.services if compose.services.get(service.name, {}).get("build")}
         optional = [each for each in targets if each.image not in declared and find_image(api, each.image)]
         if not optional:
             raise
-        failure = error
-    built = _build(api, project, compose, [each for each in targets if each not in optional])
-    images = ", ".join(f"{each.image} (from {each.service})" for each in optional)
-    print_warning(f"{failure.message} Continuing with the image that exists: {images}.")
-    for each in optional:
-        report_step(Step("image", each.title, "not built", "done"))
+    built = list(_build(api, project, compose, [each for each in targets if each not in optional]))
+    for each in optional:  # one at a time, since one failure cancels the other builds
+        try:
+            built += _build(api, project, compose, [each])
+        except VotesyncError as error:
+            print_warning(f"{error.message} Continuing with the image that exists: {each.image} (from {each.service}).")
+            report_step(Step("image", each.title, "not built", "done"))
     return built
 
 
@@ -131,11 +141,15 @@ def _build(api: APIClient, project: ComposeProject, compose: ComposeTool, target
         else:
             return targets
     readable = {service.image for service in project.services if service.build is not None}
-    rest = [target for target in targets if target.image not in readable]
+    sources = {target.title: target.image for target in targets if target.image in readable}
+    rest = [target for target in targets if target.title not in sources]
     if failure and rest:
         raise failure
     builder = ImageBuilder(api, project)
-    builder.build_without_buildkit(builder.group_by_recipe(), failure)
+    groups = builder.group_by_recipe()
+    for _, names in groups:  # a job may have the build of a node
+        names.extend(each.image for each in targets if each.image not in readable and sources.get(each.title) in names)
+    builder.build_without_buildkit(groups, failure)
     _build_with_compose(api, project, compose, rest)
     return rest
 

@@ -45,18 +45,23 @@ ImageFiles = Mapping[PurePosixPath, object]  # for each path, what has to be equ
 class EqualImages:
     """Compares the results of `builds`, which are by the names of their images, with the images that the `containers` have.
 
-    `current` has the inspected images that have these names. Methods raise EnvironmentFault.
+    `images` has the name for each service, and `current` the inspected image for each name. Methods raise EnvironmentFault.
     """
 
     def __init__(
-        self, api: APIClient, project: ComposeProject, builds: Mapping[str, Build | None], containers: Sequence[Summary]
+        self,
+        api: APIClient,
+        project: ComposeProject,
+        builds: Mapping[str, Build | None],
+        containers: Sequence[Summary],
+        images: Mapping[str, str],
     ) -> None:
         self._api: Any = api  # the stubs have no types for the history
         self._project = project
         self._builds = builds
         self._old_record = read_image_record(project.state_dir)
         self._files: dict[tuple[str, ...], ImageFiles] = {}  # by the layers, which the images of several services share
-        names = {service.name: service.image for service in project.services if service.image in builds}
+        names = {service: image for service, image in images.items() if image in builds}
         oldest_first = sorted(containers, key=lambda container: container.get("Created", 0))
         # For each name, its newest container. Without one, its image only shows whether the build changes anything.
         self._users = {name: each for each in oldest_first if (name := names.get(labelled_service(each)))}

@@ -27,7 +27,7 @@ def ensure_images(api: APIClient, project: ComposeProject, containers: Sequence[
     builder = ImageBuilder(api, project)
     groups = builder.group_by_recipe()
     builds = {name: recipe.build for recipe, names in groups for name in names} if project.node_kind.is_hand_written else {}
-    images = EqualImages(api, project, builds, containers)
+    images = EqualImages(api, project, builds, containers, {service.name: service.image for service in project.services})
     with images.hold():
         builder.build_all(groups)
         images.inspect_results()

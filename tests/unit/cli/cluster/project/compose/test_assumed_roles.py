@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 import yaml
 
-from votesync_cli.cluster.deploy.plan import plan, split_into_waves
+from votesync_cli.cluster.deploy.plan import order_start
 from votesync_cli.cluster.engines.base import ContainerFacts
 from votesync_cli.cluster.engines.context import read_project_or_empty
 from votesync_cli.cluster.engines.docker import labels
@@ -134,8 +134,7 @@ def test_a_job_that_the_nodes_await_through_another_service_runs_before_them(tmp
     services = {"init": WRITER, "broker": after("init", service=BUILT), "b": node, "a": node}
     assert read(tmp_path, services).needs_other_job
     project = load(replace(find_sources(tmp_path / "compose.yml", {}), is_composed=False))
-    waves = split_into_waves(project, plan(project, []))
-    assert [[step.service for step in wave] for wave in waves] == [["init"], ["b", "a"]]
+    assert order_start(project).conditions["a"]["init"] == "service_completed_successfully"
     assert project.repeatable_clients == ()
 
 
@@ -145,6 +144,27 @@ def test_chaos_and_the_group_of_clients_repeat_no_job_that_the_nodes_await_even_
     assert [client.name for client in project.repeatable_clients] == ["c"]
 
 
+@pytest.mark.parametrize(
+    ("client", "waiting", "is_checker"),
+    [
+        ({}, WRITER, True),
+        ({"depends_on": ["a"]}, {**WRITER, "environment": {"PORT": 5000}}, True),
+        ({}, {**WRITER, "environment": {"PORT": 5000}}, False),
+        ({}, declare("node", WRITER), False),
+    ],
+)
+def test_a_declared_client_stays_in_its_group_if_only_a_checker_awaits_it(tmp_path, client, waiting, is_checker):
+    project = read(tmp_path, {**NODES, "c": declare("client", BUILT | client), "last": after("c", service=waiting)})
+    assert project.checkers == ({"last"} if is_checker else set())
+    assert project.repeatable_clients == (project.clients if is_checker else ())
+
+
+@pytest.mark.parametrize("keys", [{"depends_on": ["c"]}, {"volumes_from": ["c:ro"]}, {"network_mode": "service:c"}])
+def test_a_job_is_found_behind_a_declared_client_whichever_key_names_that(tmp_path, keys):
+    project = read(tmp_path, {"init": WRITER, "c": declare("client", after("init")), "b": WRITER | keys, "a": WRITER | keys})
+    assert project.other_jobs == {"init"}
+
+
 def test_a_container_has_the_number_that_its_service_has_now(tmp_path):
     project = read(tmp_path, {"init": WRITER, "b": after("init"), "a": after("init")})
     config = {"Labels": {labels.SERVICE: "b", labels.ROLE: "node", labels.ID: "1"}}
@@ -152,9 +172,11 @@ def test_a_container_has_the_number_that_its_service_has_now(tmp_path):
     assert parse_container_state(project, inspected, ContainerFacts(), reachable=False, compose_hashes=()).id == 0
 
 
-def test_the_container_of_a_job_that_was_once_taken_for_a_node_is_left_alone(tmp_path):
+def test_the_container_of_a_job_that_was_once_taken_for_a_node_is_left_alone_until_down(tmp_path):
     project = read(tmp_path, {"init": WRITER, "b": after("init"), "a": after("init")})
     assert not labels.is_ours(project, {"Labels": {labels.SERVICE: "init", labels.ROLE: "node"}})
+    assert labels.is_started_job(project, {"Labels": {labels.SERVICE: "init", labels.ROLE: "node"}})
+    assert not labels.is_started_job(project, {"Labels": {labels.SERVICE: "init"}})
 
 
 def test_nodes_are_no_jobs_because_a_check_of_their_file_waits_for_them(tmp_path):
