@@ -5,21 +5,31 @@ from __future__ import annotations
 import contextlib
 import os
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from pathlib import Path
-
-import psutil
 
 from benchmarks.jetstream import BATCH, SERVERS, SMALL, START_S, Client, Order, append_batches, append_each, run_clients
 from benchmarks.procs import BenchmarkError, child_environment
 from benchmarks.store import Result, fact
 from benchmarks.systems.votesync import BareCluster, prepared
+from node_runtime.protocol.config import TLS_VARIABLES
+from votesync_cli.cluster.project.certificates import CertificateAuthority
 
 LOADS = {
     "one process, one message at a time": (append_each, 1),
     "ten such processes": (append_each, 10),
     f"batches of {BATCH:,} messages": (append_batches, 1),
 }
+# As the `sitecustomize` of a node, this writes the package of its event loop into a file in its working directory.
+_RECORD_LOOP = """
+import asyncio, os, pathlib
+
+def run(runner, coroutine, run=asyncio.Runner.run):
+    pathlib.Path(f"loop-{os.getpid()}").write_text(type(runner.get_loop()).__module__.partition(".")[0], "utf-8")
+    return run(runner, coroutine)
+
+asyncio.Runner.run = run
+"""
 
 
 def compare_loops(directory: Path, seconds: float, repetitions: int) -> Result:
@@ -48,31 +58,32 @@ def _measure_rate(cluster: BareCluster, client: Client, processes: int, seconds:
 
 
 @contextlib.contextmanager
-def start_cluster(directory: Path, loop: str) -> Iterator[BareCluster]:
-    """Yield a formed cluster whose nodes run this event loop.
+def start_cluster(
+    directory: Path, loop: str, authority: CertificateAuthority | None = None, settings: Mapping[str, str] | None = None
+) -> Iterator[BareCluster]:
+    """Yield a formed cluster whose nodes run this event loop, with TLS if there is an `authority`, and further variables.
 
     Raises: BenchmarkError if they run the other one.
     """
     with prepared(directory, SERVERS, "turns") as cluster:
-        if loop == "asyncio":
-            _hide_uvloop(cluster)
+        modules = _write_modules(cluster.group.directory, loop)
+        for node, environment in cluster.environments.items():
+            environment["PYTHONPATH"] = os.pathsep.join([str(modules), child_environment()["PYTHONPATH"]])
+            environment.update(settings or {})
+            if authority is not None:
+                environment.update(zip(TLS_VARIABLES, authority.node_certificate(node), strict=True))
         processes = [cluster.start(node) for node in cluster.configs]
         cluster.form()
-        if any(_read_loop(process.pid) != loop for process in processes):
+        if any((cluster.group.directory / f"loop-{process.pid}").read_text("utf-8") != loop for process in processes):
             raise BenchmarkError(f"the nodes do not run {loop}")
         yield cluster
 
 
-def _hide_uvloop(cluster: BareCluster) -> None:
-    """Make `import uvloop` fail in the nodes, as it does where uvloop is not installed."""
-    modules = cluster.group.directory / "modules"
+def _write_modules(directory: Path, loop: str) -> Path:
+    """Return a new directory of modules that make a node choose this event loop, and record its choice."""
+    modules = directory / "modules"
     modules.mkdir()
-    (modules / "uvloop.py").write_text("raise ImportError\n", "utf-8")
-    for environment in cluster.environments.values():
-        environment["PYTHONPATH"] = os.pathsep.join([str(modules), child_environment()["PYTHONPATH"]])
-
-
-def _read_loop(pid: int) -> str:
-    """Return the event loop of a node, judging by the libraries that it has loaded."""
-    packages = {Path(mapping.path).parent.name for mapping in psutil.Process(pid).memory_maps()}
-    return "uvloop" if "uvloop" in packages else "asyncio"
+    (modules / "sitecustomize.py").write_text(_RECORD_LOOP, "utf-8")
+    if loop == "asyncio":
+        (modules / "uvloop.py").write_text("raise ImportError\n", "utf-8")  # as where uvloop is not installed
+    return modules
