@@ -31,6 +31,7 @@ from node_runtime.text_log import TextLog
 STDOUT = 1
 STDERR = 2
 # Queued messages are not garbage. Running the collector 70 times less often makes a message a sixth cheaper.
+# So a reference cycle may stay for hours, and must not hold a buffer or a socket (invariant 121).
 GC_THRESHOLDS = 50_000, 20, 50
 
 

@@ -10,7 +10,7 @@ import os
 import socket
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 SOCKET_NAME = "admin.sock"
 MAX_REPLY = 4 * 1024 * 1024
@@ -68,16 +68,13 @@ def connect(data_dir: str, timeout: float, root: str = "") -> socket.socket:
     socket_dir = root + socket_directory(data_dir)
     journal_dir = root + data_dir
     try:
-        if _is_trusted(os.lstat(socket_dir).st_uid, journal_dir):
-            return _connect(f"{socket_dir}/{SOCKET_NAME}", timeout)
-        problem: OSError = PermissionError(f"{socket_dir} belongs to another user")
-    except (FileNotFoundError, ConnectionRefusedError, PermissionError) as error:
-        problem = error
-    try:
-        with short_socket_path(journal_dir) as path:
+        if not _is_trusted(os.lstat(socket_dir).st_uid, journal_dir):
+            raise PermissionError(f"{socket_dir} belongs to another user")
+        return _connect(f"{socket_dir}/{SOCKET_NAME}", timeout)
+    except (FileNotFoundError, ConnectionRefusedError, PermissionError):
+        with suppress(FileNotFoundError), short_socket_path(journal_dir) as path:
             return _connect(path, timeout)
-    except FileNotFoundError:
-        raise problem from None
+        raise
 
 
 def _is_trusted(owner: int, data_dir: str) -> bool:

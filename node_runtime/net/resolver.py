@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import copy
 import errno
 import socket
 import threading
-from functools import partial
 
 
 async def resolve(host: str, port: int) -> list[str]:
@@ -23,20 +23,23 @@ async def resolve(host: str, port: int) -> list[str]:
     loop = asyncio.get_running_loop()
     addresses: asyncio.Future[list[str]] = loop.create_future()
 
-    def look_up() -> None:
-        try:
-            answers = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-            report = partial(_complete_lookup, addresses, [str(sockaddr[0]) for *_, sockaddr in answers], None)
-        except (OSError, UnicodeError) as error:
-            report = partial(_complete_lookup, addresses, [], error)
+    def look_up(lookup: asyncio.Future[list[str]]) -> None:
         with contextlib.suppress(RuntimeError):  # the loop has ended, and nobody waits for the answer
-            loop.call_soon_threadsafe(report)
+            try:
+                answers = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+            except (OSError, UnicodeError) as error:
+                loop.call_soon_threadsafe(_complete_lookup, lookup, [], copy.copy(error))  # a copy has no traceback
+            else:
+                loop.call_soon_threadsafe(_complete_lookup, lookup, [str(sockaddr[0]) for *_, sockaddr in answers], None)
 
     try:
-        threading.Thread(target=look_up, name=f"look up {host}", daemon=True).start()
+        threading.Thread(target=look_up, args=[addresses], name=f"look up {host}", daemon=True).start()
     except RuntimeError as error:
         raise OSError(errno.EAGAIN, str(error)) from None
-    return await addresses
+    try:
+        return await addresses
+    finally:
+        del addresses  # it holds the error, whose traceback must not lead back to it (invariant 121)
 
 
 def _complete_lookup(lookup: asyncio.Future[list[str]], addresses: list[str], error: Exception | None) -> None:

@@ -29,6 +29,8 @@ class TlsTransport(asyncio.Protocol):
 
     `inner` is connected immediately, but receives data only after the handshake, and its writes are buffered until then.
     `on_failure` is called with the reason if TLS fails, and must close the connection.
+
+    `inner` has to drop its transport in `connection_lost`, which frees the buffers of TLS (invariant 121).
     """
 
     def __init__(

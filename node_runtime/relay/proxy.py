@@ -58,7 +58,8 @@ class Relay(LinkTable):
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
-        for entrance in self._entrances.values():
+        while self._entrances:
+            _, entrance = self._entrances.popitem()
             await entrance.close()
 
     def resume_streams(self) -> None:
@@ -150,6 +151,7 @@ class _Entrance:
             await asyncio.wait([self._task])
         finally:
             self._socket.close()
+            del self._task  # the traceback of its cancellation refers to this entrance (invariant 121)
 
     def update_filter(self) -> None:
         """Ignore the handshakes that would get no answer on a network."""

@@ -15,7 +15,7 @@ import os
 import socket
 import stat
 import sys
-from asyncio import StreamReader, StreamReaderProtocol
+from asyncio import StreamReader
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict
@@ -37,6 +37,7 @@ from node_runtime.protocol.status import StatusProbe
 from node_runtime.protocol.text_lines import COMMITTED, SLEEP
 from node_runtime.protocol.votelog import encode
 from node_runtime.relay import printed
+from node_runtime.relay.exchanges import ExchangeProtocol, open_exchange
 from node_runtime.relay.presence import LOOPBACK
 from node_runtime.relay.proxy import Relay
 from node_runtime.relay.sockets import list_listening_ports
@@ -79,7 +80,7 @@ async def _serve(config: LinksConfig, node_logs: Sequence[Path], *, probes: bool
     os.environ.setdefault("RES_OPTIONS", "timeout:1 attempts:1")
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(LOOKUP_THREADS))
     handler = AdminHandler(config, Relay(config.peers, config.links, traffic_log), (text_log or output).write, probes=probes)
-    server = Listener(lambda: StreamReaderProtocol(StreamReader(MAX_LINE), handler.serve), bind_sockets(config.data_dir))
+    server = Listener(lambda: ExchangeProtocol(StreamReader(MAX_LINE), handler.serve), bind_sockets(config.data_dir))
     printed_log = TrafficLog(write_records, printed.BURST_BYTES)
     if node_logs:
         lines = printed.PrintedLines(node_logs, printed_log, from_start=is_first_start)
@@ -284,15 +285,13 @@ class AdminHandler:
 async def query_node(address: Address, request: bytes) -> dict[str, Any] | None:
     """Send a request to a node's client port. Return its reply as `StatusProbe.take_reply` takes it."""
     try:
-        async with asyncio.timeout(ANSWER_S):
-            reader, writer = await asyncio.open_connection(address.host, address.port)
-            with contextlib.closing(writer):
-                writer.write(request)
-                start = await reader.read(len(SLEEP))
-                if start in (COMMITTED[: len(SLEEP)], SLEEP):
-                    return None
-                line = start if start.endswith(b"\n") else start + await reader.readline()
-                reply = json.loads(line or b"null")
+        async with asyncio.timeout(ANSWER_S), open_exchange(address.host, address.port) as (reader, transport):
+            transport.write(request)
+            start = await reader.read(len(SLEEP))
+            if start in (COMMITTED[: len(SLEEP)], SLEEP):
+                return None
+            line = start if start.endswith(b"\n") else start + await reader.readline()
+        reply = json.loads(line or b"null")
     except (OSError, TimeoutError, ValueError, RecursionError) as error:
         return {"error": f"no answer to clients yet: {error or type(error).__name__}"}
     if not isinstance(reply, dict):

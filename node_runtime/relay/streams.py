@@ -34,6 +34,7 @@ from node_runtime.net.faults.delay_queue import DelayQueue
 from node_runtime.net.faults.rate_limit import ThrottledTransport
 from node_runtime.net.faults.rules import AppliedRule
 from node_runtime.relay import sockets
+from node_runtime.relay.exchanges import open_exchange
 from node_runtime.relay.framing import Chunk, MessageSplitter
 from node_runtime.relay.links import LinkTable
 from node_runtime.relay.traffic import RelayedMessage, Route
@@ -45,29 +46,39 @@ MAX_DELAYED = 4 * 1024 * 1024  # the same for delayed bytes
 
 
 async def join(links: LinkTable, streams: set[Stream], route: Route, caller: socket.socket, callee: socket.socket) -> None:
-    """Forward data in both directions between two connected sockets. Each direction is in `streams` until it ends."""
+    """Forward data in both directions until both sockets are closed. Each direction is in `streams` until it ends."""
     source, target = route
     forward = Stream(links, streams, route, is_caller=True)
     backward = Stream(links, streams, (target, source), is_caller=False)
     forward.reverse = backward
     backward.reverse = forward
+    if await _connect_streams(forward, caller, callee):
+        forward.attach()
+        backward.attach()
+        forward.resume()
+        backward.resume()
+        await forward.source_closed.wait()
+        await backward.source_closed.wait()
+    forward.detach()
+    backward.detach()
+
+
+async def _connect_streams(forward: Stream, caller: socket.socket, callee: socket.socket) -> bool:
+    """Hand both sockets to the event loop. If that fails, close them and return False."""
     loop = asyncio.get_running_loop()
     try:
         await loop.connect_accepted_socket(lambda: forward, caller)
     except OSError:  # some systems fail every call on a socket whose other end is gone
         caller.close()
         callee.close()
-        return
+        return False
     try:
-        await loop.connect_accepted_socket(lambda: backward, callee)
+        await loop.connect_accepted_socket(lambda: forward.reverse, callee)
     except OSError:
         forward.source.abort()
         callee.close()
-        return
-    forward.attach()
-    backward.attach()
-    forward.resume()
-    backward.resume()
+        return False
+    return True
 
 
 class Stream(asyncio.Protocol):
@@ -78,6 +89,7 @@ class Stream(asyncio.Protocol):
     _gate: ThrottledTransport
 
     def __init__(self, links: LinkTable, streams: set[Stream], route: Route, *, is_caller: bool) -> None:
+        self.source_closed = asyncio.Event()
         self._links = links
         self._streams = streams
         self._route = route
@@ -112,6 +124,13 @@ class Stream(asyncio.Protocol):
         self._is_attached = True
         self._streams.add(self)
 
+    def detach(self) -> None:
+        """Drop the references to the other direction, which refers to this one too (invariant 121)."""
+        del self.reverse
+        if self._is_attached:
+            self._is_attached = False
+            del self._gate
+
     def data_received(self, data: bytes) -> None:
         meter = self._links.meter
         is_cut = self._is_cut(steady_ticks())
@@ -136,6 +155,7 @@ class Stream(asyncio.Protocol):
         return True
 
     def connection_lost(self, exc: Exception | None) -> None:
+        self.source_closed.set()
         self._links.recheck(self._route[0])
         self._is_ending = True
         if self._is_attached:
@@ -282,10 +302,8 @@ class Stream(asyncio.Protocol):
         if node.ip is None or self._links.blocks_handshake(self._route):
             return
         with contextlib.suppress(OSError):  # the node is gone, or does not close the connection
-            async with asyncio.timeout(REPEAT_S):
-                reader, writer = await asyncio.open_connection(node.ip, node.address.port)
-                with contextlib.closing(writer):
-                    writer.write(data)
-                    writer.write_eof()
-                    self._links.meter.count_repeated(self._route, data)
-                    await reader.read(MAX_HELD)
+            async with asyncio.timeout(REPEAT_S), open_exchange(node.ip, node.address.port) as (reader, transport):
+                transport.write(data)
+                transport.write_eof()
+                self._links.meter.count_repeated(self._route, data)
+                await reader.read(MAX_HELD)

@@ -155,6 +155,9 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._transition(ConnectionEvent.CLOSE)
         self._set_inbox(b"")
         self._gateway.drop(self)
+        # Both refer back to this connection (invariant 121). The node keeps the handler until its messages are answered.
+        self._handler = None
+        del self._transport
 
     def get_buffer(self, sizehint: int) -> memoryview:
         return self._gateway.inboxes.buffer

@@ -5,17 +5,21 @@ from __future__ import annotations
 import asyncio
 import heapq
 import itertools
+import weakref
 from collections.abc import Callable, Iterator
 
 from node_runtime.clock import steady_ticks
 
 
 class DelayQueue:
-    """Holds data until its due time, then calls `on_due`. Data that is due at the same tick keeps its order."""
+    """Holds data until its due time, then calls `on_due`. Data that is due at the same tick keeps its order.
+
+    `on_due` is a method of the queue's owner. The reference to it is weak, or the two would form a cycle (invariant 121).
+    """
 
     def __init__(self, on_due: Callable[[], None]) -> None:
         self.size = 0  # bytes
-        self._on_due = on_due
+        self._on_due = weakref.WeakMethod(on_due)
         self._heap: list[tuple[int, int, bytes]] = []  # (due tick, insertion order, data)
         self._order = itertools.count()
         self._timer: asyncio.TimerHandle | None = None
@@ -49,6 +53,6 @@ class DelayQueue:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        if self._heap:
+        if self._heap and (on_due := self._on_due()) is not None:
             delay = max(0, self._heap[0][0] - steady_ticks()) / 1_000_000
-            self._timer = asyncio.get_running_loop().call_later(delay, self._on_due)
+            self._timer = asyncio.get_running_loop().call_later(delay, on_due)

@@ -166,11 +166,8 @@ class PeerLink:
                 self.is_needed = False
                 self.dials += 1
                 return await self._dial()
-        except (OSError, UnicodeError) as error:
-            if attempt.expired():
-                self._skips_pause = True
-            else:
-                self.error = f"{type(error).__name__}: {error}"
+        except TimeoutError:
+            self._skips_pause = True
             return None
         finally:
             self._unanswered_dial = None
@@ -200,7 +197,7 @@ class PeerLink:
                         return
                     except (OSError, UnicodeError) as error:
                         self.dials += 1
-                        self.error = f"{type(error).__name__}: {error}"
+                        self._record_error(error)
                 self.is_needed = False
                 await asyncio.sleep(max(MAX_BACKOFF_SECONDS, LOOKUP_PAUSE_SECONDS * len(self.context.peers)))
 
@@ -231,12 +228,16 @@ class PeerLink:
     def _is_replaced(self, journal: bytes) -> bool:
         return ANY_JOURNAL not in (journal, self._expected_journal) and journal != self._expected_journal
 
-    async def _dial(self) -> tuple[OutboundConnection, OutboundConnection]:
+    def _record_error(self, error: Exception) -> None:
+        """Keep the text of an error. The error itself would hold the failed connections in a cycle (invariant 121)."""
+        self.error = f"{type(error).__name__}: {error}"
+
+    async def _dial(self) -> tuple[OutboundConnection, OutboundConnection] | None:
         """Connect to the node that currently has the peer's id. Its address may differ from that of the node it replaced.
 
         An older version does not send its journal id. Such a node is used only if no other address has the expected journal.
+        Return None if the peer is at none of its addresses.
         """
-        error: OSError | UnicodeError = OSError("no address")
         best: tuple[OutboundConnection, OutboundConnection] | None = None
         self.uses_early_protocol = self.peer in self.context.early_peers
         if self.uses_early_protocol:
@@ -244,19 +245,18 @@ class PeerLink:
         else:
             self.hello = encode_hello(self.context.tag, self.context.me)
         for address in self.addresses:
-            try:
-                pair = await self._dial_at(address)
-            except (OSError, UnicodeError) as failure:
-                error = failure
+            pair = await self._dial_at(address)
+            if pair is None:
                 continue
             journal = pair[0].journal
             if self._is_replaced(journal):
                 _abort_all(pair)
                 # It may be the node that was replaced, or its successor, of which this node has not heard yet.
                 problem = f"the node at {address} has another journal than the list of members names"
-                error = ConnectionRefusedError(problem)
+                self._record_error(ConnectionRefusedError(problem))
                 self.report_refusal(problem)
             elif journal == self._expected_journal or len(self.addresses) == 1:
+                _abort_all(best or ())
                 best = pair
                 self._connected_journal = journal
                 break
@@ -265,13 +265,15 @@ class PeerLink:
                 self._connected_journal = journal
             else:
                 _abort_all(pair)
-        if best is None:
-            raise error
         return best
 
-    async def _dial_at(self, address: Address) -> tuple[OutboundConnection, OutboundConnection]:
-        error: OSError = OSError("host name not found")
-        for host in await resolve(address.host, address.port):
+    async def _dial_at(self, address: Address) -> tuple[OutboundConnection, OutboundConnection] | None:
+        try:
+            hosts = await resolve(address.host, address.port)
+        except (OSError, UnicodeError) as error:
+            self._record_error(error)
+            return None
+        for host in hosts:
             pair: list[OutboundConnection] = []
             try:
                 async with asyncio.timeout(DIAL_SECONDS):
@@ -280,14 +282,14 @@ class PeerLink:
                     problems = [await connection.answer for connection in pair]
                 if not any(problems) and all(connection.is_open for connection in pair):
                     return pair[0], pair[1]
-                error = ConnectionRefusedError(problems[0] or problems[1] or "connection closed by the peer")
-            except OSError as failure:
-                error = failure
+                self._record_error(ConnectionRefusedError(problems[0] or problems[1] or "connection closed by the peer"))
+            except OSError as error:
+                self._record_error(error)
             except asyncio.CancelledError:
                 _abort_all(pair)
                 raise
             _abort_all(pair)
-        raise error
+        return None
 
     def _new_connection(self, *, bulk: bool) -> OutboundConnection:
         return OutboundConnection(self, bulk=bulk)

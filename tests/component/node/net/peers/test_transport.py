@@ -217,6 +217,16 @@ async def test_invariant_88_a_former_node_at_the_old_address_is_passed_over():
         assert one.closed == [1], "it has closed the link to the former node, and lost the successor"
 
 
+async def test_the_connections_to_an_older_version_are_closed_if_another_address_has_the_expected_journal():
+    addresses = free_addresses(3)
+    moved = addresses.pop(2)
+    successor = Peer(1, {0: addresses[0], 1: moved}, journal=b"s" * 16)
+    async with Peer(1, addresses) as former, successor, Peer(0, addresses) as one:
+        one.transport.connect({1: moved}, {1: b"s" * 16})
+        await eventually(one.linked)
+        await eventually(lambda: former.transport.links()[0].inbound == 0)
+
+
 async def test_invariant_89_a_node_of_the_first_release_is_spoken_to_in_its_own_version():
     """It never answers, and hangs up on whoever speaks on a connection that it opened."""
     one, _ = peers_of(2)
