@@ -8,7 +8,7 @@ import pytest
 
 import votesync
 from tests.e2e.local.cluster import processes_of
-from tests.support.cli import ROOT, python
+from tests.support.cli import python
 from tests.support.waiting import LIMIT, until
 from votesync_cli import Cluster
 from votesync_cli.errors import CommandFailed, TimedOut, UsageError
@@ -145,12 +145,6 @@ def test_clients_of_loads_at_the_same_time_have_sessions_of_their_own():
             pass
         assert one.acked == other.acked == 40
         assert cluster.verify().sessions == 4
-
-
-def test_the_example_of_the_docs_runs(capsys):
-    page = (ROOT / "docs/guides/pytest.md").read_text("utf-8")
-    exec(page.partition("```python\n")[2].partition("```")[0], {})
-    assert "output.txt passes " in capsys.readouterr().out
 
 
 def test_a_program_that_is_killed_leaves_no_cluster_behind_whatever_modules_lie_in_its_directory(tmp_path):

@@ -1,0 +1,84 @@
+"""The examples with which the guides begin work, and print what the pages show."""
+
+import contextlib
+import shlex
+import sys
+
+import pytest
+
+from tests.e2e.local.tour import Shell
+from tests.support.cli import ROOT
+from tests.support.guides import is_shown, read_examples
+
+FAILED = "this command has failed"
+
+
+@pytest.fixture
+def shell(tmp_path):
+    """The terminal of a reader who has no Docker, in the empty directory `lab`."""
+    with contextlib.closing(Shell(tmp_path, "lab")) as terminal:
+        variables = [f"DOCKER_HOST=unix://{tmp_path}/none.sock", f"PYTHONPATH={ROOT}", "PYTEST_ADDOPTS="]
+        terminal.run(f"export {shlex.join(variables)}; trap 'echo {FAILED}' ERR")
+        terminal.run(f'python() {{ {shlex.quote(sys.executable)} "$@"; }}')
+        yield terminal
+
+
+def run(shell, example):
+    """Run an example, and compare its output with the page."""
+    commands = f"python -W error -c {shlex.quote(example.code)}" if example.language == "python" else example.code
+    printed = shell.run(commands)
+    assert FAILED not in printed, f"{example.code}\nprinted:\n{printed}"
+    assert example.shown is None or is_shown(printed, example.shown), f"{example.code}\nprinted:\n{printed}"
+
+
+def read_opening(guide):
+    """Return the examples of a guide up to the first one that has an output."""
+    examples = list(read_examples(guide))
+    last = next(index for index, example in enumerate(examples) if example.shown is not None)
+    return examples[: last + 1]
+
+
+def run_opening(shell, guide):
+    for example in read_opening(guide):
+        run(shell, example)
+
+
+def test_the_guide_of_the_library_writes_only_its_own_messages(shell):
+    for example in read_examples("client.md"):
+        if example.language in ("sh", "python"):
+            run(shell, example)
+    messages = shell.run("votesync file --messages").splitlines()
+    assert messages[0] == "paid 12.50"
+    assert messages.count("paid 7.00") == messages.count("The till is empty") == 1
+
+
+@pytest.mark.parametrize("guide", ["reading.md", "damage.md"])
+def test_a_guide_that_needs_an_empty_cluster(shell, guide):
+    shell.run("votesync up --nodes 3 --clients 0")
+    run_opening(shell, guide)
+
+
+@pytest.mark.parametrize("guide", ["checkpoints.md", pytest.param("chaos.md", marks=pytest.mark.long)])
+def test_a_guide_that_starts_its_own_cluster(shell, guide):
+    run_opening(shell, guide)
+
+
+def test_the_guides_that_look_at_a_run(shell):
+    # With these timeouts, the leader stays the same on a busy machine.
+    shell.run("votesync up --nodes 3 --messages 3 --rate 2 --election-min 1500 --election-max 2500")
+    shell.run("votesync wait; votesync verify")
+    for guide in "timeline.md", "report.md", "runs.md":
+        run_opening(shell, guide)
+
+
+def test_the_guide_on_security_with_tls_in_place_of_an_open_port(shell):
+    start, use = read_opening("security.md")
+    run(shell, start._replace(code=start.code.replace("--listen 0.0.0.0 --publish 5100", "--tls --nodes 3")))
+    run(shell, use)
+
+
+def test_the_guide_on_pytest_passes_with_warnings_as_errors(shell, tmp_path):
+    program, test, command, *_ = read_examples("pytest.md")
+    run(shell, program)
+    (tmp_path / "lab" / "test_shop.py").write_text(test.code, "utf-8")
+    run(shell, command)
