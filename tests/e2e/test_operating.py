@@ -96,6 +96,7 @@ def operator(request, tmp_path):
 
 def do_routine_work(operator, writer):
     """Follow each guide once, and check what it promises."""
+    assert ".votesync/data" in operator.follow("Disk space")
     operator.follow("Data on another disk")
     (operator.directory / "shared_data" / "lost+found").mkdir(mode=0)
     assert operator.follow("Monitoring").endswith("healthy\n")
