@@ -53,6 +53,11 @@ class TimeGrid(NamedTuple):
     width: int
     parts: int
 
+    @property
+    def end(self) -> int:
+        """The end of the last interval."""
+        return self.start_of(self.parts)
+
     def index_of(self, t: int) -> int:
         """Return the index of the interval that contains a time, or else of the nearest interval."""
         return min(max(0, (t - self.start) // self.width), self.parts - 1)

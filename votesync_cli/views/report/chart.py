@@ -8,7 +8,7 @@ from itertools import pairwise
 from math import log
 from typing import NamedTuple
 
-from votesync_cli.evidence.votelog.text import format_round_duration, one_two_five_series
+from votesync_cli.evidence.votelog.text import format_duration, format_round_duration, one_two_five_series
 from votesync_cli.views.timeline.labels import ROW_HEIGHT, PlacedBar
 
 # In pixels:
@@ -17,6 +17,10 @@ RIGHT_MARGIN = 16
 BOTTOM_MARGIN = 38
 TEXT_ROW_HEIGHT = 15  # the height of a row of text above the axes
 CHAR_WIDTH = 6.4  # the approximate width of a character
+
+# Shares of an axis:
+_GAP_SHARE = 0.05  # for a time that is shortened
+_MAX_GAPS_SHARE = 0.3  # for all of them
 
 # The shapes of markers, as SVG paths relative to their center:
 DOT = "m-2.5 0a2.5 2.5 0 1 0 5 0a2.5 2.5 0 1 0-5 0"
@@ -27,27 +31,56 @@ _LEGEND_BAR = "m-9-5h18v10h-18z"
 
 
 class Scale(NamedTuple):
-    """The values from `low` to `high` on an axis, and the labels of its ticks."""
+    """The values from `low` to `high` on an axis, and the labels of its ticks. The `gaps` are drawn shortened."""
 
     low: float
     high: float
     ticks: Mapping[int, str]
     is_log: bool = False
+    gaps: Sequence[tuple[int, int]] = ()
 
     def position_of(self, value: float) -> float:
         """Return the position of a value, from 0 at the low end to 1 at the high end. Values beyond an end are clamped."""
         if self.is_log:
             share = log(max(value, self.low) / self.low) / log(self.high / self.low)
+        elif self.gaps:
+            share = self._place_between_gaps(value)
         else:
             share = (value - self.low) / (self.high - self.low)
         return min(1.0, max(0.0, share))
 
+    def _place_between_gaps(self, value: float) -> float:
+        gap_share = min(_GAP_SHARE, _MAX_GAPS_SHARE / len(self.gaps))
+        shown = self.high - self.low - sum(end - start for start, end in self.gaps)
+        slope = (1 - gap_share * len(self.gaps)) / shown
+        share = (value - self.low) * slope
+        for start, end in self.gaps:
+            passed = min(max(value, start), end) - start
+            share += passed * (gap_share / (end - start) - slope)
+        return share
 
-def linear_scale(high: float, max_ticks: int, unit: int = 1, low: int = 0) -> Scale:
-    """Return a scale from `low` to `high` with up to `max_ticks` ticks after `low`, whose labels are in units of `unit`."""
-    high = max(low + 1, high)
-    step = next(step for step in one_two_five_series() if step * max_ticks >= high - low)
-    return Scale(low, high, {tick: f"{tick / unit:,.13g}" for tick in range(low + -low % step, int(high) + 1, step)})
+
+def linear_scale(high: float, max_ticks: int, unit: int = 1) -> Scale:
+    """Return a scale from 0 to `high` with up to `max_ticks` ticks after 0, whose labels are in units of `unit`."""
+    high = max(1, high)
+    step = next(step for step in one_two_five_series() if step * max_ticks >= high)
+    return Scale(0, high, {tick: f"{tick / unit:,.13g}" for tick in range(0, int(high) + 1, step)})
+
+
+def time_scale(parts: Sequence[tuple[int, int]], max_ticks: int) -> Scale:
+    """Return a scale for these periods of microseconds, with ticks in seconds. The times between them are shortened."""
+    gaps = [(end, start) for (_, end), (start, _) in pairwise(parts)]
+    shown = sum(end - start for start, end in parts)
+    step = next(step for step in one_two_five_series() if step * max_ticks >= shown)
+    scale = Scale(parts[0][0], parts[-1][1], {}, gaps=gaps)
+    ticks = {}
+    free_from = 0.0
+    for start, end in parts:
+        for tick in range(start + -start % step, end + 1, step):
+            if scale.position_of(tick) >= free_from:  # labels on the two sides of a gap could touch
+                ticks[tick] = f"{tick / 1e6:,.13g}"
+                free_from = scale.position_of(tick) + (1 - _MAX_GAPS_SHARE) / max_ticks
+    return scale._replace(ticks=ticks)
 
 
 def duration_scale(values: Iterable[int], max_ticks: int) -> Scale:
@@ -103,7 +136,21 @@ class Chart:
         for tick, name in x.ticks.items():
             self._add_path("grid", f"M{self._pixel_x(tick)} {0 if bar_rows else self._top}V{self._bottom + 4}")
             self._add_text(self._pixel_x(tick), self._bottom + 17, name, ' text-anchor="middle"')
-        self._add_text(self._left, self._bottom + 34, x_label)
+        for start, end in x.gaps:
+            self._draw_gap(start, end, 0 if bar_rows else self._top)
+        self._add_text(self._left, self._bottom + 34, f"{x_label}; // is idle time" if x.gaps else x_label)
+
+    def _draw_gap(self, start: int, end: int, top: int) -> None:
+        """Draw a band for a shortened time, with a break in the axis, and with its length if there is room."""
+        left = self._pixel_x(start)
+        right = self._pixel_x(end)
+        middle = round((left + right) / 2, 1)
+        text = f"{format_duration(end - start)} idle"
+        self._add_path("idle", f"M{left} {top}H{right}V{self._bottom}H{left}z", text)
+        self._add_path("axis-break", f"M{middle} {self._bottom}m-5 5l4-10m2 10l4-10")
+        if right - left >= 2 * CHAR_WIDTH and self._y.low < self._y.high:  # the bars of a chart with rows would cover it
+            y = (self._top + self._bottom) / 2
+            self._add_text(middle, y + 4, text, f' text-anchor="middle" transform="rotate(-90 {middle} {y})"')
 
     def _pixel_x(self, value: float) -> float:
         return round(self._left + self._x.position_of(value) * (self._right - self._left), 1)

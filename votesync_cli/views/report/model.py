@@ -6,7 +6,7 @@ Times are in microseconds after the start of the run. `missing` explains what is
 from __future__ import annotations
 
 from array import array
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, fields, is_dataclass, replace
 from typing import Any, NamedTuple
 
@@ -23,6 +23,7 @@ from votesync_cli.verify.verdict import Report
 from votesync_cli.views.report.clients import ClientStats, ClientSummary, Overtaking
 from votesync_cli.views.report.event_rows import EventRow, event_rows, manual_action_rows
 from votesync_cli.views.report.highlights import Highlight, draw_highlights, find_highlights
+from votesync_cli.views.report.idle_time import Period, find_gaps, make_grids
 from votesync_cli.views.report.repairs import RepairPeriod, find_repairs
 from votesync_cli.views.report.scan import RoundScan
 from votesync_cli.views.report.summary import OutageRow, RunFacts, describe_outage, summarize_run
@@ -92,6 +93,7 @@ class RunReport:
     policy: str
     busy: tuple[int, int]
     curves: Curves
+    plotted: list[Curves]  # the same for each part of the run between its long idle times
     votes: VoteStats
     wait: Distribution | None
     wait_histogram: list[Bucket]
@@ -138,7 +140,7 @@ class RunReport:
     def to_json(self) -> Iterator[dict[str, Any]]:
         """Yield the report as one JSON object, without the diagrams."""
         values = _to_json_value(replace(self, verdict=None))
-        del values["moments"], values["verdict"], values["names"]
+        del values["moments"], values["verdict"], values["names"], values["plotted"]
         values["moments"] = [
             _to_json_value(highlight) | {"svg": "", "drawn": bool(highlight.svg)} for highlight in self.highlights
         ]
@@ -200,7 +202,7 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
     outages = find_outages(stats, acks, incidents, recording.events, run_end)
     end = max([end, *(outage.end for outage in outages)])
     facts = RunFacts(origin, busy, stats, evidence.clients, incidents, member_lists, outages, additions, repairs)
-
+    curves, plotted = _compute_all_curves(facts, start, end)
     highlights = find_highlights(stats.rounds, recording.events, evidence.scan.failures, evidence.violations)
     highlights = draw_highlights(highlights, evidence.votes, evidence.violations)
     downtimes = [downtime for incident in incidents for downtime in incident.downtimes]
@@ -215,7 +217,8 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
         began=(base + origin) / 1e6 if base or actions else None,
         policy=_find_writer_policy(recording),
         busy=(busy[0] - origin, busy[1] - origin),
-        curves=_compute_curves(stats, client_stats, origin, start, end),
+        curves=curves,
+        plotted=plotted,
         wait=compute_distribution(waits),
         wait_histogram=log_histogram(waits),
         quorum=compute_distribution(round_.quorum_us for round_ in stats.rounds if round_.quorum_us is not None),
@@ -283,19 +286,54 @@ def _find_shown_time(
     return max(start, min(times) - margin), min(end, max(times) + margin)
 
 
-def _compute_curves(stats: VoteStats, client_stats: ClientSummary, origin: int, start: int, end: int) -> Curves:
+def _list_active_times(facts: RunFacts) -> Iterator[Period]:
+    """Yield the times in which something happened. The time between the start and the end of an incident may be idle."""
+    yield from ((round_.start, round_.end) for round_ in facts.stats.rounds)
+    yield from ((outage.start, outage.end) for outage in facts.outages)
+    times = [t for incident in facts.incidents for t in (incident.span.start, incident.span.end)]
+    times += [period.start for period in facts.stats.leaderships]
+    times += [addition.start for addition in facts.additions]
+    times += [repair.start for repair in facts.repairs]
+    if facts.clients is not None:
+        times += facts.clients.acks
+    yield from ((t, t) for t in times)
+
+
+def _compute_all_curves(facts: RunFacts, start: int, end: int) -> tuple[Curves, list[Curves]]:
+    """Return the curves of the whole time, and those of its parts between the long idle times."""
+    client_stats = facts.clients or ClientSummary()
     # With fewer than about three rounds per interval, the curves would jump between zero and a peak.
-    sample_count = len(stats.rounds) or len(client_stats.acks)
-    grid = make_time_grid(start, end, max(10, min(MAX_INTERVALS, sample_count // 3)))
-    curves = Curves(grid._replace(start=start - origin))
+    sample_count = len(facts.stats.rounds) or len(client_stats.acks)
+    limit = max(10, min(MAX_INTERVALS, sample_count // 3))
+    whole = _compute_curves(facts.stats, client_stats, facts.origin, make_time_grid(start, end, limit))
+    gaps = find_gaps(start, end, _list_active_times(facts))
+    if not gaps or not sample_count:  # without rounds and histories, nothing shows that a time was idle
+        return whole, [whole]
+    return whole, [
+        _compute_curves(facts.stats, client_stats, facts.origin, grid, is_part=True)
+        for grid in make_grids(start, end, gaps, limit)
+    ]
+
+
+def _compute_curves(
+    stats: VoteStats, client_stats: ClientSummary, origin: int, grid: TimeGrid, *, is_part: bool = False
+) -> Curves:
+    """Return the curves on a grid. If it `is_part` of the run, the values outside of it are left out."""
+
+    def group(values: Iterable[tuple[int, int]]) -> list[list[int]]:
+        start = grid.start
+        end = grid.end
+        return grid.group_values((pair for pair in values if start <= pair[0] < end) if is_part else values)
+
+    curves = Curves(grid._replace(start=grid.start - origin))
     if client_stats.acks:
-        waits = grid.group_values(zip(client_stats.acks, client_stats.waits, strict=True))
+        waits = group(zip(client_stats.acks, client_stats.waits, strict=True))
         curves.rate_source = "acknowledged, according to the clients' histories"
         curves.rate = [len(interval) / grid.width * 1e6 for interval in waits]
         curves.waits = list(map(compute_distribution, waits))
     if finished := [round_ for round_ in stats.rounds if round_.state in ("written", "decided")]:
-        message_counts = grid.group_values((round_.end, round_.messages) for round_ in finished)
-        round_times = grid.group_values((round_.end, round_.duration_us) for round_ in finished if round_.has_known_end)
+        message_counts = group((round_.end, round_.messages) for round_ in finished)
+        round_times = group((round_.end, round_.duration_us) for round_ in finished if round_.has_known_end)
         curves.rate_source = "written, according to the vote logs"
         curves.rate = [sum(interval) / grid.width * 1e6 for interval in message_counts]
         curves.round_durations = list(map(compute_distribution, round_times))

@@ -8,7 +8,7 @@ from votesync_cli.evidence.votelog.incidents import FaultSpan
 from votesync_cli.views.report.chart import RIGHT_MARGIN, Chart, Scale
 from votesync_cli.views.report.model import RunReport
 from votesync_cli.views.report.summary import format_seconds
-from votesync_cli.views.timeline.labels import LABEL_CHAR_WIDTH, LabelledBar, PlacedBar, place_bars
+from votesync_cli.views.timeline.labels import LABEL_CHAR_WIDTH, LabelledBar, PlacedBar, place_bars, place_bars_in_order
 
 LEFT_MARGIN = 88  # pixels, for the names of the rows
 RATE_HEIGHT = 130
@@ -42,7 +42,7 @@ def make_overview_chart(model: RunReport, width: int, x: Scale, y: Scale, x_labe
         if period.end >= x.low and period.start <= x.high
     ]
     groups = {
-        "faults": place_bars(faults, LEFT_MARGIN, width, MAX_FAULT_ROWS),
+        "faults": place_bars_in_order(faults, LEFT_MARGIN, width, MAX_FAULT_ROWS),
         "members": place_bars(additions, LEFT_MARGIN, width, MAX_ADDITION_ROWS),
         "no progress": place_bars(outages, LEFT_MARGIN, width, MAX_OUTAGE_ROWS),
         "leader": list(_label_inside(leaders)),

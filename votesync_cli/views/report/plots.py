@@ -5,7 +5,7 @@ Nothing depends on color alone: lines have dashes and markers, areas are hatched
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import accumulate, pairwise
 from typing import NamedTuple, TypeVar
@@ -25,11 +25,12 @@ from votesync_cli.views.report.chart import (
     duration_scale,
     linear_scale,
     row_scale,
+    time_scale,
 )
 from votesync_cli.views.report.model import RunReport
 from votesync_cli.views.report.overview import make_overview_chart, name_css_class
 from votesync_cli.views.report.tables import format_time
-from votesync_cli.views.stats import Distribution
+from votesync_cli.views.stats import Distribution, TimeGrid
 
 WIDE_WIDTH = 860  # pixels
 NARROW_WIDTH = 380
@@ -38,6 +39,7 @@ MAX_ROWS = 40
 MAX_DESCRIBED = 12  # items in a description
 TIME_LABEL = "seconds since the start"
 WAIT_LABEL = "from the first attempt to the acknowledgement"
+_Series = Mapping[TimeGrid, Sequence[Distribution | None]]  # the intervals of each plotted part of the run
 _Period = TypeVar("_Period", FaultSpan, LeadershipPeriod)
 
 
@@ -74,14 +76,14 @@ def _list_plots(model: RunReport) -> Iterator[_PlotSpec]:
     votes = model.votes
     if curves.rate or model.fault_spans or model.additions:
         yield _PlotSpec("rate", "The whole run", _describe_run(model), _draw_run)
-    if any(curves.waits):
-        alt = _describe_quantiles("client latency", curves.waits)
-        yield _PlotSpec("wait", "Client latency", alt, partial(_draw_quantiles, series=curves.waits))
-    if any(curves.round_durations):
-        alt = _describe_quantiles("duration of rounds", curves.round_durations)
-        yield _PlotSpec(
-            "took", "Rounds, from proposal to written", alt, partial(_draw_quantiles, series=curves.round_durations)
-        )
+    waits = {part.grid: part.waits for part in model.plotted}
+    if any(map(any, waits.values())):
+        alt = _describe_quantiles("client latency", waits)
+        yield _PlotSpec("wait", "Client latency", alt, partial(_draw_quantiles, series=waits))
+    durations = {part.grid: part.round_durations for part in model.plotted}
+    if any(map(any, durations.values())):
+        alt = _describe_quantiles("duration of rounds", durations)
+        yield _PlotSpec("took", "Rounds, from proposal to written", alt, partial(_draw_quantiles, series=durations))
     shown_nodes = ""
     if len(votes.nodes) > MAX_ROWS:
         shown_nodes = f" (nodes 0 to {votes.nodes[MAX_ROWS - 1].node})"
@@ -117,14 +119,15 @@ def _describe_run(model: RunReport) -> str:
 def _describe_rate(model: RunReport) -> str:
     if not model.curves.rate:
         return "No vote log or history shows when a message was written."
-    peak = max(model.curves.rate)
-    when = format_time(model.curves.grid.start_of(model.curves.rate.index(peak)))
+    busiest = max(model.plotted, key=lambda part: max(part.rate))
+    peak = max(busiest.rate)
+    when = format_time(busiest.grid.start_of(busiest.rate.index(peak)))
     mean = f"{model.rate:,.0f} per second on average, " if model.rate else ""
     return f"{mean}at most {peak:,.0f} at {when}; {model.curves.rate_source}."
 
 
-def _describe_quantiles(subject: str, series: Sequence[Distribution | None]) -> str:
-    known = [values for values in series if values is not None]
+def _describe_quantiles(subject: str, series: _Series) -> str:
+    known = [values for intervals in series.values() for values in intervals if values is not None]
     lowest = format_duration(min(values.p50 for values in known))
     highest = format_duration(max(values.p99 for values in known))
     return f"The {subject} over time: the lowest median is {lowest}, the highest 99th percentile {highest}."
@@ -177,14 +180,14 @@ def _describe_client_waits(client_waits: Sequence[tuple[str, Distribution]]) -> 
 
 
 def _time_scale(model: RunReport, width: int) -> Scale:
-    grid = model.curves.grid
-    return linear_scale(grid.start_of(grid.parts), width // 80, 1_000_000, grid.start)
+    return time_scale([(part.grid.start, part.grid.end) for part in model.plotted], width // 80)
 
 
 def _select_visible(model: RunReport, periods: Iterable[_Period]) -> list[_Period]:
     """Return the periods that lie on the time axis, at least in part."""
-    grid = model.curves.grid
-    return [period for period in periods if period.end >= grid.start and period.start <= grid.start_of(grid.parts)]
+    start = model.plotted[0].grid.start
+    end = model.plotted[-1].grid.end
+    return [period for period in periods if period.end >= start and period.start <= end]
 
 
 def _make_time_chart(model: RunReport, width: int, y: Scale) -> Chart:
@@ -200,9 +203,8 @@ def _make_time_chart(model: RunReport, width: int, y: Scale) -> Chart:
     return chart
 
 
-def _add_tooltips(model: RunReport, chart: Chart, texts: Iterable[str]) -> None:
-    """Add a tooltip to each interval of the time axis that has a text."""
-    grid = model.curves.grid
+def _add_tooltips(chart: Chart, grid: TimeGrid, texts: Iterable[str]) -> None:
+    """Add a tooltip to each interval of the grid that has a text."""
     for index, text in enumerate(texts):
         if text:
             start = grid.start_of(index)
@@ -210,37 +212,36 @@ def _add_tooltips(model: RunReport, chart: Chart, texts: Iterable[str]) -> None:
 
 
 def _draw_run(model: RunReport, width: int) -> Chart:
-    grid = model.curves.grid
-    rates = model.curves.rate or [0.0] * grid.parts
+    peak = max((rate for part in model.plotted for rate in part.rate), default=0)
     # Rates are scaled by 1000, so that a slow run gets ticks below 1. The axis ends 8 % above the peak.
-    y = linear_scale(max(rates) * 1080 or 1000, 5, 1000)
+    y = linear_scale(peak * 1080 or 1000, 5, 1000)
     chart = make_overview_chart(model, width, _time_scale(model, width), y, TIME_LABEL)
-    chart.draw_steps("rate", [grid.start_of(index) for index in range(grid.parts + 1)], [rate * 1000 for rate in rates])
-    _add_tooltips(model, chart, (f"{rate:,.4g} per second" for rate in rates))
+    for part in model.plotted:
+        grid = part.grid
+        rates = part.rate or [0.0] * grid.parts
+        chart.draw_steps("rate", [grid.start_of(index) for index in range(grid.parts + 1)], [rate * 1000 for rate in rates])
+        _add_tooltips(chart, grid, (f"{rate:,.4g} per second" for rate in rates))
     return chart
 
 
-def _draw_quantiles(model: RunReport, width: int, series: Sequence[Distribution | None]) -> Chart:
+def _draw_quantiles(model: RunReport, width: int, series: _Series) -> Chart:
     """Draw the median and the 99th percentile, with gaps where there is no data."""
-    grid = model.curves.grid
-    medians: list[tuple[float, int] | None] = [None] * len(series)
+    medians: list[tuple[float, int] | None] = []
     tails = medians.copy()
-    tooltips = [""] * len(series)
-    extremes = []
-    for index, values in enumerate(series):
-        if values is not None:
+    for grid, intervals in series.items():
+        for index, values in enumerate([*intervals, None]):  # no line crosses an idle time
             middle = grid.start_of(index) + grid.width / 2
-            medians[index] = (middle, values.p50)
-            tails[index] = (middle, values.p99)
-            tooltips[index] = f"p50 {format_duration(values.p50)}, p99 {format_duration(values.p99)}"
-            extremes += [values.p50, values.p99]
-    chart = _make_time_chart(model, width, duration_scale(extremes, 8))
+            medians.append((middle, values.p50) if values else None)
+            tails.append((middle, values.p99) if values else None)
+    chart = _make_time_chart(model, width, duration_scale((point[1] for point in medians + tails if point), 8))
     chart.draw_line("p50", medians, DOT)
     chart.draw_line("p99", tails, TRIANGLE)
     chart.draw_legend(
         ("p50", "p50", DOT), ("p99", "p99", TRIANGLE), *([("no progress", "outage", "")] if model.outages else [])
     )
-    _add_tooltips(model, chart, tooltips)
+    for grid, intervals in series.items():
+        texts = (f"p50 {format_duration(each.p50)}, p99 {format_duration(each.p99)}" if each else "" for each in intervals)
+        _add_tooltips(chart, grid, texts)
     return chart
 
 

@@ -59,23 +59,34 @@ def place_bars(bars: Sequence[LabelledBar], left: float, right: float, max_rows:
     return [bar for _, bar in sorted(zip(longest_first, placed, strict=True))]
 
 
-def _fill_rows(bars: Iterable[LabelledBar], left: float, right: float, max_rows: int) -> list[PlacedBar]:
-    """Place the bars in the given order."""
+def place_bars_in_order(bars: Sequence[LabelledBar], left: float, right: float, max_rows: int) -> list[PlacedBar]:
+    """Put each bar below the one that begins before it, and continue at the top after `max_rows` rows.
+
+    If that leaves no room for some label, arrange them as `place_bars` does.
+    """
+    placed = _fill_rows(sorted(bars, key=lambda bar: bar.left), left, right, max_rows, descends=True)
+    return placed if all(bar.row < max_rows for bar in placed) else place_bars(bars, left, right, max_rows)
+
+
+def _fill_rows(
+    bars: Iterable[LabelledBar], left: float, right: float, max_rows: int, *, descends: bool = False
+) -> list[PlacedBar]:
+    """Place the bars in the given order. With `descends`, the search for a free row begins below the previous bar."""
     max_chars = int((right - left) / LABEL_CHAR_WIDTH) - 1
-    rows: list[list[tuple[float, float]]] = []  # what is taken in each row
-    placed = []
+    rows: list[list[tuple[float, float]]] = [[] for _ in range(max_rows)]  # what is taken in each row
+    placed: list[PlacedBar] = []
     for whole in bars:
         bar = whole._replace(label=f"{whole.label[: max_chars - 1]}…") if len(whole.label) > max_chars else whole
         label_x = _place_label(bar, left, right)
         start = min(bar.left, label_x)
         end = max(bar.right, label_x + LABEL_CHAR_WIDTH * len(bar.label) + _PADDING)
-        free_rows = (row for row, taken in enumerate(rows) if all(end <= since or until <= start for since, until in taken))
-        row = next(free_rows, len(rows))
+        first = placed[-1].row + 1 if descends and placed else 0
+        candidates = ((first + step) % max_rows for step in range(max_rows))
+        free_rows = (row for row in candidates if all(end <= since or until <= start for since, until in rows[row]))
+        row = next(free_rows, max_rows)
         if row == max_rows:
             placed.append(PlacedBar(bar._replace(label=""), row, label_x))
             continue
-        if row == len(rows):
-            rows.append([])
         # A label beside its bar needs a gap to the next bar, or it could be taken for the label of that one.
         rows[row].append((start - _PADDING * (start < bar.left), end + 3 * _PADDING * (end > bar.right)))
         placed.append(PlacedBar(bar, row, label_x))

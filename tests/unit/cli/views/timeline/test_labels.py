@@ -5,7 +5,7 @@ from itertools import combinations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from votesync_cli.views.timeline.labels import LABEL_CHAR_WIDTH, LabelledBar, place_bars
+from votesync_cli.views.timeline.labels import LABEL_CHAR_WIDTH, LabelledBar, place_bars, place_bars_in_order
 
 LEFT, RIGHT = 88, 380
 POSITIONS = st.integers(LEFT, RIGHT - 16)
@@ -35,3 +35,9 @@ def test_each_bar_has_room_for_its_label_or_is_in_the_last_row(bars):
 def test_the_longest_bar_always_has_its_label(bars, max_rows):
     placed = place_bars(bars, LEFT, RIGHT, max_rows)
     assert max(placed, key=lambda each: each.bar.right - each.bar.left).bar.label
+
+
+def test_bars_in_order_descend_by_time_and_then_begin_again_at_the_top():
+    bars = [LabelledBar("fault", LEFT + 40 * number, LEFT + 40 * number + 20, str(number), "") for number in (3, 0, 4, 1, 2)]
+    placed = place_bars_in_order(bars, LEFT, RIGHT, max_rows=3)
+    assert {each.bar.label: each.row for each in placed} == {"0": 0, "1": 1, "2": 2, "3": 0, "4": 1}
