@@ -68,15 +68,30 @@ def run_action(global_options: GlobalOptions, command: str, arguments: Sequence[
 
 
 def _split_cluster(global_options: GlobalOptions) -> str:
-    """Cut off the largest minority that includes the leader, if there is one."""
+    """Cut off a minority, and say so if the nodes that run are too few for a majority on the other side."""
     with open_project(global_options) as (engine, project):
-        ids = [node.id for node in project.nodes]
-        leader_id = agreed_leader(query_node_statuses(engine, project, 2.0)) or 0
-    first = ids.index(leader_id) if leader_id in ids else 0
-    minority_size = max(1, (len(ids) - 1) // 2)
-    minority = sorted((ids + ids)[first : first + minority_size])  # neighbors in the ring, so that the sides do not cross
+        statuses = query_node_statuses(engine, project, 2.0)
+    nodes = [node.node for node in statuses]
+    running = {node.node for node in statuses if node.state == "running"}
+    minority = choose_minority(nodes, running, agreed_leader(statuses))
     start_fault(global_options, ["partition", ",".join(map(str, minority))])
-    return f"Cut off {format_nodes(minority)}."
+    text = f"Cut off {format_nodes(minority)}."
+    if len(running.difference(minority)) <= len(nodes) // 2:
+        text += f" With {len(running)} of {len(nodes)} nodes running, no split leaves a majority."
+    return text
+
+
+def choose_minority(nodes: Sequence[int], running: set[int], leader: int | None) -> list[int]:
+    """Return the leader, or else a running node, and as many of the next nodes as leave a running majority.
+
+    They are neighbors in the page's ring, so that the sides do not cross.
+    """
+    first = nodes.index(leader if leader in running else min(running or nodes))
+    ring = [*nodes[first:], *nodes[:first]]
+    size = 1
+    while len(running.intersection(ring[size + 1 :])) > len(nodes) // 2:
+        size += 1
+    return sorted(ring[:size])
 
 
 def _recover(global_options: GlobalOptions) -> str:

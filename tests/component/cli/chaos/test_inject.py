@@ -133,3 +133,10 @@ def test_without_fault_injection_no_node_is_contacted(tmp_path, lab):
 def test_a_fault_takes_the_names_of_the_displays(lab, project, words, title):
     fault(lab, project, *words.split())
     assert inject.active_faults(lab, project).page[0].rows[0][0] == title
+
+
+@pytest.mark.parametrize("role", ["minority", "majority"])
+def test_the_majority_of_a_partition_has_no_dead_node(lab, project, role):
+    lab.kill(project, "cluster_sync_1")
+    fault(lab, project, "partition", role)
+    assert lab.reached(project, 3) == {1, 2}
