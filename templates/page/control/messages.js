@@ -30,6 +30,22 @@ export const messages = {
    * @type {{ round: number, text: string } | null}
    */
   lastWritten: null,
+  /**
+   * The ids of the outcomes that were closed in this tab.
+   * @type {Set<string>}
+   */
+  dismissed: new Set(),
+
+  /** The messages that were not confirmed. Their outcome stays on the page until it is closed. */
+  get unconfirmed() {
+    return this.all.filter(({ id, state, reason }) => state !== "waiting" && reason && !this.dismissed.has(id));
+  },
+
+  /** @param {string} id */
+  dismiss(id) {
+    this.dismissed.add(id);
+    player.requestFrame();
+  },
 
   /** @returns {Draft[]} */
   get waiting() {
@@ -59,12 +75,12 @@ export const messages = {
   /** @param {PageMessage[]} all */
   update(all) {
     this.all = all;
-    for (const { id, state, round, text, reason } of all) {
+    for (const { id, state, round, text } of all) {
       if (state === "waiting" || !this.own.has(id)) continue;
       player.stopAwaiting(this.own.get(id) ?? null);
       this.own.delete(id);
-      if (state !== "written") notice.show(reason, 8000);
-      else if (round) this.showWritten(round, text);
+      if (state !== "written") continue;
+      if (round) this.showWritten(round, text);
       else notice.show(`“${text}” is written.`, 8000);
     }
     player.requestFrame();

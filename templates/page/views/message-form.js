@@ -1,4 +1,4 @@
-// The form for a message, and the list of those that are still waiting.
+// The form for a message, and the list of those that are still waiting or were not confirmed.
 
 import { messages } from "../control/messages.js";
 import { server } from "../control/server.js";
@@ -8,9 +8,10 @@ import { run } from "../model/run.js";
 import { nameNodes } from "../model/words.js";
 import { $, createElement, findElement, setVisible } from "./dom.js";
 
-/** @import { Draft } from "../control/messages.js" */
+/** @import { Draft, PageMessage } from "../control/messages.js" */
 
 const MAX_LISTED = 3;
+const MAX_OUTCOMES = 2; // closing one shows an earlier one
 
 const input = findElement("text", HTMLInputElement);
 const recipient = findElement("recipient", HTMLSelectElement);
@@ -24,6 +25,17 @@ export function sendTypedText(node, cutsOff) {
   const text = input.value.trim() ? input.value : `Hello, node ${node}`;
   input.value = "";
   return messages.send(text, node, cutsOff);
+}
+
+/** @param {PageMessage} message */
+function createOutcomeRow({ id, state, text, reason }) {
+  const close = createElement("button", "×");
+  close.setAttribute("aria-label", `Hide the outcome of “${text}”`);
+  close.onclick = () => messages.dismiss(id);
+  const label = createElement("i", state === "written" ? "written late" : "given up");
+  const row = createElement("li", [label, createElement("span", text), close, createElement("small", reason)]);
+  row.dataset.outcome = state;
+  return row;
 }
 
 export const messageForm = {
@@ -45,7 +57,7 @@ export const messageForm = {
     setVisible($("write"), data.live?.takesMessages && (server.isPresenter || server.guestsMayWrite));
     setVisible(recipient, server.isPresenter && !welcome.isShown);
     this.drawRecipients(run.presentState().members);
-    this.drawWaiting(messages.waiting.slice(-MAX_LISTED));
+    this.drawWaiting(messages.waiting.slice(-MAX_LISTED), messages.unconfirmed.slice(-MAX_OUTCOMES));
   },
 
   /** @param {number[]} members */
@@ -57,9 +69,12 @@ export const messageForm = {
     recipient.value = members.map(String).includes(chosen) ? chosen : "";
   },
 
-  /** @param {Draft[]} waiting */
-  drawWaiting(waiting) {
-    const key = JSON.stringify(waiting);
+  /**
+   * @param {Draft[]} waiting
+   * @param {PageMessage[]} unconfirmed
+   */
+  drawWaiting(waiting, unconfirmed) {
+    const key = JSON.stringify([waiting, unconfirmed]);
     if (key === this.drawnWaiting) return;
     this.drawnWaiting = key;
     const rows = waiting.map(({ text, node }) =>
@@ -68,6 +83,6 @@ export const messageForm = {
         createElement("span", text),
       ]),
     );
-    $("waiting").replaceChildren(...rows);
+    $("waiting").replaceChildren(...unconfirmed.map(createOutcomeRow), ...rows);
   },
 };

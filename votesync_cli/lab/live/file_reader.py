@@ -14,6 +14,27 @@ _CHUNK_SIZE = 1 << 20
 MAX_ROUND_BYTES = 1 << 16  # only this much of a round is read
 
 
+class FileSearch:
+    """Searches a growing file for a text, from the offset `start` on."""
+
+    def __init__(self, text: bytes, start: int) -> None:
+        self._text = text
+        self._position = start
+        self._window = b""
+
+    def search_new_bytes(self, path: Path) -> bool:
+        """Read what was added since the last call, and return whether the text has been found."""
+        try:
+            with path.open("rb") as stream:
+                stream.seek(self._position)
+                while self._text not in self._window and (chunk := stream.read(_CHUNK_SIZE)):
+                    self._position += len(chunk)
+                    self._window = self._window[-len(self._text) :] + chunk
+        except OSError:  # the file is created with the first message
+            return False
+        return self._text in self._window
+
+
 class SharedFileReader:
     """Reads the shared file once from start to end. Rounds have to be requested in their order."""
 

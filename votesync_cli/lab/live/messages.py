@@ -13,11 +13,13 @@ from typing import Any
 
 from node_runtime.client.credentials import parse_access
 from node_runtime.client.places import ClusterLocation
+from node_runtime.file_system import file_size
 from node_runtime.load.sender import Replies, Sender, SendJob
 from node_runtime.protocol.blocks import SEND_SESSION_PREFIX
 from votesync_cli.cluster.engines.context import open_project
 from votesync_cli.errors import CommandFailed, VotesyncError
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.lab.live.file_reader import FileSearch
 from votesync_cli.lab.live.hub import EventHub
 from votesync_cli.lab.live.runner import run_votesync
 from votesync_cli.lab.live.watch import LOG_DELAY, ClusterWatcher
@@ -26,13 +28,17 @@ from votesync_cli.operations.sending.routes import ProjectRoute
 
 TIMEOUT = 30.0  # seconds: long enough to explain why a message waits, and then to heal the cluster
 CONNECT_TIMEOUT = 3.0  # seconds that a client may take to connect before its node is cut off
+LOOK_INTERVAL = 1.0  # seconds between two searches of the file for a message that was not confirmed
 MAX_WAITING = 12
 MAX_LISTED = 40
 
 
 @dataclass(slots=True)
 class PageMessage:
-    """A message from the page. `state` is waiting, written or failed; `node` is None if any node may take it."""
+    """A message from the page. `state` is waiting, written or failed; `node` is None if any node may take it.
+
+    `reason` is the outcome of a message that was not confirmed. The page keeps showing such a message.
+    """
 
     id: str
     text: str
@@ -80,14 +86,18 @@ class MessageSender:
     def _deliver(self, message: PageMessage, session: str) -> list[list[Any]]:
         """Send a message, and publish its outcome. Return the row of its round, if it is written."""
         since = time.time()
+        stamp = time.time_ns() // 1000
+        search = FileSearch(f" time: {stamp} - message: {message.text}\n".encode(), file_size(self._watcher.project.output))
         try:
-            self._append(message, session)
+            self._append(message, session, stamp)
         except VotesyncError as error:
             message.reason = f"Not confirmed. {error.message}"
         finally:
             if message.state == "waiting":
                 message.state = "failed"
             self._publish()
+        if message.state == "failed":
+            threading.Thread(target=self._await_late_write, args=(message, search), name="message", daemon=True).start()
         if message.round is None:
             return []
         time.sleep(LOG_DELAY)  # otherwise the round would reach the page before the events that led to it
@@ -95,7 +105,16 @@ class MessageSender:
         self._hub.append("update", {"rows": rows, **self._watcher.describe_axis()})
         return rows
 
-    def _send_to_project(self, message: PageMessage, session: str) -> Replies:
+    def _await_late_write(self, message: PageMessage, search: FileSearch) -> None:
+        """Correct the outcome of a listed message if it reaches the file: a later leader may decide a round that has it."""
+        while message in self._messages and not self._watcher.stopped.wait(LOOK_INTERVAL):
+            if search.search_new_bytes(self._watcher.project.output):
+                message.state = "written"
+                message.reason = "Not confirmed in time, but it is in the file now."
+                self._publish()
+                return
+
+    def _send_to_project(self, message: PageMessage, session: str, stamp: int) -> Replies:
         job = SendJob(
             session or SEND_SESSION_PREFIX + message.id, timeout=TIMEOUT, is_new=not session, is_recorded=bool(session)
         )
@@ -104,9 +123,9 @@ class MessageSender:
             open_project(self._global_options) as (engine, project),
             closing(ProjectRoute(engine, project, node, job, failover=node is None)) as route,
         ):
-            return route.send(f"{message.text}\n".encode(), time.time_ns() // 1000)
+            return route.send(f"{message.text}\n".encode(), stamp)
 
-    def _cut_off_and_send(self, message: PageMessage) -> Replies:
+    def _cut_off_and_send(self, message: PageMessage, stamp: int) -> Replies:
         """Connect to a node, cut it off, and only then send, because a node without a majority accepts no new session."""
         result = run_votesync(self._global_options, ["access", "--here", "--json"])
         if result.returncode:
@@ -121,17 +140,18 @@ class MessageSender:
         with closing(Sender(job, ClusterLocation(access._replace(nodes=tuple(nodes)), None, history))) as sender:
             sender.connect(CONNECT_TIMEOUT)
             start_fault(self._global_options, ["partition", str(message.node)])
-            return sender.send(f"{message.text}\n".encode(), time.time_ns() // 1000)
+            return sender.send(f"{message.text}\n".encode(), stamp)
 
-    def _append(self, message: PageMessage, session: str) -> None:
-        replies = self._cut_off_and_send(message) if message.cuts_off else self._send_to_project(message, session)
+    def _append(self, message: PageMessage, session: str, stamp: int) -> None:
+        replies = self._cut_off_and_send(message, stamp) if message.cuts_off else self._send_to_project(message, session, stamp)
         reply = replies[0] if replies else {}
         if reply.get("ok"):
             message.round = reply.get("round")
             message.offset = reply.get("offset")
             message.state = "written"
         elif reply.get("retry", True):
-            message.reason = "Not confirmed in time. It may still be written."
+            cause = ": its node had no majority" if reply.get("code") == "no_quorum" else ""
+            message.reason = f"Not confirmed in time{cause}. It is not sent again, but it may still be written."
         else:
             message.reason = f"Not written: {reply.get('error')}."
 
