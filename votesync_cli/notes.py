@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum, auto
 from typing import NamedTuple
+
+from votesync_cli.result import Table
 
 
 class Weight(Enum):
@@ -16,12 +18,24 @@ class Weight(Enum):
     REPETITION = auto()  # the table of a pass says the same, so a terminal leaves it out there
 
 
+class ServiceTable(NamedTuple):
+    """A row for each service, and a sentence on how to read them. With `has_last_lines`, they include the note's quote."""
+
+    rows: Table
+    legend: str
+    has_last_lines: bool
+
+    def __str__(self) -> str:
+        return "\n".join(filter(None, [*align_table(self.rows), self.legend]))
+
+
 @dataclass(frozen=True, slots=True)
 class Note:
     """A sentence, and the lines that show it, each with its number in the file or with the service that printed it.
 
     `problem` is a clause for the last line of `verify`, if the note is a sign of a mistake in a program.
     A note `is_about_run` if it tells how the services and their messages stand, and not what the file has.
+    One that `explains_pause` says why nothing is written, and takes the place of general advice.
     """
 
     sentence: str
@@ -29,9 +43,32 @@ class Note:
     quote: tuple[tuple[str, str], ...] = ()
     problem: str = ""
     is_about_run: bool = False
+    explains_pause: bool = False
+    table: ServiceTable | None = None
 
     def __str__(self) -> str:
-        return self.sentence + format_quote(self.quote)
+        table = f"\n{self.table}" if self.table else ""
+        return self.sentence + table + format_quote(self.separate_quote)
+
+    @property
+    def separate_quote(self) -> tuple[tuple[str, str], ...]:
+        """The quote, unless the table shows it."""
+        return () if self.table and self.table.has_last_lines else self.quote
+
+
+def list_separate_lines(notes: Iterable[Note]) -> tuple[tuple[str, str], ...]:
+    """Return the printed lines that the notes about a run quote outside of a table."""
+    return Sentences.of([replace(note, quote=note.separate_quote) for note in notes]).last_lines
+
+
+def align_table(table: Table) -> list[str]:
+    """Return the lines of a table, for a message that is only text."""
+    rows = [tuple(map(str.upper, table.columns)), *table.rows]
+    columns = []
+    for name, cells in zip(table.columns, zip(*rows, strict=True), strict=True):
+        width = max(map(len, cells))
+        columns.append([cell.rjust(width) if name in table.right else cell.ljust(width) for cell in cells])
+    return ["  ".join(cells).rstrip() for cells in zip(*columns, strict=True)]
 
 
 def format_quote(quoted: Iterable[tuple[str, str]]) -> str:

@@ -21,7 +21,7 @@ from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, Evide
 from votesync_cli.evidence.reading.finders import open_run_evidence
 from votesync_cli.evidence.reading.locate import find_evidence_source, find_other_project
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.notes import Weight, format_quote
+from votesync_cli.notes import Weight, format_quote, list_separate_lines
 from votesync_cli.operations.verification import CheckOptions, check_run, open_checked_text, verify_run
 from votesync_cli.progress import print_progress
 from votesync_cli.result import CommandResult
@@ -103,8 +103,10 @@ def _move_details_to_stderr(report: Report) -> Report:
     """Print what only explains the run to a person, and return the rest, which a program may read."""
     for sentence in report.details:
         print_progress(sentence)
-    if report.last_lines:
-        print_progress(f"The services printed:{format_quote(report.last_lines)}")
+    for table in filter(None, (note.table for note in report.findings)):
+        print_progress(str(table))
+    if lines := list_separate_lines(report.findings):
+        print_progress(f"The services printed:{format_quote(lines)}")
     kept = [note for note in report.findings if note.weight is not Weight.DETAIL]
     return replace_notes(report, [replace(note, quote=()) if note.is_about_run else note for note in kept])
 

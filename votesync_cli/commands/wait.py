@@ -17,10 +17,11 @@ from votesync_cli.advice import add_project_flags, format_command
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, ServiceState, no_such_service_error
 from votesync_cli.cluster.engines.context import last_lines, open_project
 from votesync_cli.cluster.engines.node_status import not_working_reason
-from votesync_cli.cluster.engines.polling import POLL_INTERVAL, poll_for, query_in_parallel
+from votesync_cli.cluster.engines.polling import POLL_INTERVAL, poll_for, query_in_parallel, wait_until
 from votesync_cli.cluster.project.services import DECLARE_CLIENT_HINT, ComposeProject, Service, describe_other_services
 from votesync_cli.commands.options import parse_timeout
 from votesync_cli.errors import Inconclusive, TimedOut
+from votesync_cli.evidence.reading.missing_file import describe_rollback
 from votesync_cli.evidence.reading.watching import RunWatch
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_note, print_progress
@@ -101,10 +102,14 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> l
         seen = {service.service: service for service in observed}
         missing = [client.name for client in project.clients if client.name not in seen]
         if missing:
+            if not observed and (rollback := describe_rollback(project)):
+                print_note(rollback)
             raise no_such_service_error(project, missing[0])
         clients = [seen[client.name] for client in project.clients]
         running = [client for client in clients if client.state not in EXITED_STATES]
         is_over = not running and (has_looked_again or all(client.exit_code is not None for client in clients))
+        if is_over:
+            _await_late_write(watch, observed, deadline)
         for statement in watch.take_news(observed, time.time(), is_last=is_over):
             print_progress(str(statement))
         if is_over:
@@ -122,19 +127,30 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> l
         reported = idle_reasons
     for statement in watch.take_news(observed, time.time(), is_last=True):
         print_progress(str(statement))
-    raise _timeout_error(project, running, [*sorted(idle_reasons), *watch.summarize(observed, time.time())])
+    raise _timeout_error(
+        project, running, [*sorted(idle_reasons), *watch.summarize(observed, time.time())], is_stalled=watch.is_stalled
+    )
+
+
+def _await_late_write(watch: RunWatch, observed: Sequence[ServiceState], deadline: float) -> None:
+    """Give nodes that have written nothing a moment more, so that correct ones get no note about it."""
+    wait_until(lambda: not watch.may_write_late(observed, time.time()), deadline - time.monotonic())
 
 
 def _is_reachable(client: ServiceState) -> bool:
     return client.state == "running" and not client.problem
 
 
-def _timeout_error(project: ComposeProject, running: Sequence[ServiceState], reasons: Sequence[str]) -> TimedOut:
+def _timeout_error(
+    project: ComposeProject, running: Sequence[ServiceState], reasons: Sequence[str], *, is_stalled: bool
+) -> TimedOut:
     names = ", ".join(f"{client.service} ({client.state})" for client in running[:4])
     if len(running) > 4:
         names += " …"
-    command = format_command(project.node_kind.progress_command)
-    return TimedOut("\n".join([f"Timed out waiting for {names}.", *reasons]), f"See {command}, or wait longer with --timeout.")
+    hint = f"See {format_command(project.node_kind.progress_command)}, or wait longer with --timeout."
+    if is_stalled and not project.node_kind.is_built_in:  # that command would repeat what was just printed
+        hint = "See above for how the services stand. If they are only slow, wait longer with --timeout."
+    return TimedOut("\n".join([f"Timed out waiting for {names}.", *reasons]), hint)
 
 
 def request_full_speed(engine: Engine, project: ComposeProject, names: Sequence[str]) -> None:

@@ -24,7 +24,7 @@ NO_SEPARATOR = "messages, but no separator", "The clients have finished, so your
 OTHER_NAME = ("There are messages in shared_data/resultado.txt. To check them: votesync verify shared_data/resultado.txt",)
 MEET = '[time.sleep(0.05) for _ in iter(lambda: open(file.name).read().count("Container") < 2, False)]'
 WRITE = 'write "$(cat "$request")"'
-QUICK = "thread of a node", "shell: no lock"
+QUICK = "thread of a node", "wrong port", "shell: no lock"
 
 
 class Mistake(NamedTuple):
@@ -58,7 +58,10 @@ MISTAKES = {
     "client at its start": Mistake("client.py", "def main():", "ME == 1 and typo\ndef main():", (f"_2 | {NAME_ERROR}",), 3),
     "client later": Mistake("client.py", "randrange(", "randrange(typo if (ME, number) == (1, 2) else ", (NAME_ERROR,)),
     "deadlock": Mistake("sync.py", "if place > 0:", "if place > 0 or number == 2:", (HAS_STOPPED, "PYTHONUNBUFFERED")),
-    "wrong port": Mistake("sync.py", '}", CLUSTER_PORT)', '}", 7001)', (HAS_STOPPED, "no output from cluster_sync_1"), 3),
+    "wrong port": Mistake(
+        "sync.py", '}", CLUSTER_PORT)', '}", 7001)', (HAS_STOPPED, "cluster_sync_2 keep failing to connect"), 3
+    ),
+    "no newline": Mistake("client.py", "{number}\\n", "{number}", (HAS_STOPPED, "none has tried to open one"), 3),
     "overwritten file": Mistake("sync.py", 'open("a"', 'open("w"', ("has the number 3", "overwritten"), ends=True),
     "lost message": Mistake(
         "sync.py",

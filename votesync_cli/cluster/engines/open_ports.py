@@ -40,6 +40,7 @@ class NetworkCounters(NamedTuple):
     failed: int  # those that were refused or found no host; one that the program gives up first is not among them
     accepted: int  # the kernel accepts a connection even if the program never asks for it
     datagrams: int = 0  # sent by UDP, also to look up names
+    segments: int = 0  # sent by TCP
 
 
 @dataclass(frozen=True, slots=True)
@@ -199,9 +200,15 @@ def describe_ports(ports: OpenPorts) -> str:
     return f"it listens on {', '.join(name_ports(ports)) or 'no port'}"
 
 
-def name_ports(ports: OpenPorts) -> list[str]:
-    """Return the ports on which a service listens, such as `5000` and `6000/udp`."""
-    return [*map(str, sorted(ports.select("tcp"))), *(f"{port}/udp" for port in sorted(ports.select("udp")))]
+def name_ports(ports: OpenPorts, *, marks_loopback: bool = False) -> list[str]:
+    """Return the ports on which a service listens: `5000`, `6000/udp`, and with `marks_loopback` also `localhost:7000`."""
+    names = []
+    for kind, suffix in ("tcp", ""), ("udp", "/udp"):
+        reachable = {each.port for each in ports.sockets if each.kind == kind and not _is_hidden(ports, each)}
+        for port in sorted(ports.select(kind)):
+            host = "localhost:" if marks_loopback and port not in reachable else ""
+            names.append(f"{host}{port}{suffix}")
+    return names
 
 
 def explain_unknown_port(ports: OpenPorts) -> str:

@@ -21,7 +21,7 @@ from votesync_cli.errors import Inconclusive, VotesyncError
 from votesync_cli.evidence.reading.earlier_runs import read_vote_logs
 from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, RunEvidence
 from votesync_cli.evidence.reading.sections import read_printed_sections
-from votesync_cli.evidence.reading.stall import describe_run
+from votesync_cli.evidence.reading.stall import describe_run, explain_missing_file
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.runs.logs import ClusterLogs
@@ -53,7 +53,7 @@ def check_with_own_votes(
     try:
         report = _check_once(run_evidence, evidence, progress, [partial(drop_written, absent)])
     except Inconclusive as error:  # the nodes may hang before they have written anything
-        raise Inconclusive("\n".join((error.message, *map(str, describe_run(run_evidence, unanswered)))), error.hint) from error
+        raise explain_missing_file(error, run_evidence, unanswered) from error
     if own_evidence := _drop_other_histories(run_evidence, evidence, report):
         own_report = _check_once(run_evidence, own_evidence, None, ())
         if _count_vote_violations(own_report) != _count_vote_violations(report):

@@ -28,9 +28,10 @@ from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.errors import ComposeFileError, EnvironmentFault, Inconclusive, UsageError, VotesyncError
 from votesync_cli.evidence.reading.evidence import EvidenceSource, RunEvidence, StandaloneFile
 from votesync_cli.evidence.reading.finders import find_project_evidence, find_recorded_evidence
+from votesync_cli.evidence.reading.missing_file import describe_rollback
 from votesync_cli.evidence.runs import store
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_note, print_progress
 
 
 def find_evidence_source(
@@ -79,6 +80,8 @@ def find_evidence_source(
         if needs_votes or not usual_file.is_file() or not _may_write(project, usual_file):
             raise problem
         return StandaloneFile(project.name, usual_file, (f"No node's output was read. {problem.message}",))
+    if (rollback := describe_rollback(project)) and not _has_nodes(global_options, project):
+        print_note(rollback)
     runs = store.runs_of_removed_cluster(project) if needs_votes else []
     if not runs or _has_nodes(global_options, project):
         return project

@@ -5,10 +5,12 @@ from __future__ import annotations
 import contextlib
 import os
 import re
+from pathlib import Path
 
 from node_runtime.file_system import file_size
 from votesync_cli.advice import format_command, format_command_line, quote_word
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.evidence.runs import store
 from votesync_cli.result import shorten_path
 
 _BLOCK = re.compile(rb"Container \d+ ?\r?\nMensagem:")
@@ -23,12 +25,48 @@ def advise_on_missing_output(project: ComposeProject, *, is_running: bool) -> st
     """
     if sentence := describe_other_files(project):
         return sentence
+    if not is_running and (rollback := _find_rollback_log(project)):
+        return f"Read {shorten_path(rollback)}, and then run {format_command('up')} again."
     if project.node_protocol == "json":
         if is_running:
             return f"It appears with the first message: {format_command_line('send hello')}"
         return f"It appears with the first message: run {format_command('up')}, and then {format_command('send hello')}."
-    hint = f"If the nodes have got a message, check that they write to {_describe_place(project)}."
-    return hint if is_running else f"{format_command('up')} starts the nodes. {hint}"
+    hint = f"If the nodes say that they have written, {advise_on_writing(project)}"
+    return hint if is_running else f"If the nodes do not run, {format_command('up')} starts them. {hint}"
+
+
+def has_no_messages(project: ComposeProject) -> bool:
+    """Return whether the user's nodes have put nothing into the directory that they mount for the file."""
+    if project.node_kind.is_built_in or not project.nodes[0].find_mount_of(project.output.parent):
+        return False
+    try:
+        size = project.output.stat().st_size
+    except FileNotFoundError:
+        size = 0
+    except OSError:  # a container may keep its files private
+        return False
+    return not size and not describe_other_files(project)
+
+
+def advise_on_writing(project: ComposeProject) -> str:
+    """Return the end of a sentence on how a write can miss the file. Without a flush, the file would at least exist."""
+    flush = "flush or close the file after each message, and that they " if os.path.exists(project.output) else ""
+    return f"check that they {flush}write to {_describe_place(project)}."
+
+
+def describe_rollback(project: ComposeProject) -> str:
+    """Return where the output of the services is, if `up` has rolled them back and no run has followed. Otherwise ""."""
+    path = _find_rollback_log(project)
+    return f"A start was rolled back. What the services printed is in {shorten_path(path)}" if path else ""
+
+
+def _find_rollback_log(project: ComposeProject) -> Path | None:
+    path = project.paths.locate_rollback_log(project.name)
+    if not os.path.isfile(path):
+        return None
+    saved_at = path.stat().st_mtime
+    has_later_run = any(run.ended is None or run.ended.timestamp() > saved_at for run in store.project_runs(project))
+    return None if has_later_run else path
 
 
 def describe_other_files(project: ComposeProject, since: float = 0.0) -> str:

@@ -1,12 +1,15 @@
 """Says how a run stands: whether its clients run or have finished, which messages have no answer, and what has failed.
 
 `verify`, `report` and `who` ask once, with `describe_run`. `tail` and `wait` get the same sentences from `watching`.
+For all of them, `explain_pause` says why the user's nodes write nothing.
 """
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterable, Iterator, Sequence
+import shutil
+import sys
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cache
 from itertools import groupby
@@ -27,10 +30,16 @@ from votesync_cli.cluster.deploy.failures import (
     name_services,
     quote_group,
 )
-from votesync_cli.cluster.engines.base import ServiceState
+from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.engines.node_status import not_working_reason
+from votesync_cli.cluster.project.compose.differing_mounts import describe_differing_mounts
 from votesync_cli.cluster.project.node_names import NodeNames
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.errors import Inconclusive
+from votesync_cli.evidence.reading.connections import ServiceNetwork, build_service_table, find_obstacle
 from votesync_cli.evidence.reading.evidence import RunEvidence
+from votesync_cli.evidence.reading.missing_file import advise_on_writing, has_no_messages
+from votesync_cli.evidence.reading.networks import read_networks
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.evidence.votelog.text import format_duration
@@ -41,7 +50,7 @@ MAX_SESSIONS = 5  # further ones are only counted
 STALL_SECONDS = 5.0  # for which the file has to be unchanged before a run counts as stalled
 # Without a history that shows a waiting message, a client may only be making a pause. So that takes longer to be mentioned.
 IDLE_SECONDS = 3 * STALL_SECONDS
-BUFFERING_HINT = (
+_BUFFERING_HINT = (
     "In a container, Python holds back what it prints, unless the service has PYTHONUNBUFFERED=1 in its `environment`."
 )
 
@@ -73,11 +82,17 @@ class UnansweredMessage(Protocol):
 
 
 class Pause(NamedTuple):
-    """For how many `seconds` the `file` has not grown: until now or, if it `is_past`, until the run was recorded."""
+    """A run whose `file` has not grown for so many `seconds`: until now or, if it `is_past`, until the run was recorded."""
 
     file: Path
     seconds: float
     has_waiting_messages: bool  # a history shows that a client has waited long for an answer
+    has_failures: bool  # the caller has named services that have failed, so no other cause is looked for
+    services: Sequence[ServiceState]
+    read_output: OutputReader
+    names: NodeNames
+    project: ComposeProject | None
+    engine: Engine | None
     is_past: bool = False
 
 
@@ -108,8 +123,19 @@ def describe_run(
     if are_ours:
         return
     seconds = measure_quiet_seconds(run_evidence.file, services, run_evidence.observed_at or 0.0)
-    pause = Pause(run_evidence.file, seconds, bool(list_stalled(unanswered)), is_past=run_evidence.has_recorded_services)
-    notes = list(describe_pause(pause, services, read_output, names, has_failures=bool(failures)))
+    pause = Pause(
+        run_evidence.file,
+        seconds,
+        has_waiting_messages=bool(list_stalled(unanswered)),
+        has_failures=bool(failures),
+        services=services,
+        read_output=read_output,
+        names=names,
+        project=run_evidence.project,
+        engine=run_evidence.engine,
+        is_past=run_evidence.has_recorded_services,
+    )
+    notes = explain_pause(pause)
     yield from notes
     is_explained = notes or any(has_ended(each.service) for each in failures)
     if not (is_explained or only_problems or pause.is_past) and (running := sum(map(is_running_client, services))):
@@ -123,6 +149,17 @@ def describe_stall(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMes
     return [note.sentence for note in describe_run(run_evidence, unanswered, only_problems=True)]
 
 
+def explain_missing_file(
+    error: Inconclusive, run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessage]
+) -> Inconclusive:
+    """Return the error for a missing file with how the run stands, and without a hint that this state makes useless."""
+    notes = list(describe_run(run_evidence, unanswered))
+    project = run_evidence.project
+    is_explained = any(note.problem or note.explains_pause for note in notes) and not run_evidence.has_recorded_services
+    hint = "" if is_explained and project and has_no_messages(project) else error.hint
+    return Inconclusive("\n".join((error.message, *map(str, notes))), hint)
+
+
 def measure_quiet_seconds(file: Path, services: Iterable[ServiceState], now: float) -> float:
     """Return for how long the file has not been written, and no service has been started."""
     changes = [each.started_at for each in services if each.started_at and not each.restarts]
@@ -134,6 +171,11 @@ def measure_quiet_seconds(file: Path, services: Iterable[ServiceState], now: flo
 def is_running_client(service: ServiceState) -> bool:
     """Return whether a service is a client that may still send messages."""
     return service.role == "client" and not has_ended(service)
+
+
+def has_finished_unwritten(project: ComposeProject, services: Iterable[ServiceState]) -> bool:
+    """Return whether all clients have finished, although the user's nodes have written nothing."""
+    return 0 < sum(map(has_finished, services)) == len(project.clients) and has_no_messages(project)
 
 
 def list_stalled(unanswered: Iterable[UnansweredMessage]) -> list[UnansweredMessage]:
@@ -225,58 +267,108 @@ def _name_subject(group: Sequence[Failure], names: NodeNames) -> str:
     return names.subject(*sorted(failure.service.id for failure in group))
 
 
-def describe_pause(
-    pause: Pause, services: Sequence[ServiceState], read_output: OutputReader, names: NodeNames, *, has_failures: bool
-) -> Iterator[Note]:
-    """Yield what is known of a file that the user's nodes have stopped writing; nothing if no client seems to wait.
+def explain_pause(pause: Pause) -> list[Note]:
+    """Return why the user's nodes write nothing, as far as that is known. The list is empty if nothing is overdue."""
+    project = pause.project
+    notes = []
+    if _is_stalled(pause):
+        notes = _describe_stalled_services(pause)
+    elif project and not pause.has_failures and has_finished_unwritten(project, pause.services):
+        fact = f"The clients have finished, but the nodes have put nothing into {pause.file.name}"
+        notes = [make_run_note(f"{fact}: {advise_on_writing(project)}")]
+    return [replace(note, explains_pause=True) for note in notes]
 
-    With `has_failures`, the caller has named services that have failed, so no other cause is looked for.
-    """
+
+def _is_stalled(pause: Pause) -> bool:
+    """Return whether a client seems to have waited long."""
     if pause.has_waiting_messages:
-        if pause.seconds >= STALL_SECONDS and not has_failures:
-            yield from _describe_waiting_nodes(services, read_output, names)
-        return
-    if pause.seconds < IDLE_SECONDS or not any(map(is_running_client, services)):
-        return
+        return pause.seconds >= STALL_SECONDS and not pause.has_failures and bool(pause.services)
     if pause.is_past and not pause.file.exists():  # it may have been too large to be recorded
-        return
-    running = [each for each in services if not has_ended(each) and each.role != "links"]
-    running.sort(key=lambda each: (each.role != "node", each.id))
-    if not has_failures:
-        yield from describe_failures(find_failures(running, read_output, is_hanging=True), names)
+        return False
+    return pause.seconds >= IDLE_SECONDS and any(map(is_running_client, pause.services))
+
+
+def _describe_stalled_services(pause: Pause) -> list[Note]:
+    """Return the errors that running services have printed, where the run stops, and a row for each service."""
+    services = sorted(
+        (each for each in pause.services if each.role != "links"), key=lambda each: (each.role != "node", each.id, each.service)
+    )
+    running = [each for each in services if not has_ended(each)]
+    errors = [] if pause.has_failures else find_failures(running, pause.read_output, is_hanging=True)
+    networks = [ServiceNetwork(each) for each in services]
+    if pause.engine and pause.project and not pause.is_past:
+        networks = read_networks(pause.engine, pause.project, services)
+    last_lines = _find_last_lines(services, pause.read_output)
+    sentences = _list_known_obstacles(pause, running)
+    # What follows from a known cause would be a false lead. An error that is not uncaught may have been handled.
+    if not (sentences or pause.has_failures or any(each.error and each.error.is_uncaught for each in errors)):
+        if finding := find_obstacle(networks, has_written=_has_written(pause)):
+            sentences.append(finding.sentence)
+            networks.sort(key=lambda each: each not in finding.networks)
+        else:
+            sentences += _advise_without_obstacle(pause, networks, last_lines)
+        if not pause.is_past and any(each.role == "links" and not has_ended(each) for each in pause.services):
+            sentences.append(f"{format_command('fault list')} shows whether a fault that you have injected is still active.")
+    notes = [*describe_failures(errors, pause.names), _describe_duration(pause), *map(make_run_note, sentences)]
+    width = shutil.get_terminal_size((sys.maxsize, 0)).columns
+    return [
+        *notes[:-1],
+        replace(notes[-1], quote=tuple(last_lines.items()), table=build_service_table(networks, last_lines, width)),
+    ]
+
+
+def _describe_duration(pause: Pause) -> Note:
     duration = format_duration(round(pause.seconds * 1e6))
-    sentence = f"{pause.file.name} has not grown for {duration}, although clients run."
+    fact = f"{pause.file.name} has not grown for {duration}"
     if pause.is_past:
-        sentence = f"When the run was recorded, {pause.file.name} had not grown for {duration}, although clients ran."
-    last_lines = _find_last_lines(running, read_output)
+        fact = f"When the run was recorded, {pause.file.name} had not grown for {duration}"
+    if pause.has_waiting_messages:
+        return make_run_note(f"{fact}.")
     problem = "the file stopped growing while clients ran, so they are either done or stuck"
-    yield make_run_note(sentence, list(last_lines.items()), problem=problem)
-    if not pause.is_past:
-        yield from map(make_run_note, filter(None, map(not_working_reason, running)))
-    if silent := [each for each in running if each.service not in last_lines]:
-        hint = f" {BUFFERING_HINT}" if any(each.container for each in silent) else ""
-        yield make_run_note(f"There is no output from {', '.join(each.service for each in silent)}.{hint}")
+    return make_run_note(f"{fact}, although clients {'ran' if pause.is_past else 'run'}.", problem=problem)
+
+
+def _list_known_obstacles(pause: Pause, running: Sequence[ServiceState]) -> list[str]:
+    """Return what the engine and the compose file say about services that cannot do their part."""
+    if pause.is_past:
+        return []
+    sentences = list(filter(None, map(not_working_reason, running)))
+    sentences += [f"{each.service} is not in the project's network." for each in running if each.container_facts.is_cut_off]
+    return [*sentences, *describe_differing_mounts(pause.project.services if pause.project else ())]
+
+
+def _has_written(pause: Pause) -> bool:
+    """Return whether the file has content that may be from the services that exist now."""
+    try:
+        status = pause.file.stat()
+    except OSError:
+        return False
+    return status.st_size > 0 and status.st_mtime >= min(each.started_at or 0 for each in pause.services)
+
+
+def _advise_without_obstacle(pause: Pause, networks: Sequence[ServiceNetwork], last_lines: Mapping[str, str]) -> Iterator[str]:
+    """Yield where to look if neither the states nor the connections show why the run stops."""
+    running = [each for each in networks if not has_ended(each.service)]
+    if all(each.counters for each in running) and any(each.counters and each.counters.tried for each in running):
+        yield "No attempt to connect is failing now."
+    if pause.has_waiting_messages or not _has_written(pause):  # otherwise, the clients may just be done
+        yield "If the nodes wait for each other (a deadlock), what they print last shows where."
+    silent = [each.service for each in running if each.service.service not in last_lines]
+    buffered = [each.service for each in silent if advise_on_buffering([each])]
+    if buffered:
+        yield f"There is no output from {', '.join(buffered)}. {advise_on_buffering(silent)}"
+    # A write that misses the file keeps no client waiting.
+    do_clients_wait = pause.has_waiting_messages or all(each.is_waiting for each in running if each.service.role == "client")
+    if pause.project and not do_clients_wait and has_no_messages(pause.project):
+        yield f"If the nodes say that they have written, {advise_on_writing(pause.project)}"
+
+
+def advise_on_buffering(silent: Iterable[ServiceState]) -> str:
+    """Return how to get the output of these services, if one of them is known to run Python with a buffer. Otherwise ""."""
+    return _BUFFERING_HINT if any(each.container_facts.is_python_buffered for each in silent) else ""
 
 
 def _find_last_lines(services: Iterable[ServiceState], read_output: OutputReader) -> dict[str, str]:
     """Return the last line of each service that has printed any, by service."""
     last_lines = {each.service: line for each in services for line in read_output(each) if line.strip()}
     return {name: escape_for_terminal(line) for name, line in last_lines.items()}
-
-
-def _describe_waiting_nodes(services: Sequence[ServiceState], read_output: OutputReader, names: NodeNames) -> Iterator[Note]:
-    """Yield why the user's nodes may not answer although none has ended: a pause, an error, or else a deadlock."""
-    nodes = sorted((each for each in services if each.role == "node"), key=attrgetter("id"))
-    if reasons := list(filter(None, map(not_working_reason, nodes))):
-        yield from map(make_run_note, reasons)
-        return
-    failures = find_failures(services, read_output, is_hanging=True)
-    yield from describe_failures(failures, names)
-    if nodes and not any(each.error and each.error.is_uncaught for each in failures):  # other errors may have been handled
-        quote = list(_find_last_lines(nodes, read_output).items())
-        premise = "If the printed error was handled, the nodes" if failures else "No node has exited, so they"
-        yield make_run_note(
-            f"{premise} may be slow, unable to reach each other, or waiting for each other (a deadlock).", quote
-        )
-        if any(each.role == "links" and not has_ended(each) for each in services):
-            yield make_run_note(f"{format_command('fault list')} shows whether a fault that you have injected is still active.")

@@ -17,8 +17,9 @@ from votesync_cli.evidence.reading.stall import (
     STALL_SECONDS,
     Pause,
     describe_failures,
-    describe_pause,
     describe_unanswered,
+    explain_pause,
+    has_finished_unwritten,
     is_running_client,
     list_stalled,
     make_run_note,
@@ -40,11 +41,22 @@ class RunWatch:
         self._names = NodeNames.of_project(project)
         self._failures: Sequence[Failure] = ()  # those that were reported
         self._ended: set[_Identity] = set()  # those whose output was read
-        self._is_stalled = False
+        self._stall: Sequence[Note] = ()  # what was said about the current pause
+        self._is_unwritten = False  # the clients have finished without a message in the file
         self._read_at = -math.inf
         self._quiet_seconds = 0.0
         self._patience = STALL_SECONDS
         self.is_awaiting_cause = False  # a client's failure is put off, because its node may be about to exit
+
+    @property
+    def is_stalled(self) -> bool:
+        """Whether a pause was reported, and has not ended since."""
+        return bool(self._stall)
+
+    def may_write_late(self, services: Sequence[ServiceState], now: float) -> bool:
+        """Return whether nothing is written, but the clients have only just finished. Nodes may answer before they write."""
+        is_recent = any(abs(now - (each.ended_at or 0)) < STALL_SECONDS for each in services if each.role == "client")
+        return is_recent and has_finished_unwritten(self._project, services)
 
     def take_news(self, observed: Sequence[ServiceState], now: float, *, is_last: bool = False) -> list[Note]:
         """Return what has changed since the last call. `now` is in Unix seconds. With `is_last`, nothing is put off."""
@@ -52,11 +64,15 @@ class RunWatch:
         services = [each for each in observed if each.service in names]
         quiet_seconds = self._measure_quiet_seconds(services, now)
         is_quiet = quiet_seconds >= self._patience
-        if self._is_stalled and not is_quiet:  # the nodes were only slow, so a pause like that one is no news
+        if self._stall and not is_quiet:  # the nodes were only slow, so a pause like that one is no news
             self._patience = min(2 * self._quiet_seconds, _MAX_PATIENCE)
         self._quiet_seconds = quiet_seconds
-        is_due = is_quiet and not self._is_stalled and now >= self._read_at + STALL_SECONDS and self._may_send(services)
-        self._is_stalled &= is_quiet
+        is_due = is_quiet and not self._stall and now >= self._read_at + STALL_SECONDS and self._may_send(services)
+        if not is_quiet:
+            self._stall = ()
+        is_unwritten = has_finished_unwritten(self._project, services) and (is_last or not self.may_write_late(services, now))
+        is_due |= is_unwritten and not self._is_unwritten
+        self._is_unwritten = is_unwritten
         self.is_awaiting_cause = False
         ended = {_identify(each): each for each in services if has_ended(each) or each.restarts}
         if not is_due and not self._has_changed(ended):
@@ -73,14 +89,13 @@ class RunWatch:
         news = list(describe_failures(new_failures, self._names, is_news=True))
         if is_due:
             self._read_at = now
-            stall = self._describe_stall(services, now)
-            self._is_stalled = bool(stall)
-            news += stall
+            self._stall = self._describe_stall(services, now)
+            news += self._stall
         return news
 
     def summarize(self, services: Sequence[ServiceState], now: float) -> list[str]:
         """Return the sentences about the failures that were reported, and the first one about a stall."""
-        stall = self._describe_stall(services, now)[:1] if self._is_stalled else []
+        stall = self._describe_stall(services, now, reads_networks=False)[:1] if self._stall else []
         return [note.sentence for note in (*describe_failures(self._failures, self._names), *stall)]
 
     def _has_changed(self, ended: Mapping[_Identity, ServiceState]) -> bool:
@@ -100,7 +115,7 @@ class RunWatch:
             return 0.0
         return measure_quiet_seconds(self._project.output, services, now)
 
-    def _describe_stall(self, services: Sequence[ServiceState], now: float) -> list[Note]:
+    def _describe_stall(self, services: Sequence[ServiceState], now: float, *, reads_networks: bool = True) -> list[Note]:
         project = self._project
         since = min((each.started_at or 0.0 for each in services), default=0.0)
         try:
@@ -110,9 +125,18 @@ class RunWatch:
         notes = list(describe_unanswered(stalled, self._names.session_noun))
         if project.node_kind.is_built_in:
             return notes
-        read_lines = cache(partial(read_output, self._engine, project))
-        pause = Pause(project.output, self._measure_quiet_seconds(services, now), bool(stalled))
-        return [*notes, *describe_pause(pause, services, read_lines, self._names, has_failures=bool(self._failures))]
+        pause = Pause(
+            project.output,
+            self._measure_quiet_seconds(services, now),
+            has_waiting_messages=bool(stalled),
+            has_failures=bool(self._failures),
+            services=services,
+            read_output=cache(partial(read_output, self._engine, project)),
+            names=self._names,
+            project=project,
+            engine=self._engine if reads_networks else None,
+        )
+        return [*notes, *explain_pause(pause)]
 
 
 def _identify(service: ServiceState) -> _Identity:

@@ -14,7 +14,7 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.following import read_file_stamp
 from votesync_cli.evidence.reading.missing_file import describe_other_files
-from votesync_cli.evidence.reading.stall import BUFFERING_HINT, STALL_SECONDS
+from votesync_cli.evidence.reading.stall import STALL_SECONDS, advise_on_buffering
 from votesync_cli.evidence.reading.watching import RunWatch
 from votesync_cli.progress import format_note
 
@@ -89,11 +89,9 @@ class RunNews:
         self._checked_for = written_at
         contrast = f", although {file.name} has grown" if written_at else " so far"
         if not any(self._engine.last_lines(self._project, node.service, 1) for node in nodes):
-            is_unbuffered = all(node.environment.get("PYTHONUNBUFFERED") for node in self._project.nodes)
-            hint = f" {BUFFERING_HINT}" if any(node.container for node in nodes) and not is_unbuffered else ""
-            note = format_note(f"The nodes have printed nothing{contrast}.{hint}")
+            note = format_note(f"The nodes have printed nothing{contrast}. {advise_on_buffering(nodes)}".rstrip())
         elif written_at and (silent := self._list_buffering_suspects(nodes, written_at)):
-            note = format_note(f"There are no new lines from {', '.join(silent)}{contrast}. {BUFFERING_HINT}")
+            note = format_note(f"There are no new lines from {', '.join(silent)}{contrast}. {advise_on_buffering(nodes)}")
         else:
             return []
         self._may_hide_lines = False

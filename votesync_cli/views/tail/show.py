@@ -235,7 +235,7 @@ def _show_printed_lines(engine: Engine, project: ComposeProject, display: Displa
 
 def _show_recorded_lines(run_evidence: RunEvidence, nodes: Mapping[str, int], display: DisplayOptions) -> int:
     """Print the output of the custom nodes of a recorded run. `nodes` has their ids by log. Return the exit code."""
-    from votesync_cli.evidence.reading.stall import BUFFERING_HINT, describe_run
+    from votesync_cli.evidence.reading.stall import describe_run
     from votesync_cli.views.tail.printed import print_output, read_recorded_lines
 
     services = run_evidence.run.node_names if run_evidence.run else {}
@@ -243,7 +243,7 @@ def _show_recorded_lines(run_evidence: RunEvidence, nodes: Mapping[str, int], di
     batches = list(read_recorded_lines(run_evidence, names))
     notes = []
     if not any(batches) and display.selection.events != {ROUND}:
-        notes.append(format_note(f"The nodes printed nothing. {BUFFERING_HINT}"))
+        notes.append(format_note("The nodes printed nothing."))
     with contextlib.suppress(KeyboardInterrupt):
         print_output(
             batches,

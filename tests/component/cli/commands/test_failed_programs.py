@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import time
 from dataclasses import replace
 
@@ -158,7 +159,7 @@ def test_a_deadlock_is_named_once_and_again_after_progress(lab):
     now = lab.project.output.stat().st_mtime
     take_news = start_watch(lab)
     assert take_news(now + 1) == ""
-    assert take_news(now + 6).endswith("(a deadlock).\n  node1 | I wait for node 0")
+    assert re.search(r"(?s)a deadlock.*\nnode1 +running +I wait for node 0\n", take_news(now + 6))
     assert take_news(now + 20) == ""
     os.utime(lab.project.output, (now + 20, now + 20))
     assert take_news(now + 21) == ""

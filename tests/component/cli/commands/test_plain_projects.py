@@ -92,8 +92,7 @@ def test_a_file_that_has_stopped_growing_is_named_with_the_last_lines_also_after
     removed = lab.run("verify")
     assert "When the run was recorded, output.txt had not grown for" in removed
     for said in running, removed:
-        assert "node0 | I wait for node 1 client0 | sent 3" in said
-        assert "There is no output from node1." in said
+        assert "node0 running I wait for node 1 node1 running - client0 running sent 3" in said
         assert "still running" not in said
 
 
@@ -251,14 +250,14 @@ def test_send_is_advised_only_after_up(tmp_path, monkeypatch):
     assert nodes.run("verify", code=3).endswith("run `votesync up`, and then `votesync send hello`.")
 
 
-@pytest.mark.parametrize("container", ["0123456789ab", None])
-def test_tail_says_why_it_is_blank(lab, container):
-    change_all(lab, container=container)
+@pytest.mark.parametrize("is_buffered", [True, False])
+def test_tail_says_why_it_is_blank(lab, is_buffered):
+    change_all(lab, container="0123456789ab", container_facts=ContainerFacts(is_python_buffered=is_buffered))
     assert "The nodes have printed nothing so far." in lab.run("tail", "--no-follow")
     write(lab, 1, 2)
     said = lab.run("tail", "--no-follow")
     assert "The nodes have printed nothing, although output.txt has grown." in said
-    assert ("PYTHONUNBUFFERED=1" in said) == bool(container)
+    assert ("PYTHONUNBUFFERED=1" in said) == is_buffered
     assert "nothing" not in lab.run("tail", "--no-follow", "--event", "round")
     lab.printed["node1"] = ["ready"]
     assert "nothing" not in lab.run("tail", "--no-follow")
@@ -292,6 +291,7 @@ def test_tail_names_the_python_nodes_if_all_are_silent_while_the_file_grows(lab,
 
 def test_tail_announces_the_end_of_the_run_once_and_after_its_last_round(lab, monkeypatch):
     monkeypatch.setattr(run_news, "LOOK_SECONDS", 0)
+    write(lab, 1, 2)
     lab.services["client0"] = replace(lab.services["client0"], state="exited", exit_code=0)
     news = run_news.RunNews(lab, lab.project, shows_lines=False)
 

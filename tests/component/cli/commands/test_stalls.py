@@ -1,5 +1,7 @@
 """What `tail`, `wait` and `verify` say if the user's nodes write nothing, and that their advice fits the state."""
 
+import itertools
+import os
 import time
 from dataclasses import replace
 
@@ -7,14 +9,22 @@ import pytest
 
 from tests.support.printing_nodes import NODE, open_nodes
 from tests.support.verify_builders import file_of
+from votesync_cli.cluster.deploy.exits import save_output
+from votesync_cli.cluster.engines.base import ContainerFacts
+from votesync_cli.cluster.engines.open_ports import NetworkCounters, OpenPorts, OpenSocket
+from votesync_cli.evidence.reading import networks
+from votesync_cli.evidence.reading.watching import RunWatch
+from votesync_cli.evidence.runs import recorder
 
 COMPOSE = "services:\n" + NODE.format(0) + NODE.format(1) + "  client0: {image: a, x-votesync: {role: client}}\n"
+EACH_COMMAND = pytest.mark.parametrize("command", ["verify", "tail --no-follow", "wait --timeout 0.01"])
 
 
 @pytest.fixture
 def lab(tmp_path, monkeypatch):
     (tmp_path / "compose.yml").write_text(COMPOSE, "utf-8")
     (tmp_path / "shared_data").mkdir()
+    monkeypatch.setattr(networks, "SAMPLE_SECONDS", 0)
     engine = open_nodes(tmp_path, monkeypatch)
     engine.create(engine.project, engine.project.clients[0])
     for name in engine.services:
@@ -37,3 +47,97 @@ def test_no_note_contradicts_a_file_that_shows_two_writers(lab, sections, note):
     assert note in said
     assert "Mutual exclusion was not checked" not in said
     assert "No two nodes" not in said
+
+
+def let_node1_fail(lab, scope="container"):
+    failures = itertools.count(37)
+
+    def read_open_ports(_, service):
+        failed = next(failures) if service.name == "node1" else 3
+        return OpenPorts(
+            frozenset([OpenSocket("tcp", "::", 80)]), 0, False, scope, counters=NetworkCounters(failed + 1, failed, 2)
+        )
+
+    lab.read_open_ports = read_open_ports
+    lab.printed["node1"] = ["voting"]
+
+
+@EACH_COMMAND
+def test_the_service_that_still_fails_comes_first_and_nothing_is_guessed(lab, command):
+    let_node1_fail(lab)
+    change(lab, "client0", container_facts=ContainerFacts(is_python_buffered=True))
+    said = lab.run(*command.split(), code=None)
+    assert "node1 keeps failing to connect: 38 failed attempts so far." in said
+    assert "LAST LINE node1 running 80 39 38 2 voting node0 running 80 4 3 2 - client0" in said
+    assert [guess for guess in ("PYTHONUNBUFFERED", "deadlock", "mounted", "votesync tail") if guess in said] == []
+
+
+@pytest.mark.parametrize("fields", [{"state": "paused"}, {"state": "exited", "exit_code": 1}])
+def test_nobody_is_blamed_for_not_reaching_a_node_that_does_not_run(lab, fields):
+    let_node1_fail(lab)
+    change(lab, "node0", **fields)
+    said = lab.run("verify", code=3)
+    assert f"node0 {fields['state']}" in said
+    assert "failing" not in said
+
+
+@pytest.mark.parametrize(("scope", "sidecars"), [("shared", []), ("container", ["proxy"])])
+def test_the_counters_of_a_shared_network_are_left_out(lab, scope, sidecars):
+    let_node1_fail(lab, scope)
+    lab.list_sidecars = lambda *_: sidecars
+    said = lab.run("verify", code=3)
+    assert "SERVICE STATE LAST LINE" in said
+    assert "failing" not in said
+
+
+@EACH_COMMAND
+@pytest.mark.parametrize("is_buffered", [True, False])
+def test_only_python_with_a_buffer_is_told_to_turn_it_off(lab, command, is_buffered):
+    for name in lab.services:
+        change(lab, name, container="0123", container_facts=ContainerFacts(is_python_buffered=is_buffered))
+    assert ("PYTHONUNBUFFERED" in lab.run(*command.split(), code=None)) == is_buffered
+
+
+@EACH_COMMAND
+@pytest.mark.parametrize("exists", [True, False])
+def test_after_the_clients_have_finished_a_file_without_messages_is_explained(lab, command, exists):
+    change(lab, "client0", state="exited", exit_code=0)
+    if exists:
+        lab.project.output.touch()
+    said = lab.run(*command.split(), code=3 if command == "verify" else 0)
+    assert said.count("the directory that is mounted at /shared") == 1
+    assert ("flush or close" in said) == exists
+
+
+def test_nodes_may_write_a_moment_after_the_clients_have_finished(lab):
+    change(lab, "client0", state="exited", exit_code=0, ended_at=100)
+    watch = RunWatch(lab, lab.project)
+    assert [len(watch.take_news(lab.observe(lab.project), now)) for now in (101, 106, 120)] == [0, 1, 0]
+
+
+@EACH_COMMAND
+def test_the_log_of_a_rollback_is_named_until_the_next_run(lab, command):
+    lab.printed["node1"] = ["NameError"]
+    save_output(lab, lab.project, ["node1"])
+    log = lab.project.paths.locate_rollback_log(lab.project.name)
+    os.utime(log, (100, 100))
+    services = lab.services
+    lab.services = {}
+    assert log.name in lab.run(*command.split(), code=None)
+    lab.services = services
+    assert log.name not in lab.run(*command.split(), code=None)
+    recorder.finish_run(lab, lab.project)
+    lab.services = {}
+    assert log.name not in lab.run(*command.split(), code=None)
+
+
+@pytest.mark.parametrize("sent", [0, 1])
+def test_the_path_is_not_suspected_while_the_clients_wait(lab, sent):
+    segments = itertools.count(step=sent)
+    sockets = frozenset([OpenSocket("connection", "::", 80)])
+    lab.read_open_ports = lambda *_: OpenPorts(
+        sockets, 0, False, "container", counters=NetworkCounters(1, 0, 1, 0, next(segments))
+    )
+    said = lab.run("verify", code=3)
+    assert "No attempt to connect is failing now." in said
+    assert ("mounted at /shared" in said) == bool(sent)

@@ -169,7 +169,8 @@ def read_counters(path: Path) -> NetworkCounters | None:
         }
         tcp = protocols["Tcp:"]
         datagrams = int(protocols["Udp:"]["OutDatagrams"])
-        return NetworkCounters(int(tcp["ActiveOpens"]), int(tcp["AttemptFails"]), int(tcp["PassiveOpens"]), datagrams)
+        tried, failed, accepted = (int(tcp[name]) for name in ("ActiveOpens", "AttemptFails", "PassiveOpens"))
+        return NetworkCounters(tried, failed, accepted, datagrams, int(tcp["OutSegs"]))
     except (OSError, LookupError, ValueError):
         return None
 

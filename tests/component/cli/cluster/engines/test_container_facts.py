@@ -46,9 +46,9 @@ def test_the_counters_are_read_by_name_or_left_out(tmp_path):
     """The format is that of `snmp_seq_show_tcp_udp` in Linux's net/ipv4/proc.c."""
     path = tmp_path / "snmp"
     assert read_counters(path) is None
-    text = "Tcp: MaxConn ActiveOpens PassiveOpens AttemptFails\nTcp: -1 40 2 38\nUdp: NoPorts OutDatagrams\nUdp: 0 7"
+    text = "Tcp: MaxConn ActiveOpens PassiveOpens AttemptFails OutSegs\nTcp: -1 40 2 38 50\nUdp: NoPorts OutDatagrams\nUdp: 0 7"
     path.write_text(text, "ascii")
-    assert read_counters(path)._asdict() == {"tried": 40, "failed": 38, "accepted": 2, "datagrams": 7}
+    assert read_counters(path)._asdict() == {"tried": 40, "failed": 38, "accepted": 2, "datagrams": 7, "segments": 50}
     for size in range(len(text)):
         path.write_text(text[:size], "ascii")
         assert read_counters(path) is None
