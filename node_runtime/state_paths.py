@@ -29,6 +29,7 @@ class StatePaths:
         self.image = root / "image"  # the build context that votesync writes
         self.image_record = root / "images.json"
         self.runs = root / "runs"
+        self.kept = root / "kept"  # copies of the shared file from before a start that could empty it
         self.chaos = root / "chaos"
         self.local = root / "local"  # the local engine's directory for each project
         self.swarm = root / "swarm"  # the same for a swarm
@@ -57,6 +58,10 @@ class StatePaths:
     def locate_rollback_log(self, project: str) -> Path:
         """Return the file with what the services of a failed `up` have printed."""
         return self.root / f"rollback-{project}.log"
+
+    def locate_spare_copy(self, project: str) -> Path:
+        """Return the copy of the shared file from before a project's latest start."""
+        return self.kept / f"spare-{project}.txt"
 
     def locate_old_data(self, stamp: str) -> Path:
         """Return the directory for the data that was moved aside at this time."""

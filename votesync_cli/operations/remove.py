@@ -17,6 +17,7 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.state import Intent
 from votesync_cli.errors import CheckFailed
 from votesync_cli.evidence.runs import recorder, store
+from votesync_cli.evidence.runs.file_copies import release_spare_copy
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.hard_links import separate_runs
 from votesync_cli.operations.survey import can_read_journals, diagnose_project
@@ -88,6 +89,7 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
     selection.record_engine(project, None)
     if has_nodes:
         recorder.drop_run(project, engine.name)
+        release_spare_copy(project)
     other_containers = () if project.services else engine.list_other_containers(project)
     return RemovalResult([service.service for service in services], others, run, other_containers)
 

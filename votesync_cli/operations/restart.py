@@ -16,6 +16,7 @@ from votesync_cli.cluster.project.ownership import require_own_data
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.state import Intent, describe_older_than_edit
 from votesync_cli.errors import CheckFailed
+from votesync_cli.operations.file_watch import FileWatch
 from votesync_cli.operations.hard_links import separate_hard_links
 from votesync_cli.operations.saving import create_mounted_directories, require_mounted_paths
 from votesync_cli.operations.survey import diagnose_project
@@ -26,10 +27,17 @@ from votesync_cli.progress import print_note
 _LOCK_WAIT = 10.0  # seconds that `start` waits for another command that changes the project
 
 
-def prepare_start(engine: Engine, project: ComposeProject, names: Collection[str], before: Sequence[ServiceState]) -> set[str]:
+def prepare_start(
+    engine: Engine,
+    project: ComposeProject,
+    names: Collection[str],
+    before: Sequence[ServiceState],
+    watch: FileWatch | None = None,
+) -> set[str]:
     """Do what `up` would do before it starts these existing services. Return those that were recreated, and so run already.
 
     While other nodes with older settings run, a service keeps its settings too: it may not be able to talk to them otherwise.
+    The `watch` is told before any of them starts.
 
     Raises: VotesyncError.
     """
@@ -49,6 +57,8 @@ def prepare_start(engine: Engine, project: ComposeProject, names: Collection[str
     outdated = [name for name, found in recreations.items() if found.is_update and name not in recreated]
     if outdated and project.source_dir is not None:
         print_note(f"{describe_older_than_edit(outdated)} To apply it everywhere, run {format_command('up')}.")
+    if watch is not None:
+        watch.prepare_start(names, replaced=recreated)
     announce_client_group(engine, project, names)
     if not recreated:
         create_mounted_directories(project)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
@@ -19,6 +20,7 @@ from votesync_cli.cluster.project.typed_names import join_display_names, parse_d
 from votesync_cli.errors import CommandFailed, UsageError, VotesyncError, nearest
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations.file_watch import FileWatch
 from votesync_cli.operations.restart import prepare_start
 from votesync_cli.operations.sidecars import warn_of_sidecars
 from votesync_cli.progress import print_progress
@@ -80,7 +82,7 @@ def apply_action(global_options: GlobalOptions, command: str, nodes: Sequence[st
     services, as `majority` does, those in such a state are skipped instead.
     """
     action = ACTIONS[command]
-    with open_project(global_options) as (engine, project):
+    with open_project(global_options) as (engine, project), contextlib.ExitStack() as stack:
         typed = [project.to_service_name(text) for text in join_display_names(nodes, project.all_service_names)]
         selected = [_select_services(engine, project, text) for text in typed]
         targets = {service.name: service for services in selected for service in services}
@@ -91,7 +93,9 @@ def apply_action(global_options: GlobalOptions, command: str, nodes: Sequence[st
         if action.starts:
             observed = engine.observe_with_hashes(project)
             skipped = {service.service for service in observed if service.state in (*action.refused, *action.done)}
-            recreated = prepare_start(engine, project, targets.keys() - skipped, observed)
+            watch = FileWatch(project, observed)
+            stack.enter_context(watch.record_starts())
+            recreated = prepare_start(engine, project, targets.keys() - skipped, observed, watch)
 
         def apply(name: str) -> _Outcome | None:
             before = observe_service(engine, project, name)

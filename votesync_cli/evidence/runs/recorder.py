@@ -36,6 +36,7 @@ from votesync_cli.evidence.runs.gather import CopyBudget, copy_logs, gather_evid
 from votesync_cli.evidence.runs.recorded_services import add_services, recorded_log_path
 from votesync_cli.evidence.runs.results import size_notice
 from votesync_cli.evidence.runs.sharing import share_files
+from votesync_cli.evidence.runs.starts import Start
 from votesync_cli.progress import print_note
 from votesync_cli.system import sync_path
 from votesync_cli.version import full_version
@@ -199,6 +200,15 @@ def ensure_open_run(project: ComposeProject, engine: str) -> None:
     with store.warn_on_failure("this is not recorded"):
         if store.current_run(project) is None:
             open_run(project, engine, {}, RunStart(store.now()))
+
+
+def record_starts(project: ComposeProject, starts: Sequence[Start], *, has_emptied_file: bool) -> None:
+    """Add starts of services to the open run. If they have emptied the file, the run no longer continues another."""
+    if run := store.current_run(project):
+        if has_emptied_file:
+            run = replace(run, continues="", begins_at=0)
+        with store.warn_on_failure("this start is not recorded"):
+            store.write_run(replace(run, starts=(*run.starts, *starts)))
 
 
 def record_chaos(project: ComposeProject, record: Path) -> None:

@@ -93,9 +93,18 @@ class Backend(ABC):
     def start_nodes(self) -> None:
         """Remove the services that the project no longer has, and start or update the nodes and what they depend on."""
 
+    def list_client_steps(self) -> list[Operation]:
+        """Return the steps that follow once the nodes are ready: those of the checkers, and of clients that no node needs."""
+        checkers = self.project.checkers
+        if checkers and not self.monitor.wait:  # Compose lets them wait only for the nodes that it starts with them
+            return []
+        needed = order_start(self.project).list_needed({node.name for node in self.project.nodes} - checkers)
+        later = checkers.union(client.name for client in self.project.clients).difference(needed)
+        return [step for step in self.steps if step.service in later]
+
     def start_clients(self) -> None:
         """Start the other clients. If the monitor is to wait, make sure that none has failed."""
-        steps = self._list_client_steps()
+        steps = self.list_client_steps()
         starting = [step.service for step in steps if step.kind in {"create", "recreate", "start"}]
         announce_client_group(self.engine, self.project, starting)
         self._run_clients(steps)
@@ -140,15 +149,6 @@ class Backend(ABC):
     @abstractmethod
     def _run_clients(self, steps: Sequence[Operation]) -> None:
         """Execute the steps of `start_clients`."""
-
-    def _list_client_steps(self) -> list[Operation]:
-        """Return the steps that follow once the nodes are ready: those of the checkers, and of clients that no node needs."""
-        checkers = self.project.checkers
-        if checkers and not self.monitor.wait:  # Compose lets them wait only for the nodes that it starts with them
-            return []
-        needed = order_start(self.project).list_needed({node.name for node in self.project.nodes} - checkers)
-        later = checkers.union(client.name for client in self.project.clients).difference(needed)
-        return [step for step in self.steps if step.service in later]
 
 
 def find_misplaced_nodes(observed: Sequence[ServiceState]) -> list[ServiceState]:

@@ -137,7 +137,7 @@ class ComposeBackend(Backend):
         # Compose is asked only about services with a step. It would start a finished client again, which would send again.
         remaining = [step for step in effective_operations(self.steps) if step.kind != "remove"]
         unconfirmed = [step.service for step in self.steps if self._is_guess and (step.role, step.kind) == ("node", "nothing")]
-        later = self._list_client_steps()
+        later = self.list_client_steps()
         self._run_compose([step for step in remaining if step not in later], unconfirmed)
 
     def _run_clients(self, steps: Sequence[Operation]) -> None:

@@ -116,7 +116,7 @@ class PlannedBackend(Backend):
         if self.project.members_changed:
             leaving = [step for step in self.steps if step.role == "node" and step.kind == "remove"]
         rolling = disruptive_steps(self.monitor, self.steps, self.before)
-        later = *leaving, *rolling, *self._list_client_steps()
+        later = *leaving, *rolling, *self.list_client_steps()
         return _Phases([step for step in self.steps if step not in later], rolling, leaving)
 
     def _change_members(self, leaving: Sequence[Operation]) -> None:

@@ -17,7 +17,9 @@ from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.project import removal
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import Interrupted, VotesyncError
+from votesync_cli.evidence.runs.file_copies import release_spare_copy
 from votesync_cli.operations.draft import ComposeDraft
+from votesync_cli.operations.file_watch import FileWatch
 from votesync_cli.operations.hard_links import separate_hard_links
 from votesync_cli.operations.saving import create_mounted_directories, save_draft
 from votesync_cli.operations.up.backend import Backend, UpOptions
@@ -42,6 +44,7 @@ class UpRun:
         self._options = options
         self._engine = backend.engine
         self._project = backend.project
+        self.file_watch = FileWatch(backend.project, backend.before)
         self._restore_compose_files: Callable[..., None] | None = None  # once they are being written
         self._moves: list[removal.Move] | None = None  # once `--fresh` has made them
 
@@ -60,6 +63,7 @@ class UpRun:
         if not self._engine.capabilities.has_remote_files:  # other hosts are prepared for the data that they have
             with self.undo_on_failure():
                 self._backend.prepare_resources()
+        release_spare_copy(self._project)
         removal.start_fresh(self._project, moves)
         self._moves = moves
         for line in self._engine.discard_remote_data(self._project):
@@ -76,14 +80,25 @@ class UpRun:
     def start_services(self, old_compose: str | None) -> Sequence[NodeStatus] | None:
         """Start the nodes, and the clients once those are ready. Return the status of the nodes, if they were waited for."""
         backend = self._backend
-        with backend.change_services(self._options, old_compose, self.undo_on_failure()):
+        with self.file_watch.record_starts(), backend.change_services(self._options, old_compose, self.undo_on_failure()):
             backend.prepare_engine()
+            client_steps = backend.list_client_steps()
+            self._watch_file([step for step in backend.steps if step not in client_steps])
             backend.start_nodes()
             nodes = backend.monitor.wait_until_ready(without=self._project.checkers) if self._options.wait else None
+            self._watch_file(client_steps)
             backend.start_clients()
             if self._options.wait and self._project.checkers:  # they start with the clients
                 nodes = backend.monitor.wait_until_ready()
         return nodes
+
+    def _watch_file(self, steps: Sequence[Operation]) -> None:
+        """Keep the file, and note where it ends, before these steps start anything."""
+        created = [step.service for step in steps if step.kind == "create"]
+        replaced = [step.service for step in steps if step.kind == "recreate"]
+        started = [step.service for step in steps if step.kind == "start"]
+        with self._backend.monitor.pause_deadline():
+            self.file_watch.prepare_start([*created, *replaced, *started], created=created, replaced=replaced)
 
     # --- after a failure ---
 

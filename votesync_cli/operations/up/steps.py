@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import tempfile
 import time
 from collections.abc import Mapping, Sequence
@@ -28,7 +27,6 @@ from votesync_cli.operations.up.data_check import check_data, choose_intent
 from votesync_cli.operations.up.run import UpRun, choose_backend
 
 PATIENCE_SECONDS = 60.0
-_COMPARED_BYTES = 4096
 
 
 class StartResult(NamedTuple):
@@ -78,15 +76,14 @@ def start_cluster(
         moves = check_data(engine, draft.project, backend.before, choose_intent(engine, fresh=fresh, wait=wait))
         run = UpRun(backend, up_options)
         run.write_files(draft, moves)
-        old_beginning = _read_beginning(draft.project)
         run.plan_steps()
         nodes = run.start_services(draft.old_text)
         engine.remove_replaced_images(draft.project)
-        return _report_result(backend, nodes, old_beginning)
+        return _report_result(backend, nodes, continues_file=run.file_watch.continues_file)
 
 
-def _report_result(backend: Backend, nodes: Sequence[NodeStatus] | None, old_beginning: bytes) -> StartResult:
-    """Print the warnings of a start that has succeeded, and return its result. `old_beginning` is that of the file before."""
+def _report_result(backend: Backend, nodes: Sequence[NodeStatus] | None, *, continues_file: bool) -> StartResult:
+    """Print the warnings of a start that has succeeded, and return its result."""
     return StartResult(
         project=backend.project,
         engine=backend.engine.name,
@@ -94,19 +91,10 @@ def _report_result(backend: Backend, nodes: Sequence[NodeStatus] | None, old_beg
         nodes=nodes,
         is_new=not backend.before,
         ended=[step.service for step in backend.steps if step.state == "finished"],
-        continues_file=bool(old_beginning) and _read_beginning(backend.project).startswith(old_beginning),
+        continues_file=continues_file and backend.project.node_kind.is_hand_written,
         dependencies=backend.list_dependencies(),
         outdated_jobs=backend.outdated_jobs,
     )
-
-
-def _read_beginning(project: ComposeProject) -> bytes:
-    """Return the first bytes of the file of hand-written nodes. Empty for other nodes, and if a container keeps it private."""
-    with contextlib.suppress(PermissionError, FileNotFoundError):
-        if project.node_kind.is_hand_written and project.output.is_file():
-            with project.output.open("rb") as file:
-                return file.read(_COMPARED_BYTES)
-    return b""
 
 
 def plan_start(engine: Engine, global_options: GlobalOptions, draft: ComposeDraft) -> Sequence[Operation]:

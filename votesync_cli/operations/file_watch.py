@@ -1,0 +1,135 @@
+"""Keeps the file before services start, looks afterwards whether it has begun again, and records the start in the run.
+
+Nothing says which of a user's programs empties the file. It may be a node, a client, or a service that one of them depends on.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from node_runtime.file_system import file_size
+from node_runtime.protocol.blocks import SEPARATOR
+from votesync_cli.advice import format_command
+from votesync_cli.cluster.engines.base import ACTIVE_STATES, ServiceState
+from votesync_cli.cluster.project.project_files import relative_to_cwd
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.evidence.runs import recorder, store
+from votesync_cli.evidence.runs.file_copies import keep_file, keep_for_good
+from votesync_cli.evidence.runs.starts import Start, advise_on_sending, hash_end
+from votesync_cli.progress import print_note, print_warning
+
+_COMPARED_BYTES = 4096
+
+
+class FileWatch:
+    """Watches a project's file during one command. `before` has the services as that found them. No method fails."""
+
+    def __init__(self, project: ComposeProject, before: Sequence[ServiceState]) -> None:
+        self._project = project
+        self._running = {each.service for each in before if each.state in ACTIVE_STATES}
+        self._started: set[str] = set()
+        self._starts: list[Start] = []
+        self._beginning = b""  # of the file before the latest start
+        self._copy: Path | None = None  # of the same file
+        self._old_files: list[Path | None] = []  # a copy for each time that the file has begun again
+
+    @property
+    def continues_file(self) -> bool:
+        """Whether the file had content before the first start, and still begins with it."""
+        return bool(self._starts and self._starts[0].size) and not self._old_files
+
+    @contextlib.contextmanager
+    def record_starts(self) -> Iterator[None]:
+        """Return a context in which to start services. At its end, even a failed one, it says if the file has begun again."""
+        is_done = False
+        try:
+            yield
+            is_done = True
+        finally:
+            self._compare_file()
+            if self._starts and (is_done or self._old_files):
+                recorder.record_starts(self._project, self._starts, has_emptied_file=bool(self._old_files))
+            if self._old_files:
+                self._report_new_file(is_done=is_done)
+
+    def prepare_start(self, names: Collection[str], *, created: Collection[str] = (), replaced: Collection[str] = ()) -> None:
+        """Call this right before these services start. Of them, the `created` are new, and the `replaced` are recreated."""
+        if not names:
+            return
+        self._compare_file()
+        self._started.update(names)
+        project = self._project
+        self._beginning = b""
+        self._copy = None
+        with store.warn_on_failure(f"no copy of {project.output.name} is kept"):
+            size = file_size(project.output) if project.output.is_file() else 0
+            start = Start(size, hash_end(project.output, size), replaced=tuple(replaced))
+            self._starts.append(self._add_services(start, names, {*created, *replaced}))
+            if size and not project.node_kind.is_built_in:  # built-in nodes restore the file
+                self._beginning = _cut_after_last_round(_read_beginning(project.output))
+            if size and self._may_empty_file(names):
+                self._copy = keep_file(project)
+                self._starts[-1] = replace(self._starts[-1], old_file=self._copy.relative_to(project.paths.root).as_posix())
+
+    def _add_services(self, start: Start, names: Collection[str], new: Collection[str]) -> Start:
+        project = self._project
+        # A program of the user's may be read from a mount at each start. Ours changes only with its service.
+        renewed = new if project.node_kind.is_built_in else names
+        nodes = tuple(node.name for node in project.nodes if node.name in renewed)
+        others = self._running.union(self._started).difference(nodes)
+        return replace(
+            start,
+            nodes=nodes,
+            replaced=tuple(name for name in nodes if name in start.replaced),
+            keeps_nodes=not nodes or any(node.name in others for node in project.nodes),
+            starts_clients=any(client.name in names for client in project.clients),
+            keeps_clients=any(client.name in self._running and client.name not in names for client in project.clients),
+        )
+
+    def _may_empty_file(self, names: Collection[str]) -> bool:
+        """Return whether a program of the user's starts that can reach the file."""
+        project = self._project
+        if not project.node_kind.is_built_in:
+            return True
+        mounts = (mount for each in project.services if each.name in names and not each.runs_votesync for mount in each.volumes)
+        return any(not mount.read_only and project.output.resolve().is_relative_to(mount.source.resolve()) for mount in mounts)
+
+    def _compare_file(self) -> None:
+        """Find out whether the file has begun again since the latest start."""
+        output = self._project.output
+        with store.warn_on_failure(f"it is unknown whether {output.name} has begun again"):
+            if self._beginning and not _read_beginning(output).startswith(self._beginning):
+                self._beginning = b""
+                self._starts = [replace(start, size=0, digest="", old_file="") for start in self._starts]
+                self._old_files.append(self._copy and keep_for_good(self._project, self._copy))
+
+    def _report_new_file(self, *, is_done: bool) -> None:
+        project = self._project
+        copies = " and ".join(str(relative_to_cwd(copy)) for copy in self._old_files if copy)
+        place = f"The old file is in {copies}." if copies else "No copy of the old file could be kept."
+        text = f"{project.output.name} has begun again: one of the started programs has emptied it. {place}"
+        clients = {client.name for client in project.repeatable_clients}
+        if not is_done:
+            print_warning(text)
+        elif clients and clients <= self._started:
+            print_note(f"{text} The clients send their messages again.")
+        elif clients & self._running:
+            print_warning(f"{text} To send the messages again, run {format_command('restart clients')}.")
+        else:
+            print_warning(f"{text} To send the messages again, {advise_on_sending(project)}.")
+
+
+def _read_beginning(file: Path) -> bytes:
+    """Return the first bytes of a file; nothing if it is missing. Raises: OSError."""
+    with contextlib.suppress(FileNotFoundError), file.open("rb") as stream:
+        return stream.read(_COMPARED_BYTES)
+    return b""
+
+
+def _cut_after_last_round(text: bytes) -> bytes:
+    """Return the complete rounds, if there are any. A node that removes an unfinished round continues the file."""
+    rounds, separator, rest = text.rpartition(SEPARATOR)
+    return rounds + separator or rest
