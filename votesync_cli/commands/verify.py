@@ -107,6 +107,8 @@ def _move_details_to_stderr(report: Report) -> Report:
         print_progress(str(table))
     if lines := list_separate_lines(report.findings):
         print_progress(f"The services printed:{format_quote(lines)}")
+    if report.caveat:
+        print_progress(report.caveat)
     kept = [note for note in report.findings if note.weight is not Weight.DETAIL]
     return replace_notes(report, [replace(note, quote=()) if note.is_about_run else note for note in kept])
 

@@ -15,7 +15,11 @@ from node_runtime.state_paths import StatePaths
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.node_source import find_source_edits
 from votesync_cli.evidence.reading.checking import add_earlier_failures, check_with_own_votes, read_for_checker
-from votesync_cli.evidence.reading.earlier_starts import describe_earlier_violations
+from votesync_cli.evidence.reading.earlier_starts import (
+    describe_earlier_violations,
+    describe_idle_nodes,
+    describe_lost_beginning,
+)
 from votesync_cli.evidence.reading.evidence import (
     NO_OVERRIDES,
     ROUND_END_WAIT_SECONDS,
@@ -120,7 +124,9 @@ def _check_and_explain(run_evidence: RunEvidence, options: CheckOptions) -> tupl
         report = add_notes(report, Note(others, is_about_run=True))
     if report.failed and not options.can_advise:
         report = add_notes(report, Note("For advice on a repair, repeat this in the project's directory."))
-    return report, evidence
+    lost = [Note(sentence, Weight.DETAIL, is_about_run=True) for sentence in describe_lost_beginning(run_evidence)]
+    caveat = describe_idle_nodes(report, run_evidence, can_advise=options.can_advise)
+    return replace(add_notes(report, *lost), caveat=caveat), evidence
 
 
 @contextlib.contextmanager

@@ -13,12 +13,13 @@ from typing import Any, BinaryIO
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.same_entry import is_same_entry
 from votesync_cli.cluster.project.services import BUILT_IN, NodeKind
-from votesync_cli.notes import Note
+from votesync_cli.notes import Note, Weight
 from votesync_cli.result import plural
 from votesync_cli.sections.reader import PrintedSections
+from votesync_cli.verify.client_starts import ClientStarts
 from votesync_cli.verify.findings import EarlierBlockQuery, RuleResult, Violations, count_lines, locate_block, locate_offset
 from votesync_cli.verify.history import Histories
-from votesync_cli.verify.mistakes import MAX_BLOCKS, MAY_BE_MISSING, SentMessages, describe_missing, find_mixed_blocks
+from votesync_cli.verify.mistakes import MAX_BLOCKS, MAY_BE_MISSING, SentMessages, find_mixed_blocks
 from votesync_cli.verify.promises import JOURNALS, RULES
 from votesync_cli.verify.reader import NO_TRAILING_SPACE, BlockBatch, FileEnd, Malformed, read_blocks
 from votesync_cli.verify.rules_copies import check_copies
@@ -51,6 +52,7 @@ class Evidence:
     unfinished_hint: str = ""  # why they would have left the last round unfinished, if that is known
     is_bare: bool = False  # no project, run, vote log or journal says whose nodes have written the file
     session_noun: str = "session"  # the user's word for it
+    client_starts: ClientStarts = field(default_factory=ClientStarts)
 
     @property
     def may_be_custom(self) -> bool:
@@ -89,7 +91,7 @@ class _Checker:
         self._evidence = evidence
         self._framing = FramingChecker()
         self._order = RoundOrderChecker()
-        self._sessions = SessionOrderChecker(evidence.session_noun)
+        self._sessions = SessionOrderChecker(evidence.session_noun, evidence.client_starts)
         self._histories = None
         if evidence.histories:
             is_custom = not evidence.node_kind.is_built_in
@@ -234,6 +236,8 @@ class _Checker:
             result = self._sessions.finish(histories.swaps, recorded, histories.disputed_sessions())
         else:
             result = self._sessions.finish(Violations(), recorded)
+        if new_counts := self._sessions.describe_new_counts(recorded):
+            self._notes.append(Note(new_counts, Weight.DETAIL))
         note_count = len(self._notes)
         if self._evidence.may_be_custom:
             self._note_numbers(recorded, size)
@@ -242,18 +246,18 @@ class _Checker:
     def _note_numbers(self, recorded: Collection[bytes], size: int) -> None:
         """Add notes on the repeated and the missing messages of the sessions that are not `recorded` in a history."""
         sessions = self._sessions
-        missing = {}
-        names = sessions.unnumbered.difference(recorded, [b""])
+        missing = []
+        names = sessions.unnumbered.union(sessions.new_counts).difference(recorded, [b""])
         if names and self._framing.blocks <= MAX_BLOCKS and self._file.seekable():
-            messages = SentMessages(self._file, size, names, sessions.skipping)
+            messages = SentMessages(self._file, size, names, sessions.skipping, self._evidence.client_starts)
             self._notes += messages.describe_repetitions()
-            missing = messages.missing
+            missing = messages.describe_missing()
             if messages.shares_counter and not missing:
                 return
         if self._framing.has_unread_messages:
             return
         if missing:
-            self._notes.append(describe_missing(missing))
+            self._notes += missing
         elif skip := sessions.describe_skip(recorded):
             self._note_possible_loss(skip)
         elif not self._evidence.is_bare:  # that may be an excerpt, such as the one in the assignment

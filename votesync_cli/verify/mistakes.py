@@ -14,9 +14,12 @@ from typing import BinaryIO
 from node_runtime.protocol.formatting import format_list
 from votesync_cli.notes import Note
 from votesync_cli.result import plural
+from votesync_cli.verify.client_starts import ClientStarts
 from votesync_cli.verify.findings import join_names, locate_block, parse_number, printable_text
 from votesync_cli.verify.reader import CHUNK_SIZE, BlockBatch, Malformed, read_blocks
-from votesync_cli.verify.verdict import Counterexample, Place
+from votesync_cli.verify.verdict import MAX_SHOWN, Counterexample, Place
+
+_Block = tuple[BlockBatch, int]  # with its index there
 
 MAX_BLOCKS = 100_000  # the messages of a larger file are not kept in memory
 MAY_BE_MISSING = "messages may be missing"
@@ -42,36 +45,54 @@ def find_mixed_blocks(file: BinaryIO, lone_headers: Iterable[Malformed]) -> Coun
     return None
 
 
-class SentMessages:
-    """The messages of the clients `names`, as the first `size` bytes of a file have them.
+def _split_at_starts(file: BinaryIO, size: int, starts: ClientStarts) -> dict[int, dict[bytes, list[_Block]]]:
+    """Return the blocks of each client, by the line of the start from which it counts; 0 for the beginning of the file."""
+    by_start = defaultdict[int, dict[bytes, list[_Block]]](dict)
+    counts: dict[bytes, tuple[int, bytes]] = {}  # by client: that line, and its first text since
+    last_lines: dict[bytes, int] = {}
+    file.seek(0)
+    for batch in read_blocks(file, size):
+        if not isinstance(batch, BlockBatch):
+            continue
+        for index, (name, text) in enumerate(zip(batch.sessions, batch.texts, strict=True)):
+            line = batch.line_of(index)
+            start_line, first_text = counts.setdefault(name, (0, text))
+            if new_line := starts.find_new_count(last_lines.get(name, 0), line, is_back_at_first=text == first_text):
+                start_line = new_line
+                counts[name] = new_line, text
+            last_lines[name] = line
+            by_start[start_line].setdefault(name, []).append((batch, index))
+    return by_start
+
+
+class _Counts:
+    """The numbers of the clients `names` from one start on. `all_blocks` has the messages of every client since then.
 
     The clients in `counting` are known to number their messages. Any other is taken to do so if at least half of its steps
     are by one. `missing` has, for each of them that lacks some, the ranges of numbers between its lowest and its highest.
     If no two clients have the same number, they may share one counter, so a number is missing only if none of them has it.
     """
 
-    def __init__(self, file: BinaryIO, size: int, names: Collection[bytes], counting: Collection[bytes]) -> None:
-        self._blocks = defaultdict[bytes, list[tuple[BlockBatch, int]]](list)
+    def __init__(
+        self, all_blocks: Mapping[bytes, Sequence[_Block]], names: Collection[bytes], counting: Collection[bytes]
+    ) -> None:
         owners = defaultdict[int | None, set[bytes]](set)  # the clients that have each number
-        file.seek(0)
-        for batch in read_blocks(file, size):
-            if isinstance(batch, BlockBatch):
-                for index, name in enumerate(batch.sessions):
-                    owners[parse_number(batch.texts[index])].add(name)
-                    if name in names:
-                        self._blocks[name].append((batch, index))
+        for name, blocks in all_blocks.items():
+            for batch, index in blocks:
+                owners[parse_number(batch.texts[index])].add(name)
+        self.blocks = {name: blocks for name, blocks in all_blocks.items() if name in names}
         self.missing: dict[bytes, list[range]] = {}
-        self._counting = set(counting)
+        self.counting = set(counting)
         present_count = 0
         has_uneven_steps = False
-        for name, blocks in self._blocks.items():
+        for name, blocks in self.blocks.items():
             parsed = (parse_number(batch.texts[index]) for batch, index in blocks)
             numbers = [number for number in parsed if number is not None]
             steps = [later - earlier for earlier, later in pairwise(numbers) if later != earlier]
             if len(numbers) == len(blocks) and 0 < len(steps) <= 2 * steps.count(1):
-                self._counting.add(name)
+                self.counting.add(name)
             gaps = _find_gaps(numbers)
-            if gaps and name in self._counting and max(steps) > 1:  # without a jump up, they lie between two starts
+            if gaps and name in self.counting and max(steps) > 1:  # without a jump up, they lie between two starts
                 self.missing[name] = gaps
                 present_count += len(numbers)
                 has_uneven_steps |= len(steps) == 1 or len(set(steps)) > 1
@@ -89,9 +110,30 @@ class SentMessages:
         if not has_uneven_steps or _count_missing(self.missing) > present_count:
             self.missing = {}
 
+
+class SentMessages:
+    """The messages of the clients `names`, as the first `size` bytes of a file have them. For `counting`, see `_Counts`."""
+
+    def __init__(
+        self, file: BinaryIO, size: int, names: Collection[bytes], counting: Collection[bytes], starts: ClientStarts
+    ) -> None:
+        self._names = names
+        by_start = _split_at_starts(file, size, starts)
+        self._counts = {line: _Counts(by_start[line], names, counting) for line in sorted(by_start)}
+        self.shares_counter = any(counts.shares_counter for counts in self._counts.values())
+
+    def describe_missing(self) -> list[Note]:
+        """Return a note for each of the last runs of the clients in which numbers are missing."""
+        notes = []
+        for line, counts in self._counts.items():
+            if counts.missing:
+                subject = "The file" if len(self._counts) == 1 else f"The run that begins at line {line or 1}"
+                notes.append(_describe_missing(subject, counts.missing))
+        return notes[-MAX_SHOWN:]
+
     def describe_repetitions(self) -> Iterator[Note]:
         """Yield a note if a block repeats the client, the time and the text of an earlier one."""
-        pairs = [pair for name in self._blocks for pair in self._find_repetitions(name)]
+        pairs = [pair for name in self._names for pair in self._find_repetitions(name)]
         if pairs:
             name, first, second = min(pairs, key=lambda pair: pair[2].line)
             lines = f"lines {first.line} and {second.line}"
@@ -105,17 +147,20 @@ class SentMessages:
 
     def _find_repetitions(self, name: bytes) -> Iterator[tuple[bytes, Place, Place]]:
         """Yield both places of each repetition. Only a count or a time in microseconds tells one message from the next."""
-        seen: dict[tuple[bytes, bytes], tuple[BlockBatch, int]] = {}
-        texts = [batch.texts[index] for batch, index in self._blocks[name]]
-        for block, text, previous_text in zip(self._blocks[name], texts, [texts[0], *texts], strict=False):
-            batch, index = block
-            time = batch.times[index]
-            is_exact = len(time) >= _MICROSECOND_DIGITS
-            if not is_exact and text == texts[0] != previous_text:  # it was started again, and so may its clock have been
-                seen.clear()
-            first = seen.setdefault((time, text), block)
-            if first is not block and (is_exact or name in self._counting):
-                yield name, locate_block(*first), locate_block(*block)
+        seen_exactly: dict[tuple[bytes, bytes], _Block] = {}
+        for counts in self._counts.values():
+            seen: dict[tuple[bytes, bytes], _Block] = {}
+            blocks = counts.blocks.get(name, ())
+            texts = [batch.texts[index] for batch, index in blocks]
+            for block, text, previous_text in zip(blocks, texts, [*texts[:1], *texts], strict=False):
+                batch, index = block
+                time = batch.times[index]
+                is_exact = len(time) >= _MICROSECOND_DIGITS
+                if text == texts[0] != previous_text:  # Compose may have started it again, and its clock too
+                    seen.clear()
+                first = (seen_exactly if is_exact else seen).setdefault((time, text), block)
+                if first is not block and (is_exact or name in counts.counting):
+                    yield name, locate_block(*first), locate_block(*block)
 
 
 def _find_gaps(numbers: Iterable[int]) -> list[range]:
@@ -126,15 +171,15 @@ def _count_missing(missing: Mapping[bytes, Sequence[range]]) -> int:
     return sum(gap.stop - gap.start for gaps in missing.values() for gap in gaps)
 
 
-def describe_missing(missing: Mapping[bytes, Sequence[range]]) -> Note:
-    """Return the note on the numbers that the file lacks, which are given by client."""
+def _describe_missing(subject: str, missing: Mapping[bytes, Sequence[range]]) -> Note:
+    """Return the note on the numbers that the file or a part of it lacks, which are given by client."""
     count = _count_missing(missing)
     clauses = []
     for name, gaps in missing.items():
         numbers = [str(gap.start) if gap.start == gap[-1] else f"{gap.start} to {gap[-1]}" for gap in gaps]
         clauses.append(f"client {printable_text(name)} ({join_names(numbers, 8)})")
     return Note(
-        f"The file lacks {plural(count, 'message')} of {join_names(clauses, 5)}."
+        f"{subject} lacks {plural(count, 'message')} of {join_names(clauses, 5)}."
         " If the clients count their messages, that breaks no-loss, which only a history can prove.",
         problem=MAY_BE_MISSING,
     )

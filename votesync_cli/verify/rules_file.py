@@ -12,6 +12,7 @@ from operator import eq, lt
 from typing import Any
 
 from votesync_cli.result import plural
+from votesync_cli.verify.client_starts import ClientStarts
 from votesync_cli.verify.findings import (
     RuleResult,
     Violations,
@@ -31,6 +32,7 @@ EXPECTED_FORM = """Each message is two lines, the first with a space at its end,
 FREE_FORM = "line {line} lacks `client <name> time: <microseconds> - message: <text>`"
 RESTART_HINT = "If the nodes were stopped while they wrote it, starting them completes the file."
 STOP_HINT = "Either the nodes were stopped within that round, or their program never ends it with 56 # and a newline."
+_MAY_BE_RESTARTED = "The client may have been started again there, as in a second run"
 _MAX_LONE_HEADERS = 20
 
 
@@ -204,11 +206,16 @@ class SessionOrderChecker:
     """`session-order`: the blocks of each session are in the order in which its client sent them.
 
     Only a history proves a violation, because a client may send any numbers in any order. Without one, a session is covered
-    if its texts are consecutive integers. Memory: one entry per session. `noun` is the user's word for a session.
+    if its texts are consecutive integers from each of the `starts` to the next. Memory: one entry per session.
+    `noun` is the user's word for a session.
     """
 
-    def __init__(self, noun: str) -> None:
+    def __init__(self, noun: str, starts: ClientStarts) -> None:
         self._noun = noun
+        self._starts = starts
+        self._last_line: dict[bytes, int] = {}  # by session: its last block, or a line with no start between the two
+        self.new_counts: dict[bytes, int] = {}  # by session: the line of the last start at which it began to count anew
+        self._back_at_first: set[bytes] = set()  # those that went back to their first number where no start is recorded
         self._next_number: dict[bytes, int] = {}  # of each session whose texts have been consecutive integers so far
         self.unnumbered: set[bytes] = set()  # all other sessions
         self._jumps: dict[bytes, str] = {}  # by session: where its numbers stopped being consecutive
@@ -226,7 +233,8 @@ class SessionOrderChecker:
         present = set(batch.sessions)
         if present <= self.unnumbered:
             return
-        if not batch.is_numeric or not batch.is_uniform or not self.unnumbered.isdisjoint(present):
+        has_start = self._starts.list_between(batch.line, batch.last_line)
+        if has_start or not batch.is_numeric or not batch.is_uniform or not self.unnumbered.isdisjoint(present):
             self._feed_each_block(batch)
             return
         counters = {session: count(expected[session]) for session in present if session in expected}
@@ -243,6 +251,7 @@ class SessionOrderChecker:
             return
         for session, counter in counters.items():
             expected[session] = next(counter)
+            self._last_line[session] = batch.line
 
     def _feed_each_block(self, batch: BlockBatch) -> None:
         for index, (session, text) in enumerate(zip(batch.sessions, batch.texts, strict=True)):
@@ -250,18 +259,38 @@ class SessionOrderChecker:
                 continue
             number = parse_number(text) if session else None
             expected = self._next_number.pop(session, number)
-            if number is not None and number == expected:
+            line = batch.line_of(index)
+            if number is not None and (number == expected or self._begin_new_count(session, number, line)):
                 self._first_number.setdefault(session, number)
+                self._last_line[session] = line
                 self._next_number[session] = number + 1
                 continue
             self.unnumbered.add(session)
             if number is not None and expected is not None:
                 jump = f"repeats the number {number}" if number == expected - 1 else f"goes from {expected - 1} to {number}"
-                self._jumps[session] = f"{self._noun} {printable_text(session)} {jump} at line {batch.line_of(index)}"
+                self._jumps[session] = f"{self._noun} {printable_text(session)} {jump} at line {line}"
                 first = self._first_number[session]
                 has_counted = first <= 1 or expected - 1 > first  # a single high number may be a random one, or a time
                 if has_counted and number > expected:
                     self.skipping.add(session)
+                if number == first < expected - 1:
+                    self._back_at_first.add(session)
+
+    def _begin_new_count(self, session: bytes, number: int, line: int) -> bool:
+        """Let a session count from this number if a recorded start explains that, and return whether one does."""
+        is_back_at_first = number == self._first_number[session]
+        start_line = self._starts.find_new_count(self._last_line[session], line, is_back_at_first=is_back_at_first)
+        if start_line:
+            self.new_counts[session] = start_line
+            self._first_number[session] = number
+        return bool(start_line)
+
+    def describe_new_counts(self, recorded: Collection[bytes]) -> str:
+        """Return a sentence if sessions that are not `recorded` in a history count anew after a start; or ""."""
+        lines = [line for session, line in self.new_counts.items() if session not in recorded]
+        if not lines:
+            return ""
+        return f"The clients' latest run begins at line {max(lines)}. Their numbers are checked within each run."
 
     def describe_skip(self, recorded: Collection[bytes]) -> str:
         """Return a sentence on the first number that is too high, in a session that is not `recorded` in a history; or ""."""
@@ -291,10 +320,11 @@ class SessionOrderChecker:
             parts.append(f"{plural(len(ordered), self._noun)} checked against the histories")
         elif ordered:
             parts.append(f"{plural(len(ordered), self._noun)} in the same order as in the histories")
-        jumps = [jump for session, jump in self._jumps.items() if session in uncovered]
-        if jumps:
-            parts.append(jumps[0])
+        remark = ""
+        if session := next((session for session in self._jumps if session in uncovered), None):
+            parts.append(self._jumps[session])
+            remark = f"{parts[-1]}. {_MAY_BE_RESTARTED}" if session in self._back_at_first else parts[-1]
         numbered = len(self._next_number)
         coverage = Coverage(numbered + len(ordered), numbered + len(self.unnumbered), "session", self._noun)
         needs = describe_missing_histories(uncovered, disputed, self._noun)
-        return RuleResult("session-order", "; ".join(parts), swaps, coverage, needs, remark=next(iter(jumps), ""))
+        return RuleResult("session-order", "; ".join(parts), swaps, coverage, needs, remark=remark)

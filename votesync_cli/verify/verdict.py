@@ -236,6 +236,8 @@ class Report:
             a pass says nothing twice and ends with the `problems`.
         findings: Each sentence of `notes` and `stall` with its weight, its quoted lines and its problem.
         whole_lines: How many lines the checked bytes have, without an unfinished message at their end.
+        caveat: That nodes have written none of the file since they were started, and how to test them; otherwise empty.
+            It is the last line on a terminal. In a pipe and with `--json`, `verify` prints it on stderr.
     """
 
     file: str
@@ -262,6 +264,7 @@ class Report:
     is_brief: bool = False
     findings: tuple[Note, ...] = ()
     whole_lines: int = 0
+    caveat: str = ""
 
     def __post_init__(self) -> None:
         given = Sentences(*(getattr(self, name) for name in Sentences._fields))
@@ -331,8 +334,8 @@ class Report:
             parts.append(STRICT_HINT)
         terminal = TerminalFacts(self.whole_lines, self.last_round > self.rounds) if self.is_brief else None
         parts.append(describe_report(list(replace(self, verdicts=verdicts).to_json()), self.file, terminal))
-        if is_brief and self.problems:
-            parts.append(f"But {', and '.join(dict.fromkeys(self.problems))} (see above).")
+        if self.is_brief and (last_line := _describe_reservations(self)):
+            parts.append(last_line)
         return tuple(parts)
 
     @property
@@ -382,6 +385,17 @@ def replace_notes(report: Report, notes: Sequence[Note]) -> Report:
 def add_notes(report: Report, *notes: Note) -> Report:
     """Return the report with these notes after its own."""
     return replace_notes(report, (*report.findings, *notes))
+
+
+def _describe_reservations(report: Report) -> str:
+    """Return what a person must not miss besides the verdict; it may be empty."""
+    problems = [*dict.fromkeys(report.problems)]
+    if report.repairs:
+        file = "a copy of the file" if any(verdict.rule == "copies" for verdict in report.verdicts) else "the file"
+        problems.append(f"{file} was changed and then repaired")
+    if report.failed or not problems:
+        return report.caveat
+    return f"But {', and '.join(problems)} (see above). {report.caveat}".rstrip()
 
 
 def _describe_notes(notes: Iterable[Note], *, is_brief: bool) -> Iterator[PagePart]:

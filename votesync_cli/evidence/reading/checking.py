@@ -29,6 +29,7 @@ from votesync_cli.evidence.runs.verdicts import Row, RunVerdict
 from votesync_cli.notes import Note, Weight
 from votesync_cli.result import plural
 from votesync_cli.verify.check import Evidence, check, check_missing
+from votesync_cli.verify.client_starts import ClientStart, ClientStarts
 from votesync_cli.verify.history import Histories, read_histories
 from votesync_cli.verify.own_votes import select_own_votes
 from votesync_cli.verify.promises import RULES, VOTES
@@ -163,6 +164,7 @@ def read_for_checker(run_evidence: RunEvidence, *, keep_logs: bool = False) -> E
         unfinished_hint=_explain_unfinished_round(run_evidence),
         is_bare=run_evidence.is_bare,
         session_noun=run_evidence.node_names.session_noun,
+        client_starts=_find_client_starts(run_evidence),
         is_original=run_evidence.is_original,
         is_project=run_evidence.is_live and not run_evidence.overrides.journals,
         node_kind=run_evidence.node_kind,
@@ -174,6 +176,11 @@ def read_run_histories(run_evidence: RunEvidence) -> Histories | None:
     """Read the clients' histories; None if there are none."""
     paths = files_in(run_evidence.history, "*.jsonl")
     return read_histories(paths, run_evidence.history_sizes) if paths else None
+
+
+def _find_client_starts(run_evidence: RunEvidence) -> ClientStarts:
+    starts = run_evidence.file_history.locate_starts()
+    return ClientStarts(ClientStart(line, is_of_all=not start.keeps_clients) for line, start in starts if start.starts_clients)
 
 
 def _explain_unfinished_round(run_evidence: RunEvidence) -> str:

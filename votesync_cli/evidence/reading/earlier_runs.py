@@ -72,12 +72,6 @@ def has_written(run: Run, file: Path, start: int) -> bool:
     return have_same_bytes(run.path / OUTPUT_FILE, file, start, size)
 
 
-def has_inherited(run: Run, file: Path, size: int) -> bool:
-    """Return whether the first `size` bytes of a file were recorded before this run. A node may empty the file at its start."""
-    copy = run.path.parent / run.continues / OUTPUT_FILE
-    return bool(run.continues) and 0 < size <= run.begins_at and have_same_bytes(copy, file, 0, size)
-
-
 def list_own_logs(run: Run) -> list[Path]:
     """Return the vote logs of a run, without those that may be about other files."""
     return [log for log in files_in(run.path / store.VOTES, "*.log", "*.jsonl") if log.stem not in run.cut_logs]

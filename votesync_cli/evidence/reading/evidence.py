@@ -15,6 +15,7 @@ from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.project.node_names import NUMBERED, NodeNames
 from votesync_cli.cluster.project.services import BUILT_IN, ComposeProject, NodeKind
 from votesync_cli.errors import Inconclusive, UsageError, VotesyncError
+from votesync_cli.evidence.reading.file_history import NO_HISTORY, FileHistory
 from votesync_cli.evidence.reading.missing_file import advise_on_missing_output
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.extent import files_in
@@ -64,7 +65,7 @@ class RunEvidence:
     logs: LogFiles | ClusterLogs = field(default_factory=LogFiles)
     node_kind: NodeKind = BUILT_IN
     node_names: NodeNames = NUMBERED
-    earlier_runs: Sequence[store.Run] = ()  # the runs whose vote logs cover earlier parts of the file
+    file_history: FileHistory = NO_HISTORY  # which run wrote which part of the file
     copies: Mapping[int, Path] = field(default_factory=dict)
     copy_sizes: Mapping[int, int] = field(default_factory=dict)
     run: store.Run | None = None
@@ -81,6 +82,11 @@ class RunEvidence:
     problems: Sequence[str] = ()  # what the engine could not deliver
     lost_vote_notes: Sequence[str] = ()  # shown only if the vote logs do not cover the file
     file_stamps: Sequence[tuple[int, int]] = ()  # of the files of a project, before anything was read
+
+    @property
+    def earlier_runs(self) -> Sequence[store.Run]:
+        """The runs whose vote logs the checker holds against earlier parts of the file."""
+        return self.file_history.checked_runs
 
     @property
     def is_live(self) -> bool:

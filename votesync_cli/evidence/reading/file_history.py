@@ -122,6 +122,13 @@ class FileHistory:
         """Return the starts within the file. Between two parts there is one, even if its services were not recorded."""
         return [LocatedStart(self._next_lines[offset], start) for offset, start in self._starts if offset]
 
+    def find_first_new_line(self) -> int:
+        """Return the first line that was written since the last run began, or since all nodes were last started."""
+        if self.is_edited:  # the nodes may have written a similar file anew
+            return 1
+        renewals = (offset for offset, start in self._starts if not start.keeps_nodes)
+        return self._next_lines[max((0, *renewals, *(part.start for part in self.parts if part.run)))]
+
     def list_idle_starts(self) -> list[Start]:
         """Return the starts since which nothing has been written to a file that has content."""
         return [start for _, start in self._starts if 0 < start.size == self.size and start.is_in(self.file)]
@@ -216,6 +223,9 @@ class FileHistory:
                     newlines += chunk.count(b"\n")
                 lines[offset] = newlines + 2  # the byte before the offset is in line `newlines + 1`
         return lines
+
+
+NO_HISTORY = FileHistory(Path(), 0)  # without parts: for a file of no run, and for vote logs that the user has named
 
 
 def _has_final_copy(run: Run) -> bool:

@@ -20,7 +20,6 @@ from votesync_cli.cluster.project.node_names import NUMBERED, NodeNames
 from votesync_cli.cluster.project.project_files import HISTORY_DIR, relative_to_cwd
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.errors import VotesyncError
-from votesync_cli.evidence.reading.earlier_runs import find_project_history, find_runs_before
 from votesync_cli.evidence.reading.evidence import (
     NO_OVERRIDES,
     ROUND_END_WAIT_SECONDS,
@@ -29,6 +28,7 @@ from votesync_cli.evidence.reading.evidence import (
     RunEvidence,
     StandaloneFile,
 )
+from votesync_cli.evidence.reading.file_history import NO_HISTORY, FileHistory
 from votesync_cli.evidence.reading.following import read_file_stamp
 from votesync_cli.evidence.reading.lost_votes import explain_lost_votes
 from votesync_cli.evidence.runs import store
@@ -99,12 +99,13 @@ def find_recorded_evidence(directory: Path, overrides: EvidenceOverrides = NO_OV
         return found
     if run.histories and not overrides.history:
         found = replace(found, history_sizes={history / name: size for name, size in run.histories.items()})
+    size = found.size if run.size is None else min(found.size, run.size)
     copy_paths = {node: store.node_copy_path(directory, node) for node in run.copies}
     return replace(
         _add_end_of_run(found, run),
-        size=found.size if run.size is None else min(found.size, run.size),
+        size=size,
         node_names=NodeNames.of_kind(kind, run.node_names),
-        earlier_runs=() if overrides.votes else find_runs_before(run, file),
+        file_history=NO_HISTORY if overrides.votes else FileHistory.of_run(run, file, size, kind),
         copies={node: path if path.exists() else file for node, path in copy_paths.items()},
         copy_sizes=run.copies,
         notes=[f"Not recorded: {what}." for what in run.missing],
@@ -174,8 +175,9 @@ def _add_vote_logs(found: RunEvidence, project: ComposeProject, engine: Engine |
             found = replace(found, problems=[*found.problems, f"No vote logs: {error.message}"])
     cluster_exists = cluster is not None and bool(cluster.nodes)
     kept_logs = [] if cluster_exists else list_kept_logs(project)
-    runs = find_project_history(project, found.file, cluster_exists=cluster_exists)
-    found = replace(found, logs=LogFiles(kept_logs) if kept_logs or cluster is None else cluster, earlier_runs=runs)
+    file_history = FileHistory.of_project(project, found.file, found.size, cluster_exists=cluster_exists)
+    runs = file_history.checked_runs
+    found = replace(found, logs=LogFiles(kept_logs) if kept_logs or cluster is None else cluster, file_history=file_history)
     history_sizes = {path.name: size for path, size in (found.history_sizes or {}).items()}
     if runs and not cluster_exists and runs[-1].kept and runs[-1].histories == history_sizes:
         found = _add_end_of_run(found, runs[-1])  # no client has done anything since

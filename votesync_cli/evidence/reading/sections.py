@@ -19,7 +19,9 @@ def read_printed_sections(run_evidence: RunEvidence) -> PrintedSections:
     if not _has_one_clock(run_evidence):
         return PrintedSections(obstacle="the nodes may have run on several machines, whose clocks cannot be compared")
     # Sections name no bytes of the file. If it was deleted and Compose has written a new one, only its content shows that.
-    runs = [run for run in run_evidence.earlier_runs if has_written(run, run_evidence.file, run.begins_at)]
+    starts = {part.run.name: part.start for part in run_evidence.file_history.parts if part.run}
+    known = [run for run in run_evidence.earlier_runs if run.name in starts]
+    runs = [run for run in known if has_written(run, run_evidence.file, starts[run.name])]
     earlier_logs = [LogFiles(list_own_logs(run)) for run in runs]
     try:
         outputs = [_select_marker_lines(logs) for logs in (*earlier_logs, run_evidence.logs)]

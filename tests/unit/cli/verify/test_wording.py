@@ -144,7 +144,9 @@ def test_a_terminal_says_messages_where_a_pipe_says_blocks(tmp_path, data, in_pi
 )
 def test_a_terminal_names_the_lines_of_a_repair_if_the_file_has_them(tmp_path, start, end, part):
     result = with_events(tmp_path, repaired(2e9, start, end))
-    assert below_table(replace(result, is_brief=True))[-1].endswith(f"and repaired {part}.")
+    assert below_table(replace(result, is_brief=True))[-2].endswith(f"and repaired {part}.")
+    assert replace(result, is_brief=True).page[-1] == "But the file was changed and then repaired (see above)."
+    assert result.page[-1] == result.sentence
 
 
 def test_a_terminal_counts_the_lines_that_the_evidence_covers(tmp_path):
