@@ -9,8 +9,16 @@ from votesync_cli.global_options import GlobalOptions
 
 
 def follower_of(lines):
-    """Return a follower of a cluster that logs `lines` and then exits."""
+    """Return a follower of a cluster that logs `lines` and then exits. A None among them ends the old lines."""
     directory = Path("no-such-directory")
     engine = MemoryEngine()
-    engine.logs = lambda *_, **__: lines
+
+    def read_logs(*_, on_caught_up, **__):
+        for line in lines:
+            if line is None:
+                on_caught_up()
+            else:
+                yield line
+
+    engine.logs = read_logs
     return ClusterFollower(GlobalOptions(file=directory / "compose.yml"), engine, project(directory, node(directory, 0)))

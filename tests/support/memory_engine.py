@@ -88,7 +88,7 @@ class MemoryEngine(Engine):
     def observe(self, project):
         return list(self.services.values())
 
-    def logs(self, project, names, *, follow, since, line_filter=None):
+    def logs(self, project, names, *, follow, since, **_):
         return (LogLine(name, f"line {number} of {name}") for name in names for number in range(self.lines))
 
     def last_lines(self, project, name, count):

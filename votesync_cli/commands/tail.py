@@ -24,7 +24,12 @@ DEFAULT_LAST_ROUNDS = 20  # earlier rounds that are shown before following
 FollowOption = Annotated[bool, typer.Option("--follow/--no-follow", "-f", help="Wait for new votes.")]
 LastOption = Annotated[
     str | None,
-    typer.Option("-n", "--last", metavar="N|all", help="Start with the last N rounds or selected events; default: 20."),
+    typer.Option(
+        "-n",
+        "--last",
+        metavar="N|all",
+        help="Start with the last N rounds or selected events; default: 20 while following, otherwise all.",
+    ),
 ]
 NodeOption = Annotated[
     list[str] | None,

@@ -338,11 +338,14 @@ class Engine(Protocol):
         follow: bool,
         since: float | None,
         line_filter: LineFilter | None = None,
+        on_caught_up: Callable[[], None] = lambda: None,
     ) -> Iterator[LogLine]:
         """Yield the lines that these services logged after `since` (Unix seconds), in order of time.
 
         With `follow`, keep yielding new lines until all of them have exited, also across restarts and recreation. To save work,
         an engine may apply `line_filter`, which takes complete lines and returns those that the caller needs.
+
+        While following, the iterator calls `on_caught_up` once, when it has yielded all lines that the logs had at first.
         """
 
     def last_lines(self, project: ComposeProject, name: str, count: int) -> Sequence[str]:

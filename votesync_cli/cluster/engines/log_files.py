@@ -180,17 +180,23 @@ def read_last_lines(path: Path, count: int) -> list[str]:
 
 
 def read_logs(
-    paths: Mapping[str, Path], since: float | None, running: Callable[[], bool] | None, line_filter: LineFilter | None = None
+    paths: Mapping[str, Path],
+    since: float | None,
+    running: Callable[[], bool] | None,
+    line_filter: LineFilter | None = None,
+    on_caught_up: Callable[[], None] = lambda: None,
 ) -> Iterator[LogLine]:
     """Yield the lines of these files (service -> path) from `since` (Unix seconds) on.
 
-    With `running`, new lines follow until that returns False and everything has been read.
+    With `running`, new lines follow until that returns False and everything has been read. `on_caught_up` is called
+    before them.
     """
     start = since or 0.0
     tails = [LogTail(service, path, start, line_filter) for service, path in paths.items()]
     try:
         yield from _lines_since(start, heapq.merge(*(tail.read() for tail in tails), key=_BY_TIME))
         if running is not None:
+            on_caught_up()
             yield from _follow(tails, start, running)
         yield from _lines_since(start, heapq.merge(*(tail.read_partial_line() for tail in tails), key=_BY_TIME))
     finally:

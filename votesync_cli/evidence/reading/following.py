@@ -65,6 +65,10 @@ def read_file_stamp(path: Path) -> tuple[int, int]:
     return (status.st_size, status.st_mtime_ns)
 
 
+class _CaughtUp:
+    """Marks the place in the queue at which the old lines end."""
+
+
 class ClusterFollower:
     """Follows the vote logs of all nodes, including those that are added or restarted later, inside a `with` block.
 
@@ -89,16 +93,17 @@ class ClusterFollower:
         self._engine = engine
         self._line_filter = line_filter
         self._wants_line = wants_line
-        self._queue: queue.Queue[LogLine | VotesyncError] = queue.Queue(MAX_QUEUED_LINES)
+        self._queue: queue.Queue[LogLine | VotesyncError | _CaughtUp] = queue.Queue(MAX_QUEUED_LINES)
+        self._first_group = tuple(project.vote_loggers)
+        self.has_caught_up = False  # all lines that the logs had at the start were taken
         self._compose_stamp: tuple[int, int] | None = None  # so that a change since `project` was read is not missed
         self._followed: set[str] = set()
         self._open_groups: set[tuple[str, ...]] = set()  # those whose logs have not ended
         self._stopped = threading.Event()
 
     def __enter__(self) -> Self:
-        names = tuple(self.project.vote_loggers)
-        self._open_groups.add(names)
-        self._start_group(names)
+        self._open_groups.add(self._first_group)
+        self._start_group(self._first_group)
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -110,7 +115,7 @@ class ClusterFollower:
         return not self._open_groups and self._queue.empty()
 
     def take_lines(self) -> Iterator[LogLine]:
-        """Yield the lines that have arrived, without waiting.
+        """Yield the lines that have arrived, without waiting. The call that catches up ends with the last old line.
 
         Raises: VotesyncError if a log could not be read. It is opened again, so this may be called again.
         """
@@ -119,6 +124,9 @@ class ClusterFollower:
             item = self._queue.get()
             if isinstance(item, VotesyncError):
                 raise item
+            if isinstance(item, _CaughtUp):
+                self.has_caught_up = True
+                return
             yield item
 
     def _follow_added_nodes(self) -> None:
@@ -158,8 +166,15 @@ class ClusterFollower:
 
     def _read_to_end(self, names: tuple[str, ...], since: float) -> float:
         """Queue lines until these services have exited, waiting while the queue is full. Return the time to resume from."""
+
+        def mark_end() -> None:
+            if names == self._first_group and not self.has_caught_up:
+                self._queue.put(_CaughtUp())
+
         try:
-            for line in self._engine.logs(self.project, names, follow=True, since=since or None, line_filter=self._line_filter):
+            for line in self._engine.logs(
+                self.project, names, follow=True, since=since or None, line_filter=self._line_filter, on_caught_up=mark_end
+            ):
                 if self._stopped.is_set():
                     break
                 since = max(since, min(line.ts, time.time()) + 1e-6)  # the clock of a node may be ahead

@@ -23,13 +23,12 @@ from votesync_cli.evidence.reading.following import VIEWER_NICENESS, ClusterFoll
 from votesync_cli.evidence.votelog.events import Event
 from votesync_cli.evidence.votelog.rounds import RoundView, StreamItem
 from votesync_cli.evidence.votelog.sampling import Sampler
-from votesync_cli.evidence.votelog.stream import Selection, VoteStream
+from votesync_cli.evidence.votelog.stream import HOLD_BACK_SECONDS, Selection, VoteStream
 from votesync_cli.evidence.votelog.voters import VoterHistory
 from votesync_cli.progress import print_progress
 from votesync_cli.streams import stop_if_output_is_closed
 
 REDRAW_SECONDS = 0.1  # between two updates of the output
-BACKLOG_END_SECONDS = 0.5  # without a line, after which all old lines are assumed to have been read
 QUIET_SECONDS = 1.5  # without a line, after which `tail` tries to explain why
 MAX_BACKLOG_EVENTS = 1000  # cluster events that the backlog holds besides its rounds
 SAMPLING_NOTE_SECONDS = 10.0  # between repetitions of the note that rounds are sampled
@@ -217,6 +216,7 @@ def follow_logs(
     last_line_at = time.monotonic()
     last_sampling_note_at = last_line_at
     last_asked_at = 0.0
+    caught_up_at = math.inf
     rounds_when_explained = -1  # a pause is explained only once, until there are new rounds
     for lines in take_batches(follower):
         for line in lines:
@@ -226,7 +226,9 @@ def follow_logs(
                 status_line.apply(event)
         now = time.monotonic()
         pipeline.print_selected(pipeline.stream.take_ready(now))
-        if now - last_line_at > BACKLOG_END_SECONDS:
+        if follower.has_caught_up:
+            caught_up_at = min(caught_up_at, now)
+        if now - caught_up_at >= HOLD_BACK_SECONDS:  # so the stream no longer holds back any old item
             pipeline.release_backlog()
         if sample and pipeline.backlog.is_released:
             has_changed = sampler.update_rate(now)

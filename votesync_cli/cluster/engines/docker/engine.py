@@ -406,6 +406,7 @@ class DockerEngine(Engine):
         follow: bool,
         since: float | None,
         line_filter: LineFilter | None = None,
+        on_caught_up: Callable[[], None] = lambda: None,
     ) -> Iterator[LogLine]:
         def list_containers() -> Mapping[LogSource, bool]:
             if len(names) == 1 and not follow:  # a recording reads the services one by one
@@ -419,7 +420,7 @@ class DockerEngine(Engine):
             }
 
         logs = ContainerLogs(self._api, list_containers, self._find_kept_logs(project, names), line_filter)
-        yield from logs.follow(since) if follow else logs.history(since)
+        yield from logs.follow(since, on_caught_up) if follow else logs.history(since)
 
     def last_lines(self, project: ComposeProject, name: str, count: int) -> Sequence[str]:
         return [line.line for line in read_log(self._api, LogSource(name, self._container_id(project, name)), tail=count)]

@@ -235,7 +235,7 @@ class ContainerLogs:
         self._files = files or {}
         self._line_filter = line_filter
         self._list_containers = list_containers
-        self._queue: queue.Queue[LogLine | VotesyncError] = queue.Queue(QUEUE_LINES)
+        self._queue: queue.Queue[LogLine | VotesyncError | None] = queue.Queue(QUEUE_LINES)  # None follows the old lines
         self._stop = threading.Event()
         self._sources: Mapping[LogSource, bool] = {}
         self._give_up = 0.0  # on the monotonic clock
@@ -252,8 +252,10 @@ class ContainerLogs:
         self._bookmarks = {source: LogPosition(since) for source in sources}
         return heapq.merge(*map(self._unread, self._bookmarks), key=_BY_TIME)
 
-    def follow(self, since: float | None) -> Iterator[LogLine]:
+    def follow(self, since: float | None, on_caught_up: Callable[[], None]) -> Iterator[LogLine]:
         """Yield the lines after `since`, then new ones, until all containers have exited and none is restarted.
+
+        `on_caught_up` is called after the lines that the logs had at first.
 
         Raises: EnvironmentFault.
         """
@@ -263,10 +265,12 @@ class ContainerLogs:
             if self._files:
                 self._sources = self._list_containers()
                 file_reader.start()
+            else:
+                on_caught_up()
             while self._update_readers() or file_reader.is_alive() or not self._queue.empty() or self._may_write():
                 if any(self._sources.values()):
                     self._give_up = time.monotonic() + RESTART_GRACE
-                yield from self._receive_lines()
+                yield from self._receive_lines(on_caught_up)
         finally:
             self._stop.set()
             for stream in list(self._streams.values()):
@@ -297,7 +301,7 @@ class ContainerLogs:
                 _close(self._streams.pop(source, None))
         return any(reader.is_alive() for reader in self._readers.values())
 
-    def _receive_lines(self) -> Iterator[LogLine]:
+    def _receive_lines(self, on_caught_up: Callable[[], None]) -> Iterator[LogLine]:
         """Yield the lines that arrive until the next check."""
         deadline = time.monotonic() + _CHECK_INTERVAL
         while (remaining := deadline - time.monotonic()) > 0:
@@ -305,7 +309,10 @@ class ContainerLogs:
                 item = self._queue.get(timeout=remaining)
                 if isinstance(item, VotesyncError):
                     raise item
-                yield item
+                if item is None:
+                    on_caught_up()
+                else:
+                    yield item
 
     def _read(self, source: LogSource) -> None:
         """Follow a container's log from the last known line until it exits, then read the rest without following."""
@@ -324,7 +331,7 @@ class ContainerLogs:
 
     def _follow_files(self, since: float | None) -> None:
         try:
-            for line in read_logs(self._files, since, self._may_write, self._line_filter):
+            for line in read_logs(self._files, since, self._may_write, self._line_filter, lambda: self._put(None)):
                 self._put(line)
                 if self._stop.is_set():
                     return
@@ -335,7 +342,7 @@ class ContainerLogs:
         bookmark = self._bookmarks[source]
         return bookmark.unread(read_log(self._api, source, self._streams if follow else None, since=bookmark.since))
 
-    def _put(self, item: LogLine | VotesyncError) -> None:
+    def _put(self, item: LogLine | VotesyncError | None) -> None:
         """Queue a line. Block while the queue is full, unless reading has stopped."""
         while not self._stop.is_set():
             with contextlib.suppress(queue.Full):

@@ -18,7 +18,7 @@ import signal
 import socket
 import subprocess
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
@@ -222,13 +222,14 @@ class LocalEngine(Engine):
         follow: bool,
         since: float | None,
         line_filter: LineFilter | None = None,
+        on_caught_up: Callable[[], None] = lambda: None,
     ) -> Iterator[LogLine]:
         def any_running() -> bool:
             lifecycle = self._load_lifecycle(project)
             return any(lifecycle.inspect(name).main is not None for name in names)
 
         paths = {name: self._find_log(project, name) for name in names}
-        return log_files.read_logs(paths, since, any_running if follow else None, line_filter)
+        return log_files.read_logs(paths, since, any_running if follow else None, line_filter, on_caught_up)
 
     def last_lines(self, project: ComposeProject, name: str, count: int) -> Sequence[str]:
         return log_files.read_last_lines(_engine_dir(project) / f"{name}.log", count)

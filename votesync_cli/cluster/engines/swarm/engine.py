@@ -11,7 +11,7 @@ import os
 import secrets
 import shutil
 import socket
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -296,6 +296,7 @@ class SwarmEngine(Engine):
         follow: bool,
         since: float | None,
         line_filter: LineFilter | None = None,
+        on_caught_up: Callable[[], None] = lambda: None,
     ) -> Iterator[LogLine]:
         def any_running() -> bool:
             return any(service.service in names and service.state not in EXITED_STATES for service in self.observe(project))
@@ -303,7 +304,7 @@ class SwarmEngine(Engine):
         sync_logs(self.supervisors, project, names)
         paths = {name: log_copy_path(local_directory(project), name) for name in names}
         with keep_logs_in_sync(self.supervisors, project, names if follow else ()):
-            yield from log_files.read_logs(paths, since, any_running if follow else None, line_filter)
+            yield from log_files.read_logs(paths, since, any_running if follow else None, line_filter, on_caught_up)
 
     def last_lines(self, project: ComposeProject, name: str, count: int) -> Sequence[str]:
         with self.supervisors.connect(project, name) as link:

@@ -318,3 +318,16 @@ def test_an_abandoned_follower_leaves_no_thread(scene, container):
         if thread.name.startswith("docker-"):
             thread.join(LIMIT)
             assert not thread.is_alive(), thread.name
+
+
+@pytest.mark.parametrize("is_in_file", [False, True])
+def test_the_end_of_the_old_lines_is_reported_after_them(scene, container, tmp_path, is_in_file):
+    container.written = [f"{stamp(1)} one\n", f"{stamp(2)} two\n"]
+    container.state = "exited"
+    (tmp_path / "votes.log").write_bytes(b"one\ntwo\n")
+    engine = scene.fake.engine()
+    engine._find_kept_logs = lambda *_: {"cluster_sync_1": tmp_path / "votes.log"} if is_in_file else {}
+    seen = []
+    lines = engine.logs(scene.project, scene.names, follow=True, since=None, on_caught_up=lambda: seen.append("end"))
+    seen.extend(line.line for line in lines)
+    assert seen == ["one", "two", "end"]

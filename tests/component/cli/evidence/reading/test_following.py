@@ -37,7 +37,7 @@ class Lab(MemoryEngine):
             self.remove(project, name)
         return project
 
-    def logs(self, project, names, *, follow, since, line_filter=None):
+    def logs(self, project, names, *, follow, since, **options):
         position = 0
         for _ in poll_for(60, 0.01):
             if self.errors:

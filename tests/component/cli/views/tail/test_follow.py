@@ -5,6 +5,7 @@ import json
 import os
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 
 import pytest
@@ -77,6 +78,21 @@ def test_the_last_rounds_of_a_finished_run_are_shown():
     kept = Kept()
     assert follow_logs(follower_of(made(6)), show_to(kept, keep=2), Sampler(), sample=True) == 0
     assert kept.rounds() == [6, 7]
+
+
+def test_the_backlog_ends_when_the_engine_says_so_however_slow_it_is():
+    kept = Kept()
+    early = []
+
+    def lines():
+        time.sleep(0.8)  # the slow engine
+        yield from made(6)
+        yield None
+        with contextlib.suppress(AssertionError):  # the logs have to end in any case
+            early.extend(until(kept.rounds, "the last round to be shown"))
+
+    assert follow_logs(follower_of(lines()), show_to(kept, keep=1), Sampler(), sample=True) == 0
+    assert early == kept.rounds() == [7]
 
 
 def test_an_engine_failure_is_reported():

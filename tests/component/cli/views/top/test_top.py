@@ -38,7 +38,7 @@ class Voting(MemoryEngine):
     def observe(self, project: ComposeProject) -> Sequence[ServiceState]:
         return [] if self.is_gone else super().observe(project)
 
-    def logs(self, project, names, *, follow, since, line_filter=None) -> Iterator[LogLine]:
+    def logs(self, project, names, *, follow, since, **_) -> Iterator[LogLine]:
         if follow and self.followed:  # what has been read does not come again
             return
         self.followed = self.followed or follow
