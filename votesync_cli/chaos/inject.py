@@ -426,7 +426,7 @@ def resolve_role(engine: Engine, project: ComposeProject, role: str, *, is_side:
     wait_for_client_ports(engine, project)
     nodes = query_after_election(engine, project, 1.0)
     if is_side:
-        nodes = sorted(nodes, key=lambda node: node.state != "running")
+        nodes = tuple(sorted(nodes, key=lambda node: node.state != "running"))
     matching = nodes_with_role(role, nodes)
     reports = [node.report for node in nodes if node.has_answered]
     if not matching and reports and all(report.role_name is None for report in reports):

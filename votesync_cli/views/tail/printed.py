@@ -22,7 +22,7 @@ from votesync_cli.cluster.project.node_names import NodeNames
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.reading.following import ClusterFollower
-from votesync_cli.evidence.reading.line_order import RECORD_DELAY_S, LineOrder
+from votesync_cli.evidence.reading.line_order import LineOrder
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.votelog.events import ClusterEvent, LogReader
 from votesync_cli.evidence.votelog.rounds import ROUND
@@ -42,17 +42,23 @@ START_SECONDS = 5.0  # after which nodes whose first line has not arrived are ta
 MERGE_SECONDS = 0.3  # for which a new line waits for earlier ones from logs that are read a moment later
 
 Batches = Iterable[list[LogLine]]
+HasCaughtUp = Callable[[], bool]  # tells whether the batches so far had all lines that the logs had at the start
 NewsSource = Callable[[bool], Iterable[str]]  # gives texts about the run, and is told whether the view ends after them
 TakeRunNews = Callable[[bool, bool], Iterable[str]]  # is also told whether rounds are waiting to be shown
 
 
-def read_cluster_lines(global_options: GlobalOptions, engine: Engine, project: ComposeProject, *, follow: bool) -> Batches:
-    """Yield the lines of a cluster's nodes and links, in batches. The logs are read whole, since some lines have no times."""
-    batches: Iterable[Iterable[LogLine]]
-    if follow:
-        batches = take_batches(ClusterFollower(global_options, engine, project))
-    else:
-        batches = [engine.logs(project, project.vote_loggers, follow=False, since=None)]
+def read_cluster_lines(
+    global_options: GlobalOptions, engine: Engine, project: ComposeProject, *, follow: bool
+) -> tuple[Batches, HasCaughtUp]:
+    """Return the lines of a cluster's nodes and links, in batches. The logs are read whole, since some lines have no times."""
+    if not follow:
+        return _order_lines(project, [engine.logs(project, project.vote_loggers, follow=False, since=None)]), lambda: True
+    follower = ClusterFollower(global_options, engine, project)
+    return _order_lines(project, take_batches(follower)), lambda: follower.has_caught_up
+
+
+def _order_lines(project: ComposeProject, batches: Iterable[Iterable[LogLine]]) -> Batches:
+    """Yield the batches with their lines in the order of time."""
     if project.links is None:
         yield from merge_batches(_note_missing_times(batches), time.time)
         return
@@ -103,7 +109,13 @@ def read_recorded_lines(evidence: RunEvidence, services: Mapping[str, str]) -> B
 
 
 def print_output(
-    batches: Batches, nodes: Mapping[str, int], names: NodeNames, file: Path, display: DisplayOptions, take_news: TakeRunNews
+    batches: Batches,
+    nodes: Mapping[str, int],
+    names: NodeNames,
+    file: Path,
+    display: DisplayOptions,
+    take_news: TakeRunNews,
+    has_caught_up: HasCaughtUp = lambda: True,
 ) -> None:
     """Print the selected lines of the nodes, whose ids `nodes` has by service, the rounds of their file, and the news."""
     selection = display.selection
@@ -129,14 +141,14 @@ def print_output(
     is_on_terminal = sys.stdout.isatty() and not as_json
     if hides_lines or is_on_terminal:
         rounds = RoundReader(file, selection, display.keep, follow=display.follow, names=names)
-        items = _add_rounds(batches, nodes, rounds)
+        items = _add_rounds(batches, nodes, rounds, has_caught_up)
         sources = [
             lambda _: filter(None, [rounds.explain_overwriting()]),
             lambda is_last: filter(None, [rounds.explain_form(time.monotonic(), is_last=is_last)]),
             lambda is_last: take_news(is_last, rounds.has_waiting_rounds),
         ]
     last = None if hides_lines else display.last_lines
-    shown = _skip_to_last((list(select(batch)) for batch in items), last, follow=display.follow)
+    shown = _skip_to_last((list(select(batch)) for batch in items), last, has_caught_up, follow=display.follow)
     if is_on_terminal:
         shown = count_repeats(shown, time.monotonic)
     _print_items(_add_news(shown, sources, follow=display.follow), display)
@@ -150,11 +162,13 @@ def _add_news(batches: Iterable[list[Item]], sources: Sequence[NewsSource], *, f
     yield from (text for take_news in sources for text in take_news(True))
 
 
-def _add_rounds(batches: Batches, nodes: Mapping[str, int], reader: RoundReader) -> Iterator[Iterable[Item]]:
+def _add_rounds(
+    batches: Batches, nodes: Mapping[str, int], reader: RoundReader, has_caught_up: HasCaughtUp
+) -> Iterator[Iterable[Item]]:
     """Yield each batch with the rounds whose lines have come."""
     silent_from = time.time() + START_SECONDS
     for batch in batches:
-        read_until = time.time() - LATE_SECONDS if time.time() > silent_from else 0.0
+        read_until = time.time() - LATE_SECONDS if has_caught_up() and time.time() > silent_from else 0.0
         if lines := reader.add_lines(batch, nodes):
             read_until = lines[-1].ts
             silent_from = 0.0
@@ -191,18 +205,20 @@ def _print_items(items: Iterable[Item | str], display: DisplayOptions) -> None:
         terminal.print_lines(console, border)
 
 
-def _skip_to_last(batches: Iterable[list[Item]], last: int | None, *, follow: bool) -> Iterator[list[Item]]:
+def _skip_to_last(
+    batches: Iterable[list[Item]], last: int | None, has_caught_up: HasCaughtUp, *, follow: bool
+) -> Iterator[list[Item]]:
     """Yield the `last` lines that the logs have now and, with `follow`, all later ones, in batches."""
     remaining = iter(batches)
     if last is not None:
         started = time.time()
         earlier = deque[Item](maxlen=last)
-        has_read = False
+        was_caught_up = False
         for batch in remaining:
             earlier += batch
-            has_read = has_read or bool(batch)
-            is_up_to_date = not 0 < batch[-1].ts <= started if batch else has_read or time.time() > started + RECORD_DELAY_S
-            if follow and is_up_to_date:
+            has_new_line = bool(batch) and batch[-1].ts > started
+            if follow and (was_caught_up or has_new_line):
                 break
+            was_caught_up = has_caught_up()  # the round of the last old lines comes in the next batch
         yield list(earlier)
     yield from remaining

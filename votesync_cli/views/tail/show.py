@@ -16,10 +16,12 @@ from votesync_cli.cluster.engines.base import Engine, NodeStatus
 from votesync_cli.cluster.engines.idle_clients import idle_clients_hint, idle_clients_reason
 from votesync_cli.cluster.engines.node_status import ask_node, observe_nodes, query_node_statuses
 from votesync_cli.cluster.engines.polling import poll_for
+from votesync_cli.cluster.project.node_kinds import WITHOUT_PEERS
 from votesync_cli.cluster.project.node_names import NodeNames
 from votesync_cli.cluster.project.node_source import LINE_FORM_FILE, find_source_edits
 from votesync_cli.cluster.project.services import ComposeProject, parse_container_name
 from votesync_cli.cluster.project.spec import parse_node_id, parse_node_service_name
+from votesync_cli.cluster.project.typed_names import parse_display_name
 from votesync_cli.errors import Inconclusive, UsageError, VotesyncError
 from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.reading.following import ClusterFollower, start_of_last_rounds
@@ -96,6 +98,9 @@ def _find_recorded_node(text: str, nodes: Sequence[int], run: Run | None) -> int
     node = parse_node_id(text)
     if services and not text.isdigit():
         node = next((node for node, name in services.items() if name == text), None)
+    is_numbered = run is None or run.node_kind != WITHOUT_PEERS.name
+    if node is None and is_numbered and (parsed := parse_display_name(text)) and parsed[0] == "node":
+        node = parsed[1]
     if node is None or node not in nodes:
         raise UsageError(f"There is no node {text!r} in this run.", f"Its nodes are {', '.join(map(str, nodes))}.")
     return node
@@ -218,7 +223,7 @@ def _show_printed_lines(engine: Engine, project: ComposeProject, display: Displa
     from votesync_cli.views.tail.printed import print_output, read_cluster_lines  # imported late, as it needs rich
     from votesync_cli.views.tail.run_news import RunNews
 
-    batches = read_cluster_lines(display.global_options, engine, project, follow=display.follow)
+    batches, has_caught_up = read_cluster_lines(display.global_options, engine, project, follow=display.follow)
     with contextlib.suppress(KeyboardInterrupt):
         print_output(
             batches,
@@ -227,6 +232,7 @@ def _show_printed_lines(engine: Engine, project: ComposeProject, display: Displa
             project.output,
             display,
             RunNews(engine, project, shows_lines=display.selection.events != {ROUND}).take_texts,
+            has_caught_up,
         )
         if display.follow and not display.global_options.json:
             _explain_end()

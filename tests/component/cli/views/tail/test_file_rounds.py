@@ -18,7 +18,7 @@ from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.votelog.stream import Selection
 from votesync_cli.views.tail.file_rounds import RoundReader
-from votesync_cli.views.tail.printed import merge_batches
+from votesync_cli.views.tail.printed import _skip_to_last, merge_batches
 
 START = 1_700_000_000  # all other times are seconds after it
 CODES = "\x1b]0;title\x07\x1b[2J\x9b2J"
@@ -346,3 +346,10 @@ def test_an_overwritten_file_is_read_again_and_explained_once(run, text):
     assert [(each.number, each.messages[0].block.text) for each in reader.take_rounds(math.inf)] == [(1, text)]
     assert "output.txt was overwritten or cut" in reader.explain_overwriting()
     assert reader.explain_overwriting() == ""
+
+
+def test_a_pause_among_the_old_lines_does_not_end_them():
+    first, second, third = (LogLine("a", text, 1.0) for text in "123")
+    has_caught_up = iter([False, False, False, True]).__next__
+    batches = [[], [first], [], [second], [], [third]]
+    assert list(_skip_to_last(batches, 1, has_caught_up, follow=True)) == [[second], [third]]
