@@ -10,7 +10,7 @@ from enum import StrEnum
 from typing import Any
 
 from votesync_cli.jsonlines import pick_attributes
-from votesync_cli.notes import Note, Sentences, Weight
+from votesync_cli.notes import Note, Sentences, Weight, list_separate_lines
 from votesync_cli.result import FileContent, PagePart, Quote, plural
 from votesync_cli.verify.summary import Summary, TerminalFacts, describe_report, summarize
 from votesync_cli.verify.wording import NEEDS_ON_BLOCKS, RuleRow, capitalize, describe_failure, describe_success, rename_blocks
@@ -315,7 +315,7 @@ class Report:
     @property
     def page(self) -> tuple[PagePart, ...]:
         """The text output: the rules, what they mean or why they fail, the repairs, and the closing sentence."""
-        stall: tuple[PagePart, ...] = (*self.stall, Quote(self.last_lines)) if self.last_lines else self.stall
+        stall = (*self.stall, *_show_services(self.findings))
         if self.is_empty:
             return (*stall, self.sentence)
         verdicts = tuple(map(_reword_for_terminal, self.verdicts)) if self.is_brief else self.verdicts
@@ -405,6 +405,16 @@ def _describe_notes(notes: Iterable[Note], *, is_brief: bool) -> Iterator[PagePa
             yield note.sentence
             if note.quote:
                 yield Quote(note.quote)
+
+
+def _show_services(notes: Sequence[Note]) -> Iterator[PagePart]:
+    """Yield the table of a stalled run, and the printed lines that are not in it."""
+    for table in filter(None, (note.table for note in notes)):
+        yield table.rows
+        if table.legend:
+            yield table.legend
+    if lines := list_separate_lines(notes):
+        yield Quote(lines)
 
 
 def diagnose_violations(failed: Iterable[Verdict]) -> tuple[Diagnosis, ...]:

@@ -13,8 +13,11 @@ from votesync_cli.cluster.deploy.exits import save_output
 from votesync_cli.cluster.engines.base import ContainerFacts
 from votesync_cli.cluster.engines.open_ports import NetworkCounters, OpenPorts, OpenSocket
 from votesync_cli.evidence.reading import networks
+from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.evidence.reading.watching import RunWatch
 from votesync_cli.evidence.runs import recorder
+from votesync_cli.operations.verification import check_run
+from votesync_cli.views.page import render_page_text
 
 COMPOSE = "services:\n" + NODE.format(0) + NODE.format(1) + "  client0: {image: a, x-votesync: {role: client}}\n"
 EACH_COMMAND = pytest.mark.parametrize("command", ["verify", "tail --no-follow", "wait --timeout 0.01"])
@@ -72,6 +75,18 @@ def test_the_service_that_still_fails_comes_first_and_nothing_is_guessed(lab, co
     assert [guess for guess in ("PYTHONUNBUFFERED", "deadlock", "mounted", "votesync tail") if guess in said] == []
 
 
+@pytest.mark.parametrize("width", [50, 80])
+def test_a_report_shows_a_last_line_once_and_keeps_it_for_programs(lab, monkeypatch, width):
+    monkeypatch.setenv("COLUMNS", str(width))
+    let_node1_fail(lab)
+    lab.project.output.touch()
+    os.utime(lab.project.output, (100, 100))
+    report = check_run(find_project_evidence(lab.project, lab)).report
+    page = render_page_text(report.page, width)
+    assert (page.count("ACCEPTED"), page.count("voting"), "LAST LINE" in page) == (1, 1, width == 80)
+    assert report.last_lines == (("node1", "voting"),)
+
+
 @pytest.mark.parametrize("fields", [{"state": "paused"}, {"state": "exited", "exit_code": 1}])
 def test_nobody_is_blamed_for_not_reaching_a_node_that_does_not_run(lab, fields):
     let_node1_fail(lab)
@@ -118,7 +133,7 @@ def test_nodes_may_write_a_moment_after_the_clients_have_finished(lab):
 @EACH_COMMAND
 def test_the_log_of_a_rollback_is_named_until_the_next_run(lab, command):
     lab.printed["node1"] = ["NameError"]
-    save_output(lab, lab.project, ["node1"])
+    save_output(lab, lab.project, ["node1"], {})
     log = lab.project.paths.locate_rollback_log(lab.project.name)
     os.utime(log, (100, 100))
     services = lab.services
