@@ -1,12 +1,14 @@
 """The examples with which the guides begin work, and print what the pages show."""
 
 import contextlib
+import re
 import shlex
 import sys
 
 import pytest
 
 from tests.e2e.local.tour import Shell
+from tests.support.assignment import copy_assignment, edit_line
 from tests.support.cli import ROOT
 from tests.support.guides import is_shown, read_examples
 
@@ -23,11 +25,12 @@ def shell(tmp_path):
         yield terminal
 
 
-def run(shell, example):
+def run(shell, example, *, fails=False, interrupt_after=None):
     """Run an example, and compare its output with the page."""
     commands = f"python -W error -c {shlex.quote(example.code)}" if example.language == "python" else example.code
-    printed = shell.run(commands)
-    assert FAILED not in printed, f"{example.code}\nprinted:\n{printed}"
+    printed = shell.run(commands, interrupt_after=interrupt_after)
+    assert (FAILED in printed) == fails, f"{example.code}\nprinted:\n{printed}"
+    printed = printed.replace(FAILED, "")
     assert example.shown is None or is_shown(printed, example.shown), f"{example.code}\nprinted:\n{printed}"
 
 
@@ -82,3 +85,23 @@ def test_the_guide_on_pytest_passes_with_warnings_as_errors(shell, tmp_path):
     run(shell, program)
     (tmp_path / "lab" / "test_shop.py").write_text(test.code, "utf-8")
     run(shell, command)
+
+
+@pytest.mark.long
+def test_the_guide_for_students_shows_a_broken_rule_its_fix_and_a_deadlock(shell, tmp_path):
+    page = (ROOT / "docs/guides/assignment.md").read_text("utf-8")
+    wrong_order, _, deadlock = re.findall(r"replace `(.*?)` with `(.*?)`", page)
+    headings = "When `verify` fails", "Edit and run again", "When the file stops growing"
+    start, verify, start_over, stall = (example for example in read_examples("assignment.md") if example.heading in headings)
+    copy_assignment(tmp_path / "lab")
+    edit_line(tmp_path / "lab", "WINDOW", "node.py", "WINDOW = 2")  # so that no client misses a round on a busy machine
+    node = tmp_path / "lab" / "node.py"
+    correct = node.read_text("utf-8")
+
+    node.write_text(correct.replace(*wrong_order), "utf-8")
+    run(shell, start)
+    run(shell, verify, fails=True)
+    node.write_text(correct, "utf-8")
+    run(shell, start_over)
+    node.write_text(correct.replace(*deadlock), "utf-8")
+    run(shell, stall, fails=True, interrupt_after=r"client_5 +running")
