@@ -29,6 +29,7 @@ from node_runtime.client.queries import WrittenQuery
 from node_runtime.client.real_time import monotonic
 from node_runtime.client.session import Message
 from node_runtime.client.sockets import run_query
+from node_runtime.client.stored_errors import copy_error
 from node_runtime.client.writer import LogSettings, Writer
 from node_runtime.errors import ClientError, Timeout
 from votesync.blocking import BlockingDriver, PerProcess
@@ -248,6 +249,7 @@ class _AsyncWriter(AsyncDriver):
         self.writer.abort(Closed("the log was closed"))
         if self._client is not None and not self.loop.is_closed():
             self._client.follow_session()
+        self._client = None  # it refers to this driver
         super()._stop()
 
     def _advance(self, now: float) -> None:
@@ -461,7 +463,7 @@ class AsyncLog:
         if driver.writer.is_busy:
             await driver.run(call)
         if call.error is not None:
-            raise call.error
+            raise copy_error(call.error)
         if tasks:
             await asyncio.wait(tasks)
         driver.posts.finish()
@@ -683,7 +685,7 @@ class Log:
         if driver.writer.is_busy or driver.posts.pending:
             driver.run(call)
         if call.error is not None:
-            raise call.error
+            raise copy_error(call.error)
         driver.callbacks.wait(call.deadline - monotonic())
         driver.posts.finish()
 
@@ -761,9 +763,15 @@ def _entries_or_raise(call: Append) -> list[Entry]:
     if call.has_wrong_type:
         raise TypeError(call.text_error)
     if isinstance(call.error, NoClusterError | AccessError):
-        raise call.error
+        raise copy_error(call.error)
+    raise _create_failure(call, entries)
+
+
+def _create_failure(call: Append, entries: list[Entry]) -> NotWritten | Unknown:
+    """Return the error for the message of a call that follows its written `entries`."""
     failure: NotWritten | Unknown
-    if len(entries) == len(call.messages):
+    message = call.messages[len(entries)] if len(entries) < len(call.messages) else None
+    if message is None:
         failure = NotWritten(f"Not written: {call.text_error}.")
     elif message.seq and not message.is_refused:
         text = f"Message {message.seq} of {message.session} may or may not be written: {call.error}."
@@ -772,4 +780,4 @@ def _entries_or_raise(call: Append) -> list[Entry]:
     else:
         failure = NotWritten(f"Not written: {call.error}.")
     failure.written = entries
-    raise failure
+    return failure

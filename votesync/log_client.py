@@ -8,6 +8,7 @@ from node_runtime.client.async_driver import sleep
 from node_runtime.client.background import JOB_POLL_S
 from node_runtime.client.calls import Closed
 from node_runtime.client.client import Client, OutcomeUnknownError
+from node_runtime.client.stored_errors import copy_error
 from node_runtime.client.writer import Writer
 
 
@@ -32,7 +33,7 @@ class LogClient(Client):
             self._wake_driver()
             while not self._session.knows_last_seq:
                 if error := self._session.error or self._session.refusal:
-                    raise error
+                    raise copy_error(error)
                 await sleep(JOB_POLL_S)
         finally:
             self._writer.starting_clients -= 1

@@ -10,6 +10,7 @@ from typing import Any
 
 from node_runtime.client.background import Callbacks
 from node_runtime.client.calls import Append
+from node_runtime.client.stored_errors import drop_frames
 from votesync.drain import Posts
 from votesync.entries import Entry
 
@@ -34,11 +35,15 @@ class PostFuture(Future[Entry]):
         if self.done():
             super().add_done_callback(fn)
         else:
-            super().add_done_callback(lambda future: self._callback_thread.put(partial(fn, future)))
+            callbacks = self._callback_thread  # a future keeps its callbacks, so they must not refer to it
+            super().add_done_callback(lambda future: callbacks.put(partial(fn, future)))
 
     def result(self, timeout: float | None = None) -> Entry:
         self.exception(timeout)
-        return super().result()
+        try:
+            return super().result()
+        finally:
+            del self  # as in `Future`: the error refers to this frame, and the future to the error
 
     def exception(self, timeout: float | None = None) -> BaseException | None:
         error = super().exception(timeout)
@@ -49,7 +54,7 @@ class PostFuture(Future[Entry]):
         try:
             self.set_result(get_entries(self._call)[0])
         except Exception as error:  # noqa: BLE001 - the future passes it on
-            self.set_exception(error)
+            self.set_exception(drop_frames(error))
         self._posts.note_done(self._call)
 
 
@@ -64,7 +69,7 @@ class PostTask(asyncio.Task[Entry]):
         self._posts = posts
         self._get_entries = get_entries
         self._has_ended = asyncio.Event()
-        super().__init__(self._wait())
+        super().__init__(_wait_for_entry(self._has_ended, call, get_entries))
         asyncio._unregister_task(self)  # documented in "Extending asyncio"
         self._log_destroy_pending = False  # `Posts` reports what a closed loop leaves unfinished
         call.on_done = lambda _: self._settle()
@@ -73,14 +78,20 @@ class PostTask(asyncio.Task[Entry]):
     def __await__(self) -> Generator[Any, None, Entry]:
         if not self.done():
             yield from _wait_without_cancelling(self)
-        return self.result()
+        try:
+            return self.result()
+        finally:
+            del self  # as in `PostFuture.result`
 
     def done(self) -> bool:
         return super().done() or self._has_ended_after_its_loop()
 
     def result(self) -> Entry:
         self.exception()
-        return self._get_entries(self._call)[0] if self._has_ended_after_its_loop() else super().result()
+        try:
+            return self._get_entries(self._call)[0] if self._has_ended_after_its_loop() else super().result()
+        finally:
+            del self  # as in `PostFuture.result`
 
     def exception(self) -> BaseException | None:
         error = self._find_error() if self._has_ended_after_its_loop() else super().exception()
@@ -95,12 +106,8 @@ class PostTask(asyncio.Task[Entry]):
         try:
             self._get_entries(self._call)
         except Exception as error:  # noqa: BLE001 - the task passes it on
-            return error
+            return drop_frames(error)
         return None
-
-    async def _wait(self) -> Entry:
-        await self._has_ended.wait()
-        return self._get_entries(self._call)[0]
 
     def _settle(self) -> None:
         if not self.get_loop().is_closed():
@@ -135,6 +142,11 @@ class PostTasks:
     async def _wait_for_tasks(self) -> None:
         while self.unfinished:
             await asyncio.wait(self.unfinished)
+
+
+async def _wait_for_entry(has_ended: asyncio.Event, call: Append, get_entries: GetEntries) -> Entry:
+    await has_ended.wait()
+    return get_entries(call)[0]
 
 
 def _wait_without_cancelling(task: PostTask) -> Generator[Any, None, None]:

@@ -11,6 +11,7 @@ from weakref import WeakSet
 from node_runtime.client.async_driver import sleep, time_limit
 from node_runtime.client.places import Locator
 from node_runtime.client.sockets import FAILURES
+from node_runtime.client.stored_errors import copy_error, drop_frames
 from votesync import read_machine as machine
 from votesync.entries import Entry, EntryParser
 from votesync.read_blocking import RECEIVE_SIZE, execute_locally, start_read
@@ -42,10 +43,12 @@ class AsyncReader(AsyncGenerator[Entry, None]):
                 await self.aclose()
                 raise StopAsyncIteration
             self._followers.add(self)
-            task = self._task = self._task or asyncio.create_task(self._fetch_chunk())
+            task = self._task = self._task or self._start_fetching()
             if not task.done():
                 await asyncio.wait([task])
             if task is self._task and not self._is_stopped:
+                if (error := task.exception()) is not None:
+                    raise copy_error(error)
                 chunk = task.result()
                 self._task = None
                 self._is_stopped = chunk is None
@@ -70,8 +73,14 @@ class AsyncReader(AsyncGenerator[Entry, None]):
             with suppress(RuntimeError):  # its event loop is closed
                 self._task.get_loop().call_soon_threadsafe(self._task.cancel)
 
-    async def _fetch_chunk(self) -> bytes | None:
-        return await anext(self._chunks, None)
+    def _start_fetching(self) -> asyncio.Task[bytes | None]:
+        task = asyncio.create_task(_fetch_chunk(self._chunks))
+        task.add_done_callback(lambda _: self)  # until then, even a reader that the program has dropped stays a follower
+        return task
+
+
+async def _fetch_chunk(chunks: AsyncGenerator[bytes, None]) -> bytes | None:
+    return await anext(chunks, None)
 
 
 async def _read_chunks(locator: Locator, cursor: Cursor, *, follow: bool, timeout: float) -> AsyncGenerator[bytes, None]:
@@ -117,7 +126,7 @@ class _Driver:
             else:
                 self.close()
         except FAILURES as error:
-            return error
+            return drop_frames(error)
         return None
 
     def close(self) -> None:

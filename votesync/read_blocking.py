@@ -11,6 +11,7 @@ from weakref import WeakSet
 from node_runtime.client.places import Locator
 from node_runtime.client.real_time import monotonic
 from node_runtime.client.sockets import FAILURES, BlockingConnection
+from node_runtime.client.stored_errors import drop_frames
 from node_runtime.protocol.messages import MAX_NODES
 from votesync import read_machine as machine
 from votesync.entries import Entry, EntryParser
@@ -100,7 +101,7 @@ class _Driver:
             else:
                 self.close()
         except FAILURES as error:
-            return error
+            return drop_frames(error)
         return None
 
     def close(self) -> None:

@@ -22,6 +22,7 @@ from node_runtime.client.obstacles import is_shortage
 from node_runtime.client.queries import Query
 from node_runtime.client.real_time import monotonic
 from node_runtime.client.session import Session
+from node_runtime.client.stored_errors import copy_error, drop_frames
 from node_runtime.errors import ClientProtocolError
 from node_runtime.protocol.config import Address
 
@@ -66,25 +67,27 @@ class _Connection(asyncio.Protocol):
         self.is_paused = False  # the node does not read
         self._driver = driver
         self._link = link
-        self.opening = asyncio.create_task(driver._connect(link, self))
+        self._loop = asyncio.get_running_loop()
+        self.opening: asyncio.Task[None] | None = asyncio.create_task(driver._connect(link, self))
         self.opening.add_done_callback(self._opening_ended)
 
     def _opening_ended(self, opening: asyncio.Task[None]) -> None:
+        self.opening = None  # a cancelled task keeps its frames, which refer to this connection
         if opening.cancelled():  # the end of `asyncio.run` cancels all tasks, but messages may still need a connection
+            self.transport = None  # the loop has closed it, but that of uvloop still refers to this connection
             self.connection_lost(None)
 
     async def open_transport(self, sock: socket.socket, tls: ssl.SSLContext | None) -> asyncio.Transport:
         """Hand a connected socket over to the event loop, and wait for the TLS handshake. Raises: OSError."""
-        loop = asyncio.get_running_loop()
         self.socket = sock
         host = None if tls is None else self._link.address.host
         try:
-            transport, _ = await loop.create_connection(lambda: self, sock=sock, ssl=tls, server_hostname=host)
+            transport, _ = await self._loop.create_connection(lambda: self, sock=sock, ssl=tls, server_hostname=host)
         finally:
             # uvloop closes the descriptor itself. Up to 0.22.1, it does not tell the socket after a cancellation, so the socket
             # would later close another file that has got the same number.
             uvloop = sys.modules.get("uvloop")
-            if uvloop is not None and isinstance(loop, uvloop.Loop):
+            if uvloop is not None and isinstance(self._loop, uvloop.Loop):
                 sock.detach()
         return transport
 
@@ -109,11 +112,12 @@ class _Connection(asyncio.Protocol):
 
     def close(self) -> None:
         """Close the connection, or stop opening it."""
-        if self.opening.get_loop().is_closed():  # a transport needs its loop to close the socket
+        if self._loop.is_closed():  # a transport needs its loop to close the socket
             if self.socket is not None:
                 self.socket.close()
             return
-        self.opening.cancel()
+        if self.opening is not None:
+            self.opening.cancel()
         if self.transport is not None:
             self.transport.abort()
 
@@ -191,7 +195,7 @@ class AsyncDriver:
             connection.close()
 
     async def _stop_and_wait(self) -> None:
-        tasks = [connection.opening for connection in self._connections.values()]
+        tasks = [connection.opening for connection in self._connections.values() if connection.opening is not None]
         self._stop()
         await asyncio.gather(*tasks, return_exceptions=True)
         await asyncio.sleep(0)  # transports close their sockets in the next iteration of the loop
@@ -219,7 +223,7 @@ class AsyncDriver:
             transport = await connection.open_transport(await self._open_socket(link), tls)
             self._credentials.check(transport)
         except (OSError, UnicodeError, ClientProtocolError) as error:  # refused, unreachable, an unknown name, or not a node
-            self._session.drop_unopened(link, error, monotonic())
+            self._session.drop_unopened(link, drop_frames(error), monotonic())  # asyncio stores the error of a handshake
         else:
             transport.write(self._session.connected(link, monotonic()))
         self._pump_soon()
@@ -292,6 +296,8 @@ class _QueryDriver(AsyncDriver):
         self._start()
         try:
             return await self._answer
+        except ClientProtocolError as error:
+            raise copy_error(error) from None
         finally:
             self._stop()
 

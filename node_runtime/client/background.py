@@ -16,6 +16,8 @@ import threading
 from collections.abc import Callable
 from typing import Generic, TypeVar
 
+from node_runtime.client.stored_errors import drop_frames
+
 T = TypeVar("T")
 
 EXIT_TIMEOUT_S = 10.0  # seconds that a closing log or an exiting program waits for its posts and its last log records
@@ -67,7 +69,7 @@ class Job(Generic[T]):
         try:
             self.result = self._function()
         except Exception as error:  # noqa: BLE001 - the owner of the job handles it
-            self.error = error
+            self.error = drop_frames(error)
         self.is_done = True
 
 

@@ -22,6 +22,7 @@ from node_runtime.client.failover import HelloReply, Link
 from node_runtime.client.history import History
 from node_runtime.client.real_time import monotonic
 from node_runtime.client.session import Message, NodeConnected, NodeDisconnected, Session
+from node_runtime.client.stored_errors import copy_error
 from node_runtime.client.writer import LOGGER, describe_event
 from node_runtime.errors import ClientProtocolError, NodeError
 from node_runtime.protocol.blocks import find_text_problem, is_session
@@ -219,6 +220,8 @@ class Client(AsyncDriver):
                 return await future
         except TimeoutError:
             raise OutcomeUnknownError(f"no ack in {timeout} s; the message may still be written") from None
+        except NodeError as error:
+            raise copy_error(error) from None
 
     async def post(self, text: str, stamp: int | None = None, future: asyncio.Future[Ack] | None = None) -> int:
         """Send one message. Wait only for room in the window, not for the acknowledgement.
@@ -244,7 +247,7 @@ class Client(AsyncDriver):
         if self._waiters or len(session_state.pending) + self._reserved >= session_state.window:
             await self._wait_for_slot()
         if session_state.error is not None:
-            raise session_state.error
+            raise copy_error(session_state.error)
         assert session_state.knows_last_seq, "call start() first"
         self._last_time = max(time.time_ns() // 1000, self._last_time) if stamp is None else stamp
         message = Message(text, self._last_time)
@@ -278,11 +281,14 @@ class Client(AsyncDriver):
             OutcomeUnknownError: The client was closed first.
         """
         if self._session.error is not None:
-            raise self._session.error
+            raise copy_error(self._session.error)
         if self.pending:
             future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
             self._drained.append(future)
-            await future
+            try:
+                await future
+            except NodeError as error:
+                raise copy_error(error) from None
 
     # --- the driver ---
 
@@ -356,12 +362,14 @@ class Client(AsyncDriver):
     async def _wait_for_slot(self) -> None:
         """Wait in line until the window has room."""
         if self._session.error is not None:
-            raise self._session.error
+            raise copy_error(self._session.error)
         loop = asyncio.get_running_loop()
         future: asyncio.Future[None] = loop.create_future()
         self._waiters.append(future)
         try:
             await future
+        except NodeError as error:
+            raise copy_error(error) from None
         finally:
             if future.done() and not future.cancelled() and future.exception() is None:
                 self._reserved -= 1

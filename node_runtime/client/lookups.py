@@ -9,6 +9,7 @@ from typing import Any
 
 from node_runtime.client.background import Job
 from node_runtime.client.real_time import monotonic
+from node_runtime.client.stored_errors import copy_error
 from node_runtime.protocol.config import Address
 
 _MAX_AGE_S = 60.0  # of a lookup whose result has not been used
@@ -32,7 +33,7 @@ class Lookups:
             return None
         del self._jobs[address]
         if job.error is not None:
-            raise job.error
+            raise copy_error(job.error)
         return list(job.result or ())
 
     def start_all_if_slow(self, given_up: Address, nodes: Iterable[tuple[int, Address]]) -> None:

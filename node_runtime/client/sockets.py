@@ -21,6 +21,7 @@ from node_runtime.client.obstacles import is_shortage
 from node_runtime.client.queries import Query
 from node_runtime.client.real_time import monotonic
 from node_runtime.client.session import Session
+from node_runtime.client.stored_errors import copy_error
 from node_runtime.errors import ClientProtocolError, Timeout
 from node_runtime.protocol.config import Address
 
@@ -130,7 +131,7 @@ class _Connection:
             self._link.deadline = monotonic() + _TUNNEL_TIMEOUT_S
             self._tunnel = Job(address.connect)
         if self._tunnel.error is not None:
-            raise self._tunnel.error
+            raise copy_error(self._tunnel.error)
         self.socket = self._tunnel.result
         if self.socket is not None:
             self.socket.setblocking(False)
@@ -359,7 +360,7 @@ def run_query(session: Query, access: Access, timeout: float) -> int:
                 wait(sockets.readers, sockets.writers, max(0.0, seconds))
                 sockets.receive(session)
             if session.error is not None:
-                raise session.error
+                raise copy_error(session.error)
             if session.answer is not None:
                 return session.answer
         raise Timeout(session.explain_timeout(timeout))

@@ -16,16 +16,17 @@ _PACKAGES = ("node_runtime.", "votesync.")
 
 
 @contextlib.contextmanager
-def forbid_cycles():
+def forbid_cycles(*foreign):
     """Run a block with the collector off, and fail if `find_cycles` finds something after it.
 
     Do the work in a function, since a local variable of the test would keep its objects from being garbage.
+    `foreign` names cycles that another package makes without any code of ours.
     """
     gc.collect()
     gc.disable()
     try:
         yield
-        cycles = find_cycles()
+        cycles = [line for line in find_cycles() if not any(f"cycle {cycle} holds" in line for cycle in foreign)]
     finally:
         gc.enable()
     assert not cycles, "\n".join(cycles)
