@@ -15,10 +15,10 @@ from inspect import isbuiltin
 from typing import Any, cast
 
 from node_runtime.client.background import JOB_POLL_S
+from node_runtime.client.connect_errors import explain_connect_error, is_shortage
 from node_runtime.client.credentials import NO_CREDENTIALS, Access, Credentials, direct_session
 from node_runtime.client.failover import ADDRESS_TIMEOUT_S, CONNECT_TIMEOUT_S, Link
 from node_runtime.client.lookups import Lookups
-from node_runtime.client.obstacles import is_shortage
 from node_runtime.client.queries import Query
 from node_runtime.client.real_time import monotonic
 from node_runtime.client.session import Session
@@ -223,7 +223,8 @@ class AsyncDriver:
             transport = await connection.open_transport(await self._open_socket(link), tls)
             self._credentials.check(transport)
         except (OSError, UnicodeError, ClientProtocolError) as error:  # refused, unreachable, an unknown name, or not a node
-            self._session.drop_unopened(link, drop_frames(error), monotonic())  # asyncio stores the error of a handshake
+            drop_frames(error)  # asyncio stores the error of a handshake
+            self._session.drop_unopened(link, explain_connect_error(link.address, error), monotonic())
         else:
             transport.write(self._session.connected(link, monotonic()))
         self._pump_soon()

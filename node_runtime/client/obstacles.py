@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import errno
-import ssl
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from node_runtime.errors import ClientProtocolError
 from node_runtime.protocol.config import Address
 
-_SHORTAGES = {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM}
+SHORTAGE = "shortage"  # this process lacks descriptors or memory
+WRONG_AUTHORITY = "wrong_authority"
 
 
 class Obstacle(NamedTuple):
@@ -18,11 +16,6 @@ class Obstacle(NamedTuple):
 
     code: str
     text: str
-
-
-def is_shortage(error: Exception) -> bool:
-    """Return whether an error means that this process lacks descriptors or memory, so that it says nothing about a node."""
-    return isinstance(error, OSError) and error.errno in _SHORTAGES
 
 
 class Obstacles:
@@ -37,18 +30,15 @@ class Obstacles:
         self._shortage = None
         self._by_address[address] = Obstacle(code, text.removesuffix("."))
 
-    def note_failure(self, address: Address, error: Exception) -> None:
-        """Note that a connection could not be opened."""
-        if is_shortage(error):
-            self._shortage = Obstacle("shortage", f"this program cannot open a connection: {error}")
-        elif isinstance(error, ssl.SSLError):
-            text = f"TLS with {address} has failed ({error.reason}); get new credentials with `votesync access`"
-            self.note_rejection(address, "no_tls", text)
-        elif isinstance(error, ClientProtocolError):
-            self.note_rejection(address, error.code, f"{address}: {error}")
-        else:
-            self._shortage = None
+    def note_failure(self, address: Address, obstacle: Obstacle | None) -> None:
+        """Note why a connection could not be opened. None means that the node does not answer."""
+        self._shortage = None
+        if obstacle is None:
             self._by_address.pop(address, None)
+        elif obstacle.code == SHORTAGE:
+            self._shortage = obstacle
+        else:
+            self._by_address[address] = obstacle
 
     def note_connection(self) -> None:
         """Note that a connection was opened."""

@@ -17,14 +17,13 @@ A driver keeps a connection open for each of `failover.links`, reports `connecte
 from __future__ import annotations
 
 import math
-import ssl
 from collections import deque
 from collections.abc import Iterable, Sequence
 from itertools import islice
 from typing import Any, NamedTuple, Protocol
 
 from node_runtime.client.failover import Failover, HelloReply, Link
-from node_runtime.client.obstacles import Obstacle, Obstacles
+from node_runtime.client.obstacles import WRONG_AUTHORITY, Obstacle, Obstacles
 from node_runtime.errors import ClientProtocolError, NodeError
 from node_runtime.protocol.client_lines import append_requests, hello_request, status_request
 from node_runtime.protocol.config import Address
@@ -280,27 +279,18 @@ class Session:
         if link.is_ready:
             self.events.append(NodeDisconnected(link.node, is_silent=now >= link.deadline))
 
-    def drop_unopened(self, link: Link, error: Exception, now: float) -> None:
-        """Drop a link whose connection could not be opened."""
-        if isinstance(error, ssl.SSLCertVerificationError):
-            self._drop_untrusted(link, now)
-        else:
-            self._obstacles.note_failure(link.address, error)
-            self.drop(link, now)
+    def drop_unopened(self, link: Link, obstacle: Obstacle | None, now: float) -> None:
+        """Drop a link whose connection could not be opened. Without `obstacle`, its node does not answer."""
+        self._obstacles.note_failure(link.address, obstacle)
+        self.drop(link, now)
+        if obstacle is not None and obstacle.code == WRONG_AUTHORITY:
+            self.last_rejection = (obstacle.code, obstacle.text)
+            if not self.knows_last_seq:
+                self._refuse_credentials(ClientProtocolError(obstacle.code, obstacle.text))
 
     def _note_rejection(self, link: Link, code: str, text: str) -> None:
         self.last_rejection = (code, text)
         self._obstacles.note_rejection(link.address, code, text)
-
-    def _drop_untrusted(self, link: Link, now: float) -> None:
-        """Drop a link whose node has a certificate from another authority."""
-        reason = (
-            f"the node at {link.address} has the certificate of another authority; get new credentials with `votesync access`"
-        )
-        self._note_rejection(link, "wrong_authority", reason)
-        self.drop(link, now)
-        if not self.knows_last_seq:
-            self._refuse_credentials(ClientProtocolError("wrong_authority", reason))
 
     def _refuse_credentials(self, error: ClientProtocolError) -> None:
         if self.waits_for_credentials:

@@ -14,10 +14,10 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from node_runtime.client.background import JOB_POLL_S, Job
+from node_runtime.client.connect_errors import explain_connect_error, is_shortage
 from node_runtime.client.credentials import Access, Credentials, direct_session
 from node_runtime.client.failover import ADDRESS_TIMEOUT_S, CONNECT_TIMEOUT_S, Link
 from node_runtime.client.lookups import Lookups
-from node_runtime.client.obstacles import is_shortage
 from node_runtime.client.queries import Query
 from node_runtime.client.real_time import monotonic
 from node_runtime.client.session import Session
@@ -340,7 +340,7 @@ def _continue_opening(session: Session, link: Link, connection: _Connection) -> 
         if connection.is_open:
             connection.send(session.connected(link, monotonic()))
     except FAILURES as error:
-        session.drop_unopened(link, error, monotonic())
+        session.drop_unopened(link, explain_connect_error(link.address, error), monotonic())
 
 
 def run_query(session: Query, access: Access, timeout: float) -> int:

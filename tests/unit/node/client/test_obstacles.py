@@ -1,9 +1,8 @@
 """The choice of one reason among those that the nodes give."""
 
-import errno
 import itertools
 
-from node_runtime.client.obstacles import Obstacles
+from node_runtime.client.obstacles import SHORTAGE, Obstacle, Obstacles
 from node_runtime.protocol.config import Address
 
 ADDRESSES = [Address("host", 5000 + node) for node in range(3)]
@@ -20,17 +19,17 @@ def test_the_reason_does_not_depend_on_the_node_that_was_asked_last():
 def test_a_reason_ends_only_with_the_node_that_gave_it():
     obstacles = Obstacles()
     obstacles.note_rejection(ADDRESSES[0], "no_quorum", "")
-    obstacles.note_failure(ADDRESSES[1], ConnectionRefusedError())
+    obstacles.note_failure(ADDRESSES[1], None)
     assert obstacles.choose_main(ADDRESSES).code == "no_quorum"
     assert obstacles.choose_main(ADDRESSES[1:]) is None
-    obstacles.note_failure(ADDRESSES[0], ConnectionRefusedError())
+    obstacles.note_failure(ADDRESSES[0], None)
     assert obstacles.choose_main(ADDRESSES) is None
 
 
 def test_a_lack_of_descriptors_comes_first_until_a_connection_is_opened():
     obstacles = Obstacles()
     obstacles.note_rejection(ADDRESSES[0], "no_quorum", "")
-    obstacles.note_failure(ADDRESSES[1], OSError(errno.EMFILE, "Too many open files"))
+    obstacles.note_failure(ADDRESSES[1], Obstacle(SHORTAGE, "Too many open files"))
     assert obstacles.choose_main(ADDRESSES).code == "shortage"
     obstacles.note_connection()
     assert obstacles.choose_main(ADDRESSES).code == "no_quorum"
