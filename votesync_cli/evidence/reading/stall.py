@@ -349,11 +349,14 @@ def _has_written(pause: Pause) -> bool:
 def _advise_without_obstacle(pause: Pause, networks: Sequence[ServiceNetwork], last_lines: Mapping[str, str]) -> Iterator[str]:
     """Yield where to look if neither the states nor the connections show why the run stops."""
     running = [each for each in networks if not has_ended(each.service)]
-    if all(each.counters for each in running) and any(each.counters and each.counters.tried for each in running):
+    has_no_new_failures = all(each.counters and not each.growth.failed for each in running)
+    if has_no_new_failures and any(each.counters and each.counters.tried for each in running):
         yield "No attempt to connect is failing now."
     if pause.has_waiting_messages or not _has_written(pause):  # otherwise, the clients may just be done
         yield "If the nodes wait for each other (a deadlock), what they print last shows where."
     silent = [each.service for each in running if each.service.service not in last_lines]
+    if pause.has_waiting_messages:  # the histories already show what the clients do
+        silent = [each for each in silent if each.role == "node"]
     buffered = [each.service for each in silent if advise_on_buffering([each])]
     if buffered:
         yield f"There is no output from {', '.join(buffered)}. {advise_on_buffering(silent)}"

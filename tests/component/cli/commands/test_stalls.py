@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.printing_nodes import NODE, open_nodes
+from tests.support.printing_nodes import NODE, ROUNDS, open_nodes
 from tests.support.verify_builders import file_of
 from votesync_cli.cluster.deploy.exits import save_output
 from votesync_cli.cluster.engines.base import ContainerFacts
@@ -133,7 +133,7 @@ def test_nodes_may_write_a_moment_after_the_clients_have_finished(lab):
 @EACH_COMMAND
 def test_the_log_of_a_rollback_is_named_until_the_next_run(lab, command):
     lab.printed["node1"] = ["NameError"]
-    save_output(lab, lab.project, ["node1"], {})
+    save_output(lab, lab.project, ["node1"], ())
     log = lab.project.paths.locate_rollback_log(lab.project.name)
     os.utime(log, (100, 100))
     services = lab.services
@@ -156,3 +156,22 @@ def test_the_path_is_not_suspected_while_the_clients_wait(lab, sent):
     said = lab.run("verify", code=3)
     assert "No attempt to connect is failing now." in said
     assert ("mounted at /shared" in said) == bool(sent)
+
+
+def test_a_client_with_a_history_need_not_print(lab):
+    lab.write(ROUNDS[:2], answered=2)
+    os.utime(lab.project.output, (100, 100))
+    change(lab, "client0", container_facts=ContainerFacts(is_python_buffered=True))
+    said = lab.run("verify")
+    assert "deadlock" in said
+    assert "PYTHONUNBUFFERED" not in said
+
+
+def test_the_failures_of_a_health_check_are_neither_blamed_nor_denied(lab):
+    counters = (NetworkCounters(2 * checks, checks, checks) for checks in itertools.count(1))
+    lab.read_open_ports = lambda *_: OpenPorts(frozenset(), 0, False, "container", counters=next(counters))
+    for name in lab.services:
+        change(lab, name, health="healthy")
+    said = lab.run("verify", code=3)
+    assert "Health checks count too." in said
+    assert "failing" not in said
