@@ -6,7 +6,7 @@ only as far as the file still agrees with it, because a user may edit the file, 
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
@@ -104,11 +104,6 @@ class FileHistory:
     def is_edited(self) -> bool:
         """Whether a part differs from what its run has recorded."""
         return any(part.is_edited for part in self.parts)
-
-    def is_covered_by(self, runs: Collection[Run]) -> bool:
-        """Return whether these runs wrote all of the file, and have their logs."""
-        names = {run.name for run in runs}
-        return all(part.run and part.has_logs and part.run.name in names for part in self.parts if part.start < part.end)
 
     def lines_of(self, part: FilePart) -> range:
         """Return the numbers of the lines that begin in a part."""

@@ -26,7 +26,14 @@ def add_services(run: store.Run, services: Iterable[ServiceState]) -> store.Run:
     roles = ("node",) if run.node_kind == BUILT_IN.name else ("node", "client")
     kept = [each for each in services if each.role in roles or each.restarts or each.state in EXITED_STATES]
     exit_codes = {each.id: each.exit_code for each in kept if each.role == "node" and each.state in EXITED_STATES}
-    return replace(run, exit_codes=exit_codes, services=tuple(pick_attributes(each, *store.SERVICE_FIELDS) for each in kept))
+    rows = tuple(pick_attributes(each, *store.SERVICE_FIELDS) for each in kept)
+    return replace(run, exit_codes=exit_codes, services=rows, has_other_nodes=has_other_nodes(run, kept))
+
+
+def has_other_nodes(run: store.Run, services: Iterable[ServiceState]) -> bool:
+    """Return whether Docker or Compose has replaced nodes of a run, so that its logs may cover only the end of its lines."""
+    known = (each for each in services if each.container and each.service in run.containers)
+    return run.has_other_nodes or any(each.container != run.containers[each.service] for each in known)
 
 
 def list_recorded_services(run: store.Run) -> list[ServiceState]:

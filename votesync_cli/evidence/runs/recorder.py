@@ -189,7 +189,14 @@ def open_run_afterwards(
         if start.ended_run is not None or (is_done and (start.is_new_cluster or store.current_run(project) is None)):
             with store.warn_on_failure("this run is not recorded"):
                 if is_done or any(service.role == "node" for service in engine.observe(project)):
-                    open_run(project, engine.name, up_options, start)
+                    _record_containers(engine, project, open_run(project, engine.name, up_options, start))
+
+
+def _record_containers(engine: Engine, project: ComposeProject, run: store.Run) -> None:
+    """Record the nodes' containers, so that it shows if Compose replaces them. On other hosts, a log outlives its container."""
+    nodes = [] if engine.capabilities.has_remote_files else [each for each in engine.observe(project) if each.role == "node"]
+    if containers := {node.service: node.container for node in nodes if node.container}:
+        store.write_run(replace(run, containers=containers))
 
 
 # --- adding to a run ---

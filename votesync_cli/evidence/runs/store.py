@@ -73,6 +73,7 @@ _PARSERS: dict[str, Callable[[Any], object]] = {  # for `run.json`; importing ms
     "node_names": lambda names: {int(node): str(name) for node, name in names.items()},
     "exit_codes": lambda codes: {int(node): None if code is None else int(code) for node, code in codes.items()},
     "services": lambda rows: tuple(map(_parse_service, rows)),
+    "containers": lambda ids: {name: str(container) for name, container in ids.items()},
     "starts": lambda rows: tuple(map(Start.from_json, rows)),
     "copies": lambda sizes: {int(node): int(size) for node, size in sizes.items()},
 }
@@ -112,6 +113,8 @@ class Run:
     exit_codes: Mapping[int, int | None] = field(default_factory=dict)  # of the nodes that had ended before the run did
     services: tuple[Mapping[str, Any], ...] = ()  # the nodes, and the others that had ended; not recorded before 0.11.0
     starts: tuple[Start, ...] = ()  # oldest first; versions up to 0.13.0 did not record them
+    containers: Mapping[str, str] = field(default_factory=dict)  # of the nodes with which `up` began it, by service
+    has_other_nodes: bool = False  # some of those were replaced without votesync, and their logs with them
 
     @property
     def name(self) -> str:

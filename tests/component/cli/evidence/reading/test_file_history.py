@@ -45,7 +45,6 @@ def test_what_only_compose_has_run_belongs_to_no_run(tmp_path):
     history = read_history(lab)
     assert [part.run for part in history.parts] == runs
     assert history.final_run is None
-    assert not history.is_covered_by(history.earlier_runs)
 
 
 def test_another_file_belongs_to_no_run(tmp_path):
