@@ -10,6 +10,7 @@ from tests.mutants import (
     mutants_endings,
     mutants_log,
     mutants_members,
+    mutants_memory,
     mutants_recovery,
     mutants_turns,
     mutants_votes,
@@ -26,4 +27,5 @@ MUTANTS = (
     *mutants_recovery.MUTANTS,
     *mutants_client.MUTANTS,
     *mutants_endings.MUTANTS,
+    *mutants_memory.MUTANTS,
 )
