@@ -189,7 +189,7 @@ class VirtualCluster:
         self.world.run([(loop, node.close("done")) for loop, node in zip(self.loops, self.nodes, strict=True)])
 
     async def _connect(self, loop: Loop, number: int) -> None:
-        end: asyncio.Protocol = self.clients[number]
+        end: asyncio.BaseProtocol = self.clients[number]
         if self._authority is not None:
             end = TlsTransport(end, client_context(str(self._authority.ca_file)), sys.exit, is_server=False)
         await loop.create_connection(lambda: end, port=_client_port(number % NODES))

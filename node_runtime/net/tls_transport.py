@@ -13,7 +13,8 @@ import ssl
 from collections.abc import Callable
 from typing import Any, cast
 
-_READ_SIZE = 256 * 1024  # bytes that are decrypted at a time
+# A MemoryBIO never shrinks, so data passes through in slices. Otherwise a connection would keep the size of its largest batch.
+_SLICE = 16 * 1024  # the content of a full record
 _REASONS = {  # OpenSSL's reason codes, explained
     "PEER_DID_NOT_RETURN_A_CERTIFICATE": "no certificate was shown",
     "CERTIFICATE_VERIFY_FAILED": "the certificate is not of this cluster's authority",
@@ -24,7 +25,7 @@ _REASONS = {  # OpenSSL's reason codes, explained
 _NOT_TLS = {"WRONG_VERSION_NUMBER", "HTTP_REQUEST", "PACKET_LENGTH_TOO_LONG", "BAD_RECORD_TYPE", "RECORD_LAYER_FAILURE"}
 
 
-class TlsTransport(asyncio.Protocol):
+class TlsTransport(asyncio.BaseProtocol):
     """Wraps the protocol `inner` in TLS.
 
     `inner` is connected immediately, but receives data only after the handshake, and its writes are buffered until then.
@@ -37,7 +38,6 @@ class TlsTransport(asyncio.Protocol):
         self, inner: asyncio.BaseProtocol, context: ssl.SSLContext, on_failure: Callable[[str], None], *, is_server: bool
     ) -> None:
         self._inner: Any = inner
-        self._takes_buffers = isinstance(inner, asyncio.BufferedProtocol)
         self._on_failure = on_failure
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
@@ -55,14 +55,25 @@ class TlsTransport(asyncio.Protocol):
         if not self._has_ended:  # the inner protocol may have refused the connection already
             self._handshake()
 
-    def data_received(self, data: bytes) -> None:
+    def data_received(self, data: bytes | memoryview) -> None:
+        """Decrypt everything that has arrived, and pass it to the inner protocol at once."""
+        chunks: list[bytes] = []
+        is_eof = False
+        start = 0
+        while start < len(data) and not is_eof and not self._has_ended:
+            start += self._incoming.write(data[start : start + _SLICE])
+            if not self._is_ready:
+                self._handshake()
+            if self._is_ready:
+                is_eof = self._decrypt(chunks)
         if self._has_ended:
             return
-        self._incoming.write(data)
-        if not self._is_ready:
-            self._handshake()
-        if self._is_ready:
-            self._decrypt()
+        if self._outgoing.pending:
+            self._transport.write(self._outgoing.read())
+        if chunks:
+            self._deliver(chunks[0] if len(chunks) == 1 else b"".join(chunks))  # saves a call for most messages
+        if is_eof and not self._inner.eof_received():
+            self.close()
 
     def eof_received(self) -> None:
         """Close without passing the EOF on. An EOF outside TLS could be forged, so it must not complete a message."""
@@ -85,10 +96,12 @@ class TlsTransport(asyncio.Protocol):
             return
         if self._has_ended:
             return
-        view = memoryview(data)
-        while view:
-            view = view[self._tls.write(view) :]
-        self._transport.write(self._outgoing.read())
+        records = []
+        start = 0
+        while start < len(data):
+            start += self._tls.write(data[start : start + _SLICE])
+            records.append(self._outgoing.read())
+        self._transport.write(b"".join(records))
 
     def write_eof(self) -> None:
         """Close the sending side. Any further input is dropped."""
@@ -153,38 +166,22 @@ class TlsTransport(asyncio.Protocol):
         if pending:
             self.write(b"".join(pending))
 
-    def _decrypt(self) -> None:
-        """Decrypt everything that has arrived, and pass it to the inner protocol at once."""
-        chunks: list[bytes] = []
-        is_eof = False
+    def _decrypt(self, chunks: list[bytes]) -> bool:
+        """Append the content of the complete records to `chunks`. Return whether the other side has ended its data."""
         try:
-            while not is_eof and (self._incoming.pending or self._tls.pending()):
-                chunks.append(self._tls.read(_READ_SIZE))
-                is_eof = not chunks[-1]
+            while self._incoming.pending:  # each read takes a whole record
+                chunk = self._tls.read(_SLICE)
+                if not chunk:
+                    return True
+                chunks.append(chunk)
         except ssl.SSLWantReadError:
             pass  # the rest of a record has not arrived yet
         except ssl.SSLError as error:
             self._fail(error)
-            return
-        if self._outgoing.pending:
-            self._transport.write(self._outgoing.read())
-        data = chunks[0] if len(chunks) == 1 else b"".join(chunks)  # saves a call for most messages
-        if data:
-            self._deliver(data)
-        if is_eof and not self._inner.eof_received():
-            self.close()
+        return False
 
     def _deliver(self, data: bytes) -> None:
-        if not self._takes_buffers:
-            self._inner.data_received(data)
-            return
-        view = memoryview(data)
-        while view:
-            buffer = self._inner.get_buffer(len(view))
-            size = min(len(buffer), len(view))
-            buffer[:size] = view[:size]
-            self._inner.buffer_updated(size)
-            view = view[size:]
+        self._inner.data_received(data)
 
     def _send_close_notify(self) -> None:
         if self._is_ready and not self._has_ended:
@@ -198,6 +195,27 @@ class TlsTransport(asyncio.Protocol):
         self._transport.write(self._outgoing.read())
         self._has_ended = True
         self._on_failure(_explain(error))
+
+
+class BufferedTlsTransport(TlsTransport, asyncio.BufferedProtocol):
+    """Wraps a `BufferedProtocol`. It reads the socket into that protocol's buffer, whose size then limits each read."""
+
+    def get_buffer(self, sizehint: int) -> memoryview:
+        buffer: memoryview = self._inner.get_buffer(sizehint)
+        self._buffer = buffer
+        return buffer
+
+    def buffer_updated(self, nbytes: int) -> None:
+        self.data_received(self._buffer[:nbytes])
+
+    def _deliver(self, data: bytes) -> None:
+        view = memoryview(data)
+        while view:
+            buffer = self._inner.get_buffer(len(view))
+            size = min(len(buffer), len(view))
+            buffer[:size] = view[:size]
+            self._inner.buffer_updated(size)
+            view = view[size:]
 
 
 def _explain(error: ssl.SSLError) -> str:

@@ -19,7 +19,7 @@ from node_runtime.net.clients.json_protocol import SessionOwners
 from node_runtime.net.clients.pacing import Pacer
 from node_runtime.net.clients.readers import Readers
 from node_runtime.net.listener import AcceptPacing, Listener
-from node_runtime.net.tls_transport import TlsTransport
+from node_runtime.net.tls_transport import BufferedTlsTransport
 from node_runtime.protocol.budget import REPLIES
 from node_runtime.protocol.config import Address, NodeConfig, is_loopback
 from node_runtime.tls import find_read_token, load_token, server_context
@@ -157,7 +157,7 @@ class Gateway:
             self.set_deadline(connection)  # for finishing the handshake and presenting the token
         if self._tls is None:
             return connection
-        return TlsTransport(connection, self._tls, connection.on_tls_failure, is_server=True)
+        return BufferedTlsTransport(connection, self._tls, connection.on_tls_failure, is_server=True)
 
     def _backlog_room(self) -> int:
         """Return how many messages the node can take from connections with a backlog."""

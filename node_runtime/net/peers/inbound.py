@@ -167,7 +167,7 @@ class PeerServer:
         for connection in list(self._connections):
             connection.sweep()
 
-    def _create_protocol(self) -> asyncio.Protocol:
+    def _create_protocol(self) -> asyncio.BaseProtocol:
         connection = InboundConnection(self)
         if self._tls is None:
             return connection

@@ -296,7 +296,7 @@ class PeerLink:
 
     async def _connect(self, host: str, port: int, *, bulk: bool) -> OutboundConnection:
         connection = self._new_connection(bulk=bulk)
-        protocol: asyncio.Protocol = connection
+        protocol: asyncio.BaseProtocol = connection
         if self.context.tls is not None:
             protocol = TlsTransport(connection, self.context.tls, connection.refuse, is_server=False)
         await asyncio.get_running_loop().create_connection(lambda: protocol, host, port)

@@ -10,9 +10,11 @@ import subprocess
 import sys
 import threading
 
+import psutil
 import pytest
 
 from node_runtime.net import admin_client
+from node_runtime.net.peers import outbound
 from node_runtime.net.resolver import resolve
 from node_runtime.protocol.config import TLS_VARIABLES, Address, format_links, format_peers
 from node_runtime.relay.sockets import reset_connection
@@ -20,8 +22,9 @@ from node_runtime.tls import client_context
 from tests.support.cycles import forbid_cycles
 from tests.support.memory_probe import MemoryProbe
 from tests.support.nodes import ROOT, Nodes
+from tests.support.peers import Peer, each_loop, free_addresses
 from tests.support.ports import free_ports
-from tests.support.waiting import LIMIT, LOOPS, run, until
+from tests.support.waiting import LIMIT, LOOPS, eventually, run, until
 from votesync_cli.cluster.project.certificates import open_authority
 
 TEXT = "x" * 16_000
@@ -238,6 +241,18 @@ def test_invariant_121_a_node_frees_what_has_ended(nodes, work):
     nodes.wait_until_freed()
 
 
+def test_an_open_connection_with_tls_does_not_keep_the_size_of_its_largest_batch(tmp_path):
+    count = 60
+    batch = encode(op="status", padding=TEXT * 4) * 8 + encode(op="unknown")
+    with ProbedNodes(tmp_path, "asyncio", has_tls=True) as cluster, contextlib.ExitStack() as links:
+        process = psutil.Process(cluster.start(1).pid)
+        exchange(links.enter_context(connect_when_open(lambda: cluster.dial(1))), batch, b"bad_request")
+        before = process.memory_info().rss
+        for _ in range(count):
+            exchange(links.enter_context(cluster.dial(1)), batch, b"bad_request")
+        assert (process.memory_info().rss - before) / count < 80 * 1024  # docs/reference/limits.md
+
+
 @pytest.mark.parametrize("loop", LOOPS)
 def test_a_failed_lookup_does_not_keep_what_its_caller_held(loop):
     async def look_up(buffer):
@@ -247,6 +262,17 @@ def test_a_failed_lookup_does_not_keep_what_its_caller_held(loop):
     with forbid_cycles():
         run(look_up(bytes(10_000)), loop)
         until(lambda: all("malformed" not in thread.name for thread in threading.enumerate()), "the lookup has ended")
+
+
+@each_loop
+async def test_a_dial_that_times_out_is_freed(tmp_path, monkeypatch):
+    monkeypatch.setattr(outbound, "DIAL_SECONDS", 0.02)
+    addresses = free_addresses(2)
+    peer = Peer(0, addresses, tls=open_authority(tmp_path, "bench").node_certificate(0))
+    async with peer:
+        with listen(addresses[1].port), forbid_cycles():
+            await eventually(lambda: peer.transport.links()[1].dials > 2)
+            assert "TimeoutError" in peer.transport.links()[1].error
 
 
 @contextlib.contextmanager
@@ -317,6 +343,8 @@ def test_invariant_121_the_relay_frees_what_has_ended(tmp_path):
                 end(accept_request(node))  # the connection that repeats the line
             with socket.socket(type=socket.SOCK_DGRAM) as sender:
                 sender.sendto(HALF_LINE[:4000], (entrance.host, entrance.port))
+        with listen(client.port) as node:
+            exchange(admin, encode(op="status", node=1), b"healthy")  # it gets no answer in time
         with listen(client.port) as node:
             admin.sendall(encode(op="status", node=1))
             reset_connection(accept_request(node))
