@@ -179,6 +179,17 @@ def test_with_its_own_file_named_the_application_does_not_remove_the_cluster(use
     assert take_snapshot(directory, containers) == before
 
 
+@pytest.mark.parametrize("records", RECORDS)
+def test_a_second_down_leaves_an_application_that_mounts_the_shared_directory(used, tmp_path, docker, records):
+    directory = tmp_path / "lab"
+    containers = set_up(used, directory, docker, "shared", CLUSTERS[0], records)
+    votesync(directory, "down")
+    assert not list_changes(directory, containers, lambda: [votesync(directory, *each.split()) for each in COMMANDS[-2:]])
+    assert len(containers.by_id) == 2
+    votesync(directory, "-f", "docker-compose.yml", "down")
+    assert not containers.by_id
+
+
 def test_a_student_who_has_removed_our_cluster_is_told_to_start_over_and_down_keeps_its_members(used, tmp_path, docker):
     directory = tmp_path / "lab"
     set_up(used, directory, docker, "same-names", CLUSTERS[-1])
@@ -209,6 +220,7 @@ def test_roles_are_assumed_if_no_other_cluster_is_on_record_or_a_node_is_declare
 def test_what_compose_has_run_from_a_second_file_keeps_no_student_from_their_nodes(used, tmp_path, docker, variables, records):
     directory = tmp_path / "lab"
     containers = set_up(used, directory, docker, "shared", CLUSTERS[-1], records)
+    (directory / "cluster.yml").unlink()
     tool = APPLICATIONS["shared"]["web"]
     services = {"tool1": tool | {"environment": variables}, "tool2": tool}
     (directory / "tools.yml").write_text(yaml.safe_dump({"services": services}), "utf-8")

@@ -39,7 +39,7 @@ def down(
             "Run the command there, or name its compose file with --file.",
         )
     warn_of_project_above(global_options)
-    project = read_project_or_empty(global_options)
+    project = read_project_or_empty(global_options, for_removal=True)
     if roles := describe_assumed_roles(project.services):
         print_note(roles)
     with show_steps(global_options):

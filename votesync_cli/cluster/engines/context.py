@@ -98,7 +98,12 @@ def read_project(global_options: GlobalOptions) -> ComposeProject:
 
 
 def load_selected_project(
-    sources: ComposeSources, name: str | None = None, text: str | None = None, *, starts_over: bool = False
+    sources: ComposeSources,
+    name: str | None = None,
+    text: str | None = None,
+    *,
+    starts_over: bool = False,
+    for_removal: bool = False,
 ) -> ComposeProject:
     """Read the project that a command is about: load its files, and then check the roles that had to be assumed.
 
@@ -109,7 +114,7 @@ def load_selected_project(
         return project
     if project.needs_other_job and not _can_compose_start(project):  # then votesync has to run the job, as a client
         project = load_project(replace(sources, is_composed=False), name, text, starts_over=starts_over)
-    return check_assumed_roles(project)
+    return check_assumed_roles(project, for_removal=for_removal)
 
 
 def _can_compose_start(project: ComposeProject) -> bool:
@@ -147,10 +152,10 @@ def make_empty_project(global_options: GlobalOptions) -> ComposeProject:
     return ComposeProject(name, sources.directory, sources.main, services=(), overrides=sources.files[1:])
 
 
-def read_project_or_empty(global_options: GlobalOptions) -> ComposeProject:
+def read_project_or_empty(global_options: GlobalOptions, *, for_removal: bool = False) -> ComposeProject:
     """Read the project. If the file is missing or invalid, return one without services, so that `down` still works."""
     try:
-        return load_selected_project(compose_sources(global_options), global_options.project)
+        return load_selected_project(compose_sources(global_options), global_options.project, for_removal=for_removal)
     except UsageError as error:
         project = make_empty_project(global_options)
         if isinstance(error, NoNodeService):

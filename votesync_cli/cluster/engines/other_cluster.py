@@ -34,15 +34,17 @@ class RolesNotAssumed(NoNodeService):
 class OtherCluster(NamedTuple):
     """A cluster that has run in a project's directory from another compose file, which still exists.
 
-    With `shares_services`, the engine would take some of its services for the project's own.
+    With `shares_services`, the engine would take some of its services for the project's own. With `owns_data`, it was used
+    last or still has data.
     """
 
     file: Path
     has_services: bool
     shares_services: bool
+    owns_data: bool
 
 
-def check_assumed_roles(project: ComposeProject) -> ComposeProject:
+def check_assumed_roles(project: ComposeProject, *, for_removal: bool) -> ComposeProject:
     """Compare assumed roles with the clusters on record. Return the project, with its `other_cluster_file` if it has one.
 
     Raises: RolesNotAssumed if another cluster is in the way, and the user has not chosen this file.
@@ -55,8 +57,9 @@ def check_assumed_roles(project: ComposeProject) -> ComposeProject:
         if is_chosen and other.shares_services:
             return replace(project, other_cluster_file=other.file)
         # Services that mount `shared_data` itself may take it over from a cluster that was removed: `up` then asks for --fresh.
+        # Until they have, they may be an application that reads the file, which `down` has to leave alone.
         is_in_the_way = other.shares_services or not is_meant or (other.has_services and not is_on_record)
-        if is_in_the_way and not is_chosen:
+        if (is_in_the_way or (for_removal and other.owns_data)) and not is_chosen:
             raise _refuse_to_assume(project, other.file)
     return project
 
@@ -80,7 +83,7 @@ def _find_other_clusters(project: ComposeProject, last_used: Path | None) -> Ite
             # The containers of a file that is only a guess too, and that votesync has not used, may be clients or tools.
             has_known_nodes = bool(matches) and (_declares_nodes(other) or file == last_used)
             has_services = has_known_nodes or bool(selection.other_projects(project))
-            yield OtherCluster(file, has_services, shares_services)
+            yield OtherCluster(file, has_services, shares_services, file == last_used or not all(map(is_fresh, other.nodes)))
 
 
 def _is_among(path: Path, files: tuple[Path, ...]) -> bool:
