@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
+from pathlib import Path
 from typing import Annotated
 
 import typer
 
+from votesync_cli.cluster.engines.context import read_project
 from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption
 from votesync_cli.errors import Inconclusive, UsageError
 from votesync_cli.evidence.reading.custom import read_custom_run
@@ -14,10 +17,11 @@ from votesync_cli.evidence.reading.display import RunReader
 from votesync_cli.evidence.reading.evidence import EvidenceOverrides
 from votesync_cli.evidence.reading.finders import open_run_evidence
 from votesync_cli.evidence.reading.locate import find_evidence_source
+from votesync_cli.evidence.runs.logs import read_file_lines
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.views.explain.custom import explain_custom
 from votesync_cli.views.explain.explanation import Explanation
-from votesync_cli.views.explain.lookup import explain_line, explain_message, explain_round
+from votesync_cli.views.explain.lookup import explain_line, explain_message, explain_round, find_original_line
 
 TARGET_PATTERN = re.compile(
     r"[lL]?(?P<line>0*[1-9]\d{0,14})|[rR](?P<round>\d{1,15})|(?P<session>[\w.:-]{1,64}):(?P<seq>\d{1,16})", re.ASCII
@@ -50,10 +54,31 @@ def explain(
     subject = find_evidence_source(global_options, run, needs_votes=votes is None)
     with open_run_evidence(global_options, subject, overrides) as run_evidence:
         reader = RunReader(run_evidence)
-        index = reader.index_votes(with_earlier_runs=True)
-        recording = read_custom_run(reader, index)
-        if recording is not None:
-            return explain_custom(target, recording, run_evidence.file_lines())
+        line = asked_line = int(target["line"] or 0)
+        if line and run is None and isinstance(subject, Path):  # the user has counted in the project's file, not in the copy
+            file = read_project(global_options).output
+            line = find_original_line(line, read_file_lines(file), run_evidence.file_lines())
+        explanation = _explain_target(target, line, reader)
+        moved = [f"Line {asked_line} of the edited file was written as line {line}."] if line != asked_line else []
+        origin = []
+        found = explanation.file_round
+        if found is not None:
+            first_line = found.block.line if found.block else found.first_line
+            # What nodes without vote logs have printed is read for one run only.
+            if not run_evidence.node_kind.is_built_in and (writer := reader.turn_to_line(first_line)) is not reader:
+                explanation = _explain_target(target, line, writer)
+            origin = reader.describe_origin(first_line)
+    return replace(explanation, why=(*moved, *explanation.why, *origin))
+
+
+def _explain_target(target: re.Match[str], line: int, reader: RunReader) -> Explanation:
+    """Explain the round or the message that `target` names, or else the `line`. Raises: Inconclusive."""
+    what = target[0]
+    run_evidence = reader.evidence
+    index = reader.index_votes(with_earlier_runs=True)
+    recording = read_custom_run(reader, index)
+    if recording is not None:
+        return explain_custom(target, line, recording, run_evidence.file_lines())
     if target["round"]:
         return explain_round(what, int(target["round"]), index, run_evidence.file_lines())
     if target["session"]:
@@ -62,7 +87,6 @@ def explain(
         )
     if not run_evidence.file.is_file():
         raise Inconclusive("There is no output.txt.", "Name a recorded run with --run, or ask for a round (r12).")
-    line = int(target["line"])
     explanation = explain_line(what, line, index, run_evidence.history_lines, run_evidence.file_lines())
     if explanation is None:
         raise Inconclusive(

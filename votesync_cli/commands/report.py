@@ -17,7 +17,7 @@ from votesync_cli.errors import Inconclusive
 from votesync_cli.evidence.reading.checking import add_earlier_failures, read_run_histories
 from votesync_cli.evidence.reading.custom import read_custom_run
 from votesync_cli.evidence.reading.display import RunReader
-from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, EvidenceOverrides, RunEvidence
+from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, EvidenceOverrides, RunEvidence, name_runs
 from votesync_cli.evidence.reading.finders import open_run_evidence
 from votesync_cli.evidence.reading.locate import find_evidence_source
 from votesync_cli.evidence.reading.stall import describe_stall
@@ -86,6 +86,7 @@ def compute_report(run_evidence: RunEvidence) -> RunReport:
     """Read the evidence, check the file, and compute the report. Raises: Inconclusive if there is nothing at all, OSError."""
     run_evidence, verdict, histories = _check_for_report(run_evidence)
     reader = RunReader(run_evidence)
+    run_evidence = reader.evidence
     index = reader.index_votes()
     recording = index.read_outline()
     if not (run_evidence.file.is_file() or histories or recording.events):
@@ -109,9 +110,12 @@ def compute_report(run_evidence: RunEvidence) -> RunReport:
     material = ReportEvidence(
         index, recording, scan, actions, client_stats, verdict, violations, fairness, has_votes, run_evidence.node_names, start
     )
+    other_parts = reader.describe_other_parts()
+    material = material._replace(has_other_runs=bool(other_parts))
     model = build_report(run_evidence.title, material, tuple(_report_notes(reader, recording, client_stats)))
     stall = verdict.stall if verdict else describe_stall(run_evidence, find_unanswered(histories, run_evidence.observed_at))
-    return replace(model, story=(*model.story, *stall))
+    caveat = [verdict.caveat] if verdict and verdict.caveat else []
+    return replace(model, story=(*other_parts, *model.story, *stall, *caveat))
 
 
 def _check_for_report(found: RunEvidence) -> tuple[RunEvidence, Report | None, Histories | None]:
@@ -129,8 +133,8 @@ def _check_for_report(found: RunEvidence) -> tuple[RunEvidence, Report | None, H
 
 def _report_notes(reader: RunReader, recording: Recording, client_stats: ClientSummary | None) -> Iterator[str]:
     run_evidence = reader.evidence
-    if names := run_evidence.name_earlier_runs(skipped=len(reader.continued_parts)):
-        yield f"The file was started in {names}. The rounds, votes and elections below are only those of this run."
+    if names := name_runs(reader.earlier_runs[: len(reader.earlier_runs) - len(reader.continued_parts)]):
+        yield f"The file was started in {names}. The rounds, votes, elections and faults below are only those of this run."
     run = run_evidence.run
     has_older_logs = run is not None and any(event.ts < run.started.timestamp() for event in recording.events[:1])
     if run is not None and run.continues and has_older_logs and not reader.continued_parts:

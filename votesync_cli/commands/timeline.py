@@ -80,13 +80,13 @@ def timeline(
             return 0
         needs_messages = clients or has_violations(verdict_rows)
         recording = read_recording(reader, index, _select_rounds(index, scope), with_messages=needs_messages)
-    scope = _limit_to_last(scope, recording)
-    _require_rounds(rounds, scope, index, recording)
-    diagram = build_timeline(run_evidence, recording, verdict_rows, scope)
+        scope = _limit_to_last(scope, recording)
+        _require_rounds(rounds, scope, index, recording)
+        diagram = build_timeline(reader, recording, verdict_rows, scope)
     if svg is None and html is None and shiviz is None:
         return _show_diagram(diagram, global_options)
     if html is not None:
-        save_page(html, [render_run_page(run_evidence, recording, verdict_rows, diagram)])
+        save_page(html, [render_run_page(reader, recording, verdict_rows, diagram)])
     if shiviz is not None:
         save_page(shiviz, as_shiviz(diagram))
     if svg is not None:

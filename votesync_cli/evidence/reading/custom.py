@@ -71,6 +71,7 @@ def read_custom_run(reader: RunReader, index: VoteLogIndex) -> Recording | None:
     recording.members = sorted(members.union(*((message.source, message.target) for message in messages)))
     recording.paused = find_downtimes(actions, clock_origin_us, end)
     recording.stops = find_stops(actions, clock_origin_us)
+    earlier = reader.other_parts.before
     recording.custom = CustomRun(
         rounds=list(parse_file_rounds(evidence.file_lines())),
         sections=sections,
@@ -81,6 +82,8 @@ def read_custom_run(reader: RunReader, index: VoteLogIndex) -> Recording | None:
         printed=printed,
         notes=list(logs.list_notes()),
         names=evidence.node_names,
+        own_offset=earlier[-1].end if earlier else 0,
+        own_start=round(evidence.run.started.timestamp() * 1e6) - clock_origin_us if evidence.run else min(times, default=0),
     )
     return recording
 

@@ -4,18 +4,24 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 from functools import cached_property
 from itertools import chain, islice, takewhile
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from node_runtime.state_paths import StatePaths
+from votesync_cli.cluster.engines.base import Engine, LogLine
+from votesync_cli.cluster.engines.log_files import read_logs
+from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.earlier_runs import list_own_logs
-from votesync_cli.evidence.reading.evidence import RunEvidence
+from votesync_cli.evidence.reading.evidence import RunEvidence, name_runs
+from votesync_cli.evidence.reading.file_history import FilePart
+from votesync_cli.evidence.reading.finders import find_project_evidence, find_recorded_evidence
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.extent import files_in
-from votesync_cli.evidence.runs.logs import find_first_event_line, read_file_lines
+from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles, find_first_event_line, merge_by_time, read_file_lines
 from votesync_cli.evidence.runs.store import Run
 from votesync_cli.evidence.votelog.clocks import Clocks
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
@@ -26,14 +32,90 @@ from votesync_cli.evidence.votelog.recording import (
     parse_chaos_actions,
     parse_manual_actions,
 )
+from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.progress import print_progress
 
 
+class OtherParts(NamedTuple):
+    """The parts of a file `before` and `after` those of one run."""
+
+    before: Sequence[FilePart]
+    after: Sequence[FilePart]
+
+
 class RunReader:
-    """Reads the `evidence` of one run. Every method may raise OSError."""
+    """Reads the `evidence` of one run. Every method may raise OSError.
+
+    The file outlives a run. If a project's nodes are gone, the run is the last one that has written its file.
+    """
 
     def __init__(self, evidence: RunEvidence) -> None:
-        self.evidence = evidence
+        run = _find_run_of_removed_nodes(evidence)
+        self.evidence = evidence if run is None else _take_logs_of(run, evidence)
+
+    def turn_to_line(self, line: int) -> RunReader:
+        """Return a reader of the earlier run that wrote a line, if its logs exist, and otherwise this one."""
+        part = self.evidence.file_history.part_at_line(line)
+        if part is None or part.run is None or part.run not in self.earlier_runs:
+            return self
+        return RunReader(_take_logs_of(part.run, self.evidence))
+
+    # --- which part of the file the run has written ---
+
+    @cached_property
+    def earlier_runs(self) -> list[Run]:
+        """The recorded runs of the file before this one, oldest first."""
+        runs = self.evidence.file_history.earlier_runs
+        return list(takewhile(lambda run: self.evidence.directory is None or not self._is_own(run), runs))
+
+    def _is_own(self, run: Run | None) -> bool:
+        return run is not None and self.evidence.run is not None and run.name == self.evidence.run.name
+
+    @cached_property
+    def other_parts(self) -> OtherParts:
+        """The parts of the file that are known to be from before and after this run, and the runs that it continues."""
+        parts = self.evidence.file_history.parts
+        continued = [part.run for part in self.continued_parts]
+        own = [index for index, part in enumerate(parts) if self._is_own(part.run) or part.run in continued]
+        if self.evidence.run is None:  # Compose has started the nodes, some time after the last recorded run
+            own += [max((index + 1 for index, part in enumerate(parts) if part.run), default=0), len(parts)]
+        before = parts[: min(own, default=0)]
+        after = parts[max(own, default=len(parts)) + 1 :]
+        return OtherParts([part for part in before if part.start < part.end], [part for part in after if part.start < part.end])
+
+    def describe_other_parts(self) -> list[str]:
+        """Return sentences on the lines that this run has not written."""
+        before, after = self.other_parts
+        sentences = []
+        if lines := self._name_lines(before):
+            runs = [part.run for part in before if part.run]
+            source = f", in {name_runs(runs)}" if len(runs) == len(before) else ""
+            sentences.append(f"{lines} written before this run{source}.")
+        if lines := self._name_lines(after):
+            sentences.append(f"{lines} added after this run.")
+        return sentences
+
+    def describe_origin(self, line: int) -> list[str]:
+        """Return a sentence on who wrote a line, if this run has not."""
+        parts = (*self.other_parts.before, *self.other_parts.after)
+        runs = [part.run for part in parts if line in self.evidence.file_history.lines_of(part)]
+        return [f"It was written in run {run.name}." if run else "No run that is recorded here wrote it." for run in runs]
+
+    def _name_lines(self, parts: Sequence[FilePart]) -> str:
+        """Return the lines of consecutive parts as the subject of a sentence, with "was" or "were"; "" if they have none."""
+        history = self.evidence.file_history
+        lines = range(history.lines_of(parts[0]).start, history.lines_of(parts[-1]).stop) if parts else ()
+        if len(lines) > 1:
+            return f"Lines {lines[0]:,} to {lines[-1]:,} of {history.file.name} were"
+        return f"Line {lines[0]:,} of {history.file.name} was" if lines else ""
+
+    # --- its logs ---
+
+    def read_removed_lines(self, since: float | None) -> Iterator[LogLine]:
+        """Return the lines of the nodes that were removed or replaced while the others kept running, in the order of time."""
+        counts = [pair for part in reversed(self.continued_parts) for pair in part.line_counts.items()]
+        logs = [islice(read_logs({log.stem: log}, None, None), count) for log, count in counts]
+        return (line for line in merge_by_time(*logs) if line.ts >= (since or 0))
 
     def index_votes(self, *, with_earlier_runs: bool = False, since: float | None = None) -> VoteLogIndex:
         """Index the vote logs, with those of nodes that were removed or replaced while the others kept running.
@@ -63,10 +145,10 @@ class RunReader:
 
     def _find_earlier_parts(self) -> Iterator[EarlierPart]:
         first_lines: list[bytes] = []
-        if self.evidence.earlier_runs:
+        if self.earlier_runs:
             with contextlib.suppress(VotesyncError):  # reported when the logs themselves are read
                 first_lines = self.evidence.logs.list_first_lines()
-        return find_earlier_parts(self.evidence.earlier_runs, first_lines)
+        return find_earlier_parts(self.earlier_runs, first_lines)
 
     def _vote_lines(self, since: float | None) -> Iterator[str | bytes]:
         try:
@@ -93,11 +175,8 @@ class RunReader:
             return actions
         for run in runs:
             # While a run is open, its records of chaos are still in the project.
-            chaos = (
-                StatePaths(run.path.parent.parent).chaos
-                if self.evidence.is_live and run is self.evidence.run
-                else run.path / store.CHAOS
-            )
+            is_open = self.evidence.is_live and run is self.evidence.run
+            chaos = StatePaths(run.path.parent.parent).chaos if is_open else run.path / store.CHAOS
             for name in run.chaos:
                 schedule, deeds = (
                     read_file_lines(*files_in(chaos / name / file)) for file in ("schedule.jsonl", "deeds.jsonl")
@@ -125,6 +204,33 @@ class RunReader:
             row | {"is_outdated": row.get("size", self.evidence.size) < self.evidence.size} if "verdict" in row else row
             for row in verdict.rows
         ]
+
+
+def open_earlier_logs(engine: Engine, project: ComposeProject, since: float | None) -> RunReader | None:
+    """Return a reader for a display that follows a cluster from `since` on; None if no recorded run reaches to that time."""
+    ends = [run.kept.timestamp() for run in store.project_runs(project) if run.ended and run.kept]
+    if not ends or max(ends) + 1 < (since or 0):  # a record has whole seconds
+        return None
+    with store.warn_on_failure("earlier runs are not shown"):  # a container may keep the file private
+        reader = RunReader(find_project_evidence(project, engine))
+        return reader if reader.describe_other_parts() or reader.continued_parts else None
+    return None
+
+
+def _find_run_of_removed_nodes(evidence: RunEvidence) -> Run | None:
+    """Return the last recorded run of a project's file, unless nodes or their kept logs may have something newer."""
+    logs = evidence.logs
+    if not evidence.is_live or evidence.run is not None or (isinstance(logs, ClusterLogs) and logs.nodes):
+        return None
+    if isinstance(logs, LogFiles) and logs.paths:
+        return evidence.file_history.final_run
+    return next(reversed(evidence.file_history.earlier_runs), None)
+
+
+def _take_logs_of(run: Run, evidence: RunEvidence) -> RunEvidence:
+    """Return the evidence of a recorded run, but with the file and the histories of `evidence`."""
+    kept = pick_attributes(evidence, "title", "file", "size", "file_history", "history", "history_sizes")
+    return replace(find_recorded_evidence(run.path), **kept)
 
 
 class EarlierPart(NamedTuple):

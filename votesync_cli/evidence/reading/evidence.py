@@ -103,13 +103,6 @@ class RunEvidence:
         """Whether nodes are known to run."""
         return isinstance(self.logs, ClusterLogs) and self.logs.is_growing
 
-    def name_earlier_runs(self, skipped: int = 0) -> str:
-        """Return the names of the earlier runs but the `skipped` newest, for a sentence; of many, the first and the last."""
-        names = [run.name for run in self.earlier_runs[: len(self.earlier_runs) - skipped]]
-        if len(names) > 2:
-            return f"runs {names[0]} to {names[-1]} ({len(names):,} runs)"
-        return " and ".join(f"run {name}" for name in names)
-
     def advise_on_missing_file(self) -> str:
         """Return the hint for a directory that was named as a recorded run, and lacks a file that the command needs."""
         if self.run is None or self.directory is None:
@@ -137,3 +130,10 @@ class RunEvidence:
     def file_lines(self) -> Iterator[bytes]:
         """Yield the lines of the file, if there is one."""
         return read_file_lines(self.file) if self.file.is_file() else iter(())
+
+
+def name_runs(runs: Sequence[store.Run]) -> str:
+    """Return the names of runs for a sentence; of many, the first and the last."""
+    if len(runs) > 2:
+        return f"runs {runs[0].name} to {runs[-1].name} ({len(runs):,} runs)"
+    return " and ".join(f"run {run.name}" for run in runs)

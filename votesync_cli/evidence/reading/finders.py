@@ -27,6 +27,7 @@ from votesync_cli.evidence.reading.evidence import (
     EvidenceSource,
     RunEvidence,
     StandaloneFile,
+    name_runs,
 )
 from votesync_cli.evidence.reading.file_history import NO_HISTORY, FileHistory
 from votesync_cli.evidence.reading.following import read_file_stamp
@@ -183,7 +184,7 @@ def _add_vote_logs(found: RunEvidence, project: ComposeProject, engine: Engine |
         found = _add_end_of_run(found, runs[-1])  # no client has done anything since
     if runs:
         label = "Vote logs of earlier rounds:" if cluster_exists or kept_logs else "Vote logs: recorded"
-        found = replace(found, notes=[f"{label} {found.name_earlier_runs()}."])
+        found = replace(found, notes=[f"{label} {name_runs(runs)}."])
     if cluster is not None and found.size:
         found = replace(found, lost_vote_notes=list(explain_lost_votes(project, cluster, runs)))
     return found

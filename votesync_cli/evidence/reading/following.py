@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import math
 import queue
 import threading
 import time
@@ -76,6 +77,7 @@ class ClusterFollower:
     exited. So the first nodes are one group, the nodes that are added together are another, and each group has a thread.
 
     `since` is in Unix seconds. An engine may apply `line_filter`; `wants_line` is applied to every line.
+    `removed_lines` are those of nodes that no longer exist, in the order of time. They are put among the old lines.
     """
 
     def __init__(
@@ -86,6 +88,7 @@ class ClusterFollower:
         since: float | None = None,
         line_filter: LineFilter | None = None,
         wants_line: Callable[[str], bool] = lambda _: True,
+        removed_lines: Iterable[LogLine] = (),
     ) -> None:
         self.project = project
         self._since = since or 0.0
@@ -93,6 +96,8 @@ class ClusterFollower:
         self._engine = engine
         self._line_filter = line_filter
         self._wants_line = wants_line
+        self._removed_lines = iter(removed_lines)
+        self._next_removed = next(self._removed_lines, None)
         self._queue: queue.Queue[LogLine | VotesyncError | _CaughtUp] = queue.Queue(MAX_QUEUED_LINES)
         self._first_group = tuple(project.vote_loggers)
         self.has_caught_up = False  # all lines that the logs had at the start were taken
@@ -125,9 +130,17 @@ class ClusterFollower:
             if isinstance(item, VotesyncError):
                 raise item
             if isinstance(item, _CaughtUp):
+                yield from self._take_removed_lines(math.inf)
                 self.has_caught_up = True
                 return
+            yield from self._take_removed_lines(item.ts)
             yield item
+
+    def _take_removed_lines(self, until: float) -> Iterator[LogLine]:
+        while (line := self._next_removed) is not None and line.ts <= until:
+            self._next_removed = next(self._removed_lines, None)
+            if self._wants_line(line.line):
+                yield line
 
     def _follow_added_nodes(self) -> None:
         stamp = read_file_stamp(self.project.file)

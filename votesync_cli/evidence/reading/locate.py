@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from node_runtime.file_system import file_size
 from node_runtime.protocol.layout import SHARED_DIR_NAME
 from node_runtime.state_paths import StatePaths
 from votesync_cli import system
@@ -26,7 +27,9 @@ from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.same_entry import is_same_entry
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.errors import ComposeFileError, EnvironmentFault, Inconclusive, UsageError, VotesyncError
+from votesync_cli.evidence.reading.display import RunReader
 from votesync_cli.evidence.reading.evidence import EvidenceSource, RunEvidence, StandaloneFile
+from votesync_cli.evidence.reading.file_history import FileHistory
 from votesync_cli.evidence.reading.finders import find_project_evidence, find_recorded_evidence
 from votesync_cli.evidence.reading.missing_file import describe_rollback
 from votesync_cli.evidence.runs import store
@@ -82,15 +85,23 @@ def find_evidence_source(
         return StandaloneFile(project.name, usual_file, (f"No node's output was read. {problem.message}",))
     if (rollback := describe_rollback(project)) and not _has_nodes(global_options, project):
         print_note(rollback)
-    runs = store.runs_of_removed_cluster(project) if needs_votes else []
-    if not runs or _has_nodes(global_options, project):
+    last = _find_last_run(project) if needs_votes else None
+    if last is None or _has_nodes(global_options, project) or (gives_verdict and not _has_same_files(last, project)):
         return project
-    is_same_file = store.has_recorded(runs[-1], project.output)
-    if gives_verdict and not _has_same_files(runs[-1], project):
-        return project
-    remark = "" if is_same_file else f", whose {OUTPUT_FILE} differs from the current one"
-    print_progress(f"The cluster no longer exists. Reading its recorded run {runs[-1].name}{remark}.")
-    return relative_to_cwd(runs[-1].path)
+    remark = "" if store.has_recorded(last, project.output) else f", whose {OUTPUT_FILE} differs from the current one"
+    print_progress(f"The cluster no longer exists. Reading its recorded run {last.name}{remark}.")
+    return relative_to_cwd(last.path)
+
+
+def _find_last_run(project: ComposeProject) -> store.Run | None:
+    """Return the last run if it has ended, and nothing was added to the file after it. An edit may have made that longer."""
+    if store.current_run(project) is not None:
+        return None
+    if runs := store.runs_of_removed_cluster(project):
+        return runs[-1]
+    with contextlib.suppress(PermissionError):  # a container may keep the file private
+        return FileHistory.of_project(project, project.output, file_size(project.output), cluster_exists=False).final_run
+    return None
 
 
 class ExistingCluster(NamedTuple):
@@ -109,11 +120,14 @@ def open_vote_source(global_options: GlobalOptions, run: Path | None) -> Iterato
         return
     assert isinstance(subject, ComposeProject)
     with open_engine(global_options, subject) as engine:
-        if not list_kept_logs(subject) or any(service.role == "node" for service in engine.observe(subject)):
+        if any(service.role == "node" for service in engine.observe(subject)):
             yield ExistingCluster(engine, subject)
-        else:
+        elif list_kept_logs(subject):
             print_progress(f"The {engine.name} engine has no nodes of this project. Reading the vote logs that they kept.")
             yield find_project_evidence(subject, None)
+        else:
+            evidence = RunReader(find_project_evidence(subject, None)).evidence
+            yield evidence if evidence.directory else ExistingCluster(engine, subject)
 
 
 def _has_same_files(run: store.Run, project: ComposeProject) -> bool:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import heapq
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from operator import attrgetter
 from pathlib import Path, PurePath
 
 from votesync_cli.cluster.engines.base import Engine, LogLine
@@ -22,6 +24,11 @@ def read_file_lines(*paths: Path) -> Iterator[bytes]:
     for path in paths:
         with path.open("rb") as stream:
             yield from stream
+
+
+def merge_by_time(*logs: Iterable[LogLine]) -> Iterator[LogLine]:
+    """Return the lines of logs in the order of time. Each log keeps its own order."""
+    return iter(heapq.merge(*logs, key=attrgetter("ts")))
 
 
 def find_first_event_line(lines: Iterable[bytes]) -> bytes:

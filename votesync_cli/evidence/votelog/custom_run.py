@@ -28,6 +28,13 @@ class CustomRun:
     printed: Sequence[PrintedLine] = ()
     notes: Sequence[str] = ()  # on what is missing from `messages` and `printed`
     names: NodeNames = NUMBERED
+    own_offset: int = 0  # the bytes before it were written before this run
+    own_start: int = 0  # when this run began, if there are such bytes. A node that kept running has earlier sections too
+
+    @property
+    def lacks_sections(self) -> bool:
+        """Whether the nodes have written in this run without printing a critical section."""
+        return not self.sections and any(round_.start >= self.own_offset for round_ in self.rounds)
 
     @property
     def error_notes(self) -> list[str]:

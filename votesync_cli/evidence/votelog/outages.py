@@ -11,8 +11,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
-from votesync_cli.evidence.votelog.downtimes import list_members
-from votesync_cli.evidence.votelog.events import Election, Event
+from votesync_cli.evidence.votelog.downtimes import MemberList, find_voters, list_members
+from votesync_cli.evidence.votelog.events import Election, Event, Start
 from votesync_cli.evidence.votelog.incidents import Incident, MajorityLoss, find_causes, find_majority_losses
 from votesync_cli.evidence.votelog.vote_stats import RUN_ENDED, LeadershipPeriod, VoteStats
 
@@ -26,7 +26,8 @@ class Outage(NamedTuple):
 
     `deposed` is the leader whose leadership ended first, and `deposed_by` the causes of that, if known. `active` are all
     incidents that overlap it. `elected` is the last leader that was elected in it, and `forced` the last timer that
-    `fault timeout` made expire.
+    `fault timeout` made expire. `is_logged` means that there are logs of all nodes for that time, so that no incident is
+    missing from `active`.
     """
 
     start: int
@@ -38,6 +39,7 @@ class Outage(NamedTuple):
     elected: LeadershipPeriod | None
     forced: Election | None
     active: tuple[Incident, ...]
+    is_logged: bool = True
 
     @property
     def causes(self) -> list[Incident]:
@@ -71,9 +73,16 @@ def find_outages(
             elected=elected[-1] if elected else None,
             forced=next((event for event in reversed(timeouts) if since < event.t <= until), None),
             active=tuple(each for each in incidents if each.span.start < until and each.span.end > since),
+            is_logged=_is_logged(events, member_lists, since),
         )
         outages.append(outage)
     return outages
+
+
+def _is_logged(events: Sequence[Event], member_lists: Sequence[MemberList], t: int) -> bool:
+    """Return whether the logs of all nodes had begun at a time, and go on after it."""
+    started = {event.node for event in events if isinstance(event, Start) and event.t <= t}
+    return bool(started) and started >= find_voters(member_lists, t) and t < events[-1].t
 
 
 def _list_successions(leaderships: Sequence[LeadershipPeriod], end: int) -> list[tuple[LeadershipPeriod, int]]:

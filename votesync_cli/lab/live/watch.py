@@ -22,6 +22,7 @@ from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.project.node_names import NodeNames
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
+from votesync_cli.evidence.reading.display import open_earlier_logs
 from votesync_cli.evidence.reading.following import (
     OBSERVE_SECONDS,
     VIEWER_NICENESS,
@@ -90,7 +91,12 @@ class ClusterWatcher(threading.Thread):
             since = self.feed.began or start_of_last_rounds(self._engine, self.project, PAST_ROUNDS)
             if since:
                 self._read_past(since)
-            with ClusterFollower(self._global_options, self._engine, self.project, since, self._filter_lines) as follower:
+            reader = open_earlier_logs(self._engine, self.project, since)
+            removed = reader.read_removed_lines(since) if reader else ()
+            options = self._global_options
+            with ClusterFollower(
+                options, self._engine, self.project, since, self._filter_lines, removed_lines=removed
+            ) as follower:
                 while not self.stopped.wait(UPDATE_INTERVAL):
                     self._step(follower)
         except Exception as error:

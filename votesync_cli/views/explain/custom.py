@@ -17,8 +17,8 @@ from votesync_cli.views.timeline.custom import NO_SECTIONS_NOTE, block_content, 
 MAX_SECTIONS = 10  # of a message that waited long, only the last ones are listed
 
 
-def explain_custom(question: re.Match[str], recording: Recording, file: Iterable[bytes]) -> Explanation:
-    """Explain the `line`, the `round` of the file, or the message `seq` of a `session` that `question` names.
+def explain_custom(question: re.Match[str], line: int, recording: Recording, file: Iterable[bytes]) -> Explanation:
+    """Explain the `line`, or for 0 the `round` of the file or the message `seq` of a `session` that `question` names.
 
     Raises: Inconclusive if there is no such thing.
     """
@@ -30,8 +30,8 @@ def explain_custom(question: re.Match[str], recording: Recording, file: Iterable
             sessions = ", ".join(recording.sessions[:8]) or "none"
             raise Inconclusive(f"No history has the message {question[0]}.", f"Sessions with a history: {sessions}.")
         return _explain(question[0], recording, run, next(iter(_find_copies(sent, run)), None), sent)
-    if question["line"]:
-        file_round = find_round(file, RoundQuery(line=int(question["line"])))
+    if line:
+        file_round = find_round(file, RoundQuery(line=line))
     else:
         file_round = next((round_ for round_ in run.rounds if round_.ordinal == int(question["round"])), None)
     if file_round is None:
@@ -57,7 +57,7 @@ def _explain(
 ) -> Explanation:
     basis = build_explanation(question, recording, None, file_round, sent)
     missing = list(run.error_notes)
-    if run.rounds and not run.sections:
+    if run.lacks_sections:
         missing.append(NO_SECTIONS_NOTE)
     if sent is None:
         return replace(basis, missing=(*missing, "No history has this message, so when it was sent is unknown."))

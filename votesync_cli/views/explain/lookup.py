@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from itertools import chain, islice
 
 from votesync_cli.errors import Inconclusive
-from votesync_cli.evidence.votelog.blocks import Block, FileRound, RoundQuery, find_round
+from votesync_cli.evidence.votelog.blocks import Block, FileRound, RoundQuery, find_round, parse_file_rounds
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
 from votesync_cli.evidence.votelog.recording import Recording, SentMessage, add_histories, session_sort_key
 from votesync_cli.evidence.votelog.rounds import RoundTrace
@@ -29,6 +29,23 @@ def explain_line(
     if file_round.block is not None:
         message = _find_message(recording, histories, file_round.block)
     return build_explanation(question, recording, _find_trace(recording, file_round), file_round, message)
+
+
+def find_original_line(line: int, edited: Iterable[bytes], original: Iterable[bytes]) -> int:
+    """Return which number a line of a file had before it was edited; the same one if its message is not recognized."""
+    found = find_round(edited, RoundQuery(line=line))
+    if found is None or not found.blocks:
+        return line
+    wanted = found.block or found.blocks[-1]
+    candidates = []
+    for round_ in parse_file_rounds(original):
+        for block in round_.blocks:
+            if (block.session, block.time or block.body) == (wanted.session, wanted.time or wanted.body):
+                number = block.line + line - wanted.line if found.block else round_.last_line or line
+                if (block.body, number) == (wanted.body, line):
+                    return line
+                candidates.append((block.body != wanted.body, abs(number - line), number))
+    return min(candidates)[-1] if candidates else line
 
 
 def explain_round(question: str, number: int, votes: VoteLogIndex, file: Iterable[bytes]) -> Explanation:

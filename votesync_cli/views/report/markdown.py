@@ -94,7 +94,7 @@ def _highlight_blocks(model: RunReport) -> Iterator[str]:
     if highlights.table.rows:
         yield "To see them, run `votesync timeline --rounds A..B`, or open the HTML version of this report."
     else:
-        yield model.missing.get("votes", "No round was written.")
+        yield model.missing.get("votes", "The vote logs have no written round.")
 
 
 def _shortened_table(shortened: ShortenedTable) -> tuple[str, str]:

@@ -65,6 +65,7 @@ class ReportEvidence(NamedTuple):
     logs_votes: bool = True
     names: NodeNames = NUMBERED
     custom_start: int | None = None  # the first thing that is known of nodes which log no votes
+    has_other_runs: bool = False  # a part of the file is known to be from before or after this run
 
 
 @dataclass(slots=True)
@@ -201,7 +202,8 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
     acks = list(zip(client_stats.acks, client_stats.waits, strict=True))
     outages = find_outages(stats, acks, incidents, recording.events, run_end)
     end = max([end, *(outage.end for outage in outages)])
-    facts = RunFacts(origin, busy, stats, evidence.clients, incidents, member_lists, outages, additions, repairs)
+    covers_file = not evidence.has_other_runs and not min(evidence.scan.rounds_by_offset, default=0)
+    facts = RunFacts(origin, busy, stats, evidence.clients, incidents, member_lists, outages, additions, repairs, covers_file)
     curves, plotted = _compute_all_curves(facts, start, end)
     highlights = find_highlights(stats.rounds, recording.events, evidence.scan.failures, evidence.violations)
     highlights = draw_highlights(highlights, evidence.votes, evidence.violations)

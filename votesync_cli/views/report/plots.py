@@ -138,11 +138,11 @@ def _describe_leaders_and_faults(model: RunReport) -> str:
         f"node {period.node} for term {period.term} at {format_time(period.start)}" for period in model.votes.leaderships
     ]
     faults = [f"{span.title} from {format_time(span.start)} to {format_time(span.end)}" for span in model.fault_spans]
-    leaders = f"Elected: {_join_limited(elected)}." if elected else "No leader was elected."
+    leaders = f"Elected: {_join_limited(elected)}." if elected else "The logs have no election."
     if not model.has_votes:
         leaders = "The nodes log no votes."
     if not faults:
-        return f"{leaders} No faults, and no node was down."
+        return f"{leaders} The logs show no fault, and no node that was down."
     return f"{leaders} Faults: {_join_limited(faults)}."
 
 

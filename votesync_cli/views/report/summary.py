@@ -21,6 +21,7 @@ MAX_OUTAGES = 3  # with a known cause; shorter ones are only counted
 MAX_UNEXPLAINED_OUTAGES = 1
 MAX_SENTENCES = 5  # about outages with a known cause, other incidents and elections together; beyond that, they are counted
 MAX_NAMED = 3  # incidents in one sentence
+_UNKNOWN_CIRCUMSTANCES = "the logs of this run do not show whether a fault was active then, or a node was down"
 _DAMAGED_PARTS = {"file": "the file", "journal": "a journal", "checkpoint": "a checkpoint"}
 
 
@@ -36,6 +37,7 @@ class RunFacts(NamedTuple):
     outages: Sequence[Outage]
     additions: Sequence[Addition] = ()
     repairs: Sequence[RepairPeriod] = ()
+    covers_file: bool = True  # the vote logs go from the first round of the file to its last
 
 
 class _Statement(NamedTuple):
@@ -78,7 +80,9 @@ def summarize_run(facts: RunFacts, verdict: Report | None) -> Iterator[str]:
     if not has_room_for_all:
         yield _count_events(facts)
     elif facts.stats.leaderships and not (facts.outages or incidents or elections):
-        yield f"Node {facts.stats.leaderships[0].node} led all the time."
+        leader = facts.stats.leaderships[0]
+        logged = f"from {format_seconds(leader.start - facts.origin)} to the end of the vote logs"
+        yield f"Node {leader.node} led {'all the time' if facts.covers_file else logged}."
 
     yield from _describe_additions(facts)
     yield from _describe_outages(unexplained, MAX_UNEXPLAINED_OUTAGES, facts.origin, " without a known cause")
@@ -168,7 +172,7 @@ def _describe_circumstances(outage: Outage, origin: int) -> Iterator[str]:
     if later:
         yield f"active later: {later}"
     if not active and not later:
-        yield "no fault was active, and no node was down"
+        yield "no fault was active, and no node was down" if outage.is_logged else _UNKNOWN_CIRCUMSTANCES
 
 
 def _describe_losses(outage: Outage, origin: int) -> Iterator[str]:

@@ -23,12 +23,13 @@ from votesync_cli.cluster.project.services import ComposeProject, parse_containe
 from votesync_cli.cluster.project.spec import parse_node_id, parse_node_service_name
 from votesync_cli.cluster.project.typed_names import parse_display_name
 from votesync_cli.errors import Inconclusive, UsageError, VotesyncError
+from votesync_cli.evidence.reading.display import RunReader, open_earlier_logs
 from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.reading.following import ClusterFollower, start_of_last_rounds
 from votesync_cli.evidence.reading.locate import ExistingCluster
 from votesync_cli.evidence.reading.round_messages import ByteReader, read_from_files, read_from_project, read_messages
 from votesync_cli.evidence.reading.voting import cluster_logs_votes, logs_votes
-from votesync_cli.evidence.runs.logs import LogFiles
+from votesync_cli.evidence.runs.logs import LogFiles, merge_by_time
 from votesync_cli.evidence.runs.store import Run
 from votesync_cli.evidence.votelog.events import ClusterEvent
 from votesync_cli.evidence.votelog.rounds import ROUND, RoundView
@@ -80,10 +81,21 @@ def show_votes(
     selected = frozenset(_find_recorded_node(name, sorted(printing.values()) or node_ids, source.run) for name in node_names)
     end = source.run.kept.timestamp() if source.run and source.run.kept else time.time()
     display = replace(display, selection=Selection(selected, events, find_since(end)), keep=display.last_lines, follow=False)
+    reader = RunReader(source)
+    _note_other_runs(reader, display)
     if printing:
         return _show_recorded_lines(source, printing, display)
     pipeline = _build_pipeline(display, node_ids, partial(read_from_files, [source.file]))
-    return print_logs_to_end(source.logs.lines_by_time(display.selection.since), pipeline)
+    since = display.selection.since
+    return print_logs_to_end(
+        merge_by_time(reader.read_removed_lines(since), reader.evidence.logs.lines_by_time(since)), pipeline
+    )
+
+
+def _note_other_runs(reader: RunReader | None, display: DisplayOptions) -> None:
+    if reader is not None and not display.global_options.json:
+        for sentence in reader.describe_other_parts():
+            print_note(sentence)
 
 
 def _find_printing_nodes(logs: LogFiles) -> dict[str, int]:
@@ -117,13 +129,18 @@ def _show_cluster(engine: Engine, project: ComposeProject, display: DisplayOptio
     nodes = _look_at_nodes(engine, project)
     global_options = display.global_options
     if not cluster_logs_votes(engine, project):
+        _note_other_runs(open_earlier_logs(engine, project, display.selection.since), display)
         return _show_printed_lines(engine, project, display)
     _warn_of_edited_line_form(project)
     start = _find_start(engine, project, display)
+    reader = open_earlier_logs(engine, project, start)
+    _note_other_runs(reader, display)
+    removed_lines = reader.read_removed_lines(start) if reader else ()
     sampler = Sampler()
     if display.keep is not None:
         sampler.skip_up_to = max(0, _last_written_round(nodes) - _rounds_to_read(display.keep))
-    follower = ClusterFollower(global_options, engine, project, start, sampler.prefilter, sampler.wants_line)
+    followed_lines = removed_lines if display.follow else ()
+    follower = ClusterFollower(global_options, engine, project, start, sampler.prefilter, sampler.wants_line, followed_lines)
 
     def read_file(offset: int, length: int) -> bytes:
         return read_from_project(engine, follower.project, offset, length)
@@ -132,7 +149,7 @@ def _show_cluster(engine: Engine, project: ComposeProject, display: DisplayOptio
     if not global_options.json:
         _add_current_voters(pipeline.voters, engine, project, nodes)
     if not display.follow:
-        lines = engine.logs(project, project.vote_loggers, follow=False, since=start)
+        lines = merge_by_time(removed_lines, engine.logs(project, project.vote_loggers, follow=False, since=start))
         return print_logs_to_end(lines, pipeline, lambda last: _wait_for_written_round(engine, project, last))
     for node in nodes:
         if node.state != "running":

@@ -12,7 +12,6 @@ from votesync_cli.cluster.project.compose.file import template_file
 from votesync_cli.errors import Inconclusive
 from votesync_cli.evidence.reading.custom import read_custom_run
 from votesync_cli.evidence.reading.display import RunReader
-from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.votelog.blocks import parse_file_rounds
 from votesync_cli.evidence.votelog.events import RoundEvent
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
@@ -47,21 +46,21 @@ def has_violations(verdict: VerdictRows) -> bool:
 
 def render_whole_run(reader: RunReader, index: VoteLogIndex, verdict: VerdictRows) -> Iterator[str]:
     """Return the chunks of the interactive page for all rounds of a run. Raises: Inconclusive if it has no votes."""
-    run_evidence = reader.evidence
     if len(index.split_rounds()) > 1:
-        return _write_long_page(run_evidence, index, verdict)
+        return _write_long_page(reader, index, verdict)
     recording = read_recording(reader, index, index.rounds, with_messages=has_violations(verdict))
-    timeline = build_timeline(run_evidence, recording, verdict)
-    return iter([render_run_page(run_evidence, recording, verdict, timeline)])
+    timeline = build_timeline(reader, recording, verdict)
+    return iter([render_run_page(reader, recording, verdict, timeline)])
 
 
-def _write_long_page(run_evidence: RunEvidence, index: VoteLogIndex, verdict: VerdictRows) -> Iterator[str]:
+def _write_long_page(reader: RunReader, index: VoteLogIndex, verdict: VerdictRows) -> Iterator[str]:
     """Yield the page while the rounds are read. The rounds come first in its data; the rest is known only at the end."""
     placeholder = {"data": "follows"}
     head, _, tail = render_page_data(placeholder).partition(encode_data(placeholder))
     outline = index.read_outline()
     events = [event for event in outline.events if not isinstance(event, RoundEvent)]
-    long_page = RecordedPage(draw_timeline(outline), events, index.rounds, parse_file_rounds(run_evidence.file_lines()))
+    long_page = RecordedPage(draw_timeline(outline), events, index.rounds, parse_file_rounds(reader.evidence.file_lines()))
+    long_page.diagram.notes += reader.describe_other_parts()
     yield head + '{"rounds":['
     separator = ""
     for window in read_windows(index):
@@ -69,9 +68,9 @@ def _write_long_page(run_evidence: RunEvidence, index: VoteLogIndex, verdict: Ve
             yield separator + encode_data(rows)[1:-1]  # without the list's brackets
             separator = ","
     if has_violations(verdict):
-        add_histories(outline, run_evidence.history_lines())
-        add_violations(long_page.diagram, outline, verdict, run_evidence.file_lines(), long_page.rounds_by_offset)
-    summary = long_page.finish(run_evidence.title, verdict)
+        add_histories(outline, reader.evidence.history_lines())
+        add_violations(long_page.diagram, outline, verdict, reader.evidence.file_lines(), long_page.rounds_by_offset)
+    summary = long_page.finish(reader.evidence.title, verdict)
     yield "]," + encode_data(summary)[1:] + tail  # without the opening brace, since the object is already open
 
 
@@ -80,28 +79,29 @@ def read_windows(index: VoteLogIndex) -> Iterator[Recording]:
     return map(index.read_rounds, track_progress(index.split_rounds(), "Reading the rounds"))
 
 
-def build_timeline(
-    run_evidence: RunEvidence, recording: Recording, verdict: VerdictRows, scope: DiagramScope = WHOLE_RUN
-) -> Timeline:
+def build_timeline(reader: RunReader, recording: Recording, verdict: VerdictRows, scope: DiagramScope = WHOLE_RUN) -> Timeline:
     """Return the timeline of a run, with the verdict's violations marked."""
     if recording.custom is None:
         timeline = draw_timeline(recording, scope)
-        add_violations(timeline, recording, verdict, run_evidence.file_lines())
-        return timeline
-    timeline = draw_custom_run(recording, recording.custom, scope, has_peers=not run_evidence.node_kind.has_assumed_roles)
-    others = [row for row in verdict if row.get("rule") != OVERLAP_RULE]  # overlaps are marked already
-    add_violations(timeline, recording, others, run_evidence.file_lines())
-    align_with_verdict(timeline, verdict, scope)
+        add_violations(timeline, recording, verdict, reader.evidence.file_lines())
+    else:
+        timeline = draw_custom_run(
+            recording, recording.custom, scope, has_peers=not reader.evidence.node_kind.has_assumed_roles
+        )
+        others = [row for row in verdict if row.get("rule") != OVERLAP_RULE]  # overlaps are marked already
+        add_violations(timeline, recording, others, reader.evidence.file_lines())
+        align_with_verdict(timeline, verdict, scope)
+    timeline.notes += reader.describe_other_parts()
     return timeline
 
 
-def render_run_page(run_evidence: RunEvidence, recording: Recording, verdict: VerdictRows, timeline: Timeline) -> str:
+def render_run_page(reader: RunReader, recording: Recording, verdict: VerdictRows, timeline: Timeline) -> str:
     """Return the timeline as an interactive page, with the file's messages and the verdict."""
     numbers = [span.round for span in timeline.rounds]
     rounds = range(min(numbers, default=0), max(numbers, default=-1) + 1)
-    page = RecordedPage(timeline, recording.events, rounds, parse_file_rounds(run_evidence.file_lines()))
+    page = RecordedPage(timeline, recording.events, rounds, parse_file_rounds(reader.evidence.file_lines()))
     rows = page.build_rows(timeline, recording.rounds_by_offset) if timeline.has_votes else page.build_exchange_rows()
-    return render_page_data({"rounds": rows, **page.finish(run_evidence.title, verdict)})
+    return render_page_data({"rounds": rows, **page.finish(reader.evidence.title, verdict)})
 
 
 def render_page_data(data: Mapping[str, Any]) -> str:

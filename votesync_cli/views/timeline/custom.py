@@ -59,7 +59,7 @@ def draw_custom_run(recording: Recording, run: CustomRun, scope: DiagramScope, *
         )
     _add_activity(diagram, run, end)
     diagram.notes += [*run.error_notes, *run.notes]
-    if run.rounds and not run.sections:
+    if run.lacks_sections:
         diagram.notes.append(NO_SECTIONS_NOTE)
     return diagram
 
@@ -105,9 +105,9 @@ def block_content(block: Block) -> tuple[str, str, str]:
 def _assign_times(recording: Recording, run: CustomRun) -> tuple[list[RoundSpan], dict[CriticalSection, int]]:
     """Give each round of the file a time, and each section and each message in the recording a round."""
     messages = messages_by_content(recording)
-    unused = defaultdict[int, deque[CriticalSection]](deque)
+    unused = defaultdict[tuple[int, bool], deque[CriticalSection]](deque)  # by node, and whether it is from an earlier run
     for section in run.sections:
-        unused[section.node].append(section)
+        unused[section.node, run.own_offset > 0 and section.start < run.own_start].append(section)
     offset = run.names.find_writer_offset({block.node for round_ in run.rounds for block in round_.blocks}) or 0
     spans: list[RoundSpan] = []
     round_of_section: dict[CriticalSection, int] = {}
@@ -117,7 +117,7 @@ def _assign_times(recording: Recording, run: CustomRun) -> tuple[list[RoundSpan]
             sent = messages.get(block_content(block))
             if sent is not None and sent.round is None:
                 sent.round = round_.ordinal
-            if (found := _take_section(unused[block.node - offset], sent)) is not None:
+            if (found := _take_section(unused[block.node - offset, block.offset < run.own_offset], sent)) is not None:
                 round_of_section[found] = round_.ordinal
                 times += [found.start, found.end]
             elif sent is not None:

@@ -138,7 +138,7 @@ def test_missing_evidence_is_reported_in_its_section(run, gone, says, and_not):
 def test_an_idle_cluster_has_a_report_too(tmp_path):
     run = FakeCluster().write_run(tmp_path / "run")
     votesync("report", "--run", run, "--markdown", run / "r.md", "--html", run / "r.html")
-    assert "No round was written" in Page(run / "r.html").text
+    assert "The vote logs have no written round" in Page(run / "r.html").text
     assert "NOT CHECKED" in (run / "r.md").read_text("utf-8")
 
 

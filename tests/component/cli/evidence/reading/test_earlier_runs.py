@@ -181,3 +181,10 @@ def test_the_displays_of_a_cluster_that_was_started_again_begin_with_that_start(
     evidence = find_recorded_evidence(lab.run().path)
     assert {event.term for event in RunReader(evidence).index_votes().read_outline().events} == {2}
     assert {event.term for event in RunReader(evidence).index_votes(with_earlier_runs=True).read_outline().events} == {1, 2}
+
+
+def test_tail_has_the_events_of_removed_nodes_once(tmp_path):
+    last = give_lecture(tmp_path)
+    rows = list(map(json.loads, votesync(tmp_path, "tail", "--run", str(last.path), "--json").stdout.splitlines()))
+    assert sorted(row["node"] for row in rows if row["event"] == "start") == [0, 1, 2, 3, 3]
+    assert [row["node"] for row in rows if row["event"] == "stop"] == [3, 3]

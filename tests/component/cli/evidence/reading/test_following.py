@@ -102,3 +102,16 @@ def test_an_error_of_the_engine_is_raised_and_reading_resumes(lab):
         until(lambda: lab.take() is None, "the error")
     lab.log(0, "after")
     assert lab.taken == ["before", "after"]
+
+
+def test_the_lines_of_removed_nodes_come_among_the_old_lines(tmp_path):
+    class EndedLab(Lab):
+        def logs(self, project, names, *, on_caught_up, **options):
+            yield LogLine("cluster_sync_1", "second", 2.0)
+            on_caught_up()
+
+    lab = EndedLab(tmp_path)
+    removed = [LogLine("cluster_sync_2", "first", 1.0), LogLine("cluster_sync_2", "third", 3.0)]
+    with ClusterFollower(lab.options, lab, lab.up(1), removed_lines=removed) as lab.follower:
+        until(lambda: lab.take() and lab.follower.has_caught_up, "the end of the old lines")
+    assert lab.taken == ["first", "second", "third"]
