@@ -60,12 +60,18 @@ def place_bars(bars: Sequence[LabelledBar], left: float, right: float, max_rows:
 
 
 def place_bars_in_order(bars: Sequence[LabelledBar], left: float, right: float, max_rows: int) -> list[PlacedBar]:
-    """Put each bar below the one that begins before it, and continue at the top after `max_rows` rows.
+    """Put each bar below the one that begins before it.
 
-    If that leaves no room for some label, arrange them as `place_bars` does.
+    More than `max_rows` bars continue at the top, after as few rows as their labels need, but at least half of `max_rows`. If
+    no number of rows has room for all labels, they are arranged as in `place_bars`.
     """
-    placed = _fill_rows(sorted(bars, key=lambda bar: bar.left), left, right, max_rows, descends=True)
-    return placed if all(bar.row < max_rows for bar in placed) else place_bars(bars, left, right, max_rows)
+    ordered = sorted(bars, key=lambda bar: bar.left)
+    min_rows = max_rows if len(bars) <= max_rows else (max_rows + 1) // 2
+    for row_count in range(min_rows, max_rows + 1):
+        placed = _fill_rows(ordered, left, right, row_count, descends=True)
+        if all(bar.row < row_count for bar in placed):
+            return placed
+    return place_bars(bars, left, right, max_rows)
 
 
 def _fill_rows(

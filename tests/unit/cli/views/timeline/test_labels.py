@@ -39,5 +39,6 @@ def test_the_longest_bar_always_has_its_label(bars, max_rows):
 
 def test_bars_in_order_descend_by_time_and_then_begin_again_at_the_top():
     bars = [LabelledBar("fault", LEFT + 40 * number, LEFT + 40 * number + 20, str(number), "") for number in (3, 0, 4, 1, 2)]
-    placed = place_bars_in_order(bars, LEFT, RIGHT, max_rows=3)
-    assert {each.bar.label: each.row for each in placed} == {"0": 0, "1": 1, "2": 2, "3": 0, "4": 1}
+    for max_rows, rows in (5, [0, 1, 2, 3, 4]), (4, [0, 1, 0, 1, 0]):
+        placed = place_bars_in_order(bars, LEFT, RIGHT, max_rows)
+        assert {int(each.bar.label): each.row for each in placed} == dict(enumerate(rows))
