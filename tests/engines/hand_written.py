@@ -336,6 +336,7 @@ def test_a_job_completes_before_the_nodes_start_and_does_not_run_again_beside_th
         assert ("job | boom" in project.cli(*UP, code=code).stderr) == bool(code)
     assert "run it again" not in project.cli(*UP).stdout
     if role == "other":
+        project.compose("up", "--detach", "--no-deps", "--force-recreate", "b")  # its label no longer names the job
         docker("rm", "lab-job-1")
     docker("kill", "lab-a-1")
     project.cli(*UP)

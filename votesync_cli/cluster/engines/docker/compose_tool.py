@@ -217,7 +217,7 @@ class ComposeTool:
     def find_finished_jobs(self, nodes: Collection[str]) -> set[str]:
         """Return the jobs that these running nodes await, except those that were added since `up` has started the nodes."""
         jobs = self._project.dependencies.find_jobs(nodes)
-        finished = set()
+        finished = set[str]()
         for summary in self._list_containers({*jobs, *nodes}) if jobs else ():
             if labelled_service(summary) in nodes:
                 finished.update(summary["Labels"][AWAITED_JOBS].split() if AWAITED_JOBS in summary["Labels"] else jobs)
