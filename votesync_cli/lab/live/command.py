@@ -181,6 +181,7 @@ def _render_page(engine: Engine, watcher: ClusterWatcher, hub: EventHub) -> str:
         "services": dict(NodeNames.of_project(project).services),
         "rounds": list(feed.rows.values()),
         "proof": None,
+        "notes": [*data["notes"], *watcher.notes],
         "live": live | {"hasClients": bool(project.clients), "takesMessages": project.node_protocol != "text"},
     }
     return render_page_data(data)

@@ -72,6 +72,7 @@ class ClusterWatcher(threading.Thread):
         if not self._logs_votes:
             since = max(time.time() - PAST_SECONDS, run.started.timestamp() if run else 0)
             self.feed.show_exchanges(since, now_mono(), time.time())
+        self.notes: list[str] = []  # on the lines of the file that are older than these logs
         self.log_filter = LogFilter()
         self._reader = LogReader()
         self._file_reader = SharedFileReader(self.project.output)
@@ -92,6 +93,7 @@ class ClusterWatcher(threading.Thread):
             if since:
                 self._read_past(since)
             reader = open_earlier_logs(self._engine, self.project, since)
+            self.notes = reader.describe_other_parts() if reader else []
             removed = reader.read_removed_lines(since) if reader else ()
             options = self._global_options
             with ClusterFollower(
