@@ -22,6 +22,7 @@ from votesync_cli.evidence.reading.finders import find_project_evidence, find_re
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles, find_first_event_line, merge_by_time, read_file_lines
+from votesync_cli.evidence.runs.recorded_services import has_other_nodes
 from votesync_cli.evidence.runs.store import Run
 from votesync_cli.evidence.votelog.clocks import Clocks
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
@@ -93,6 +94,8 @@ class RunReader:
             sentences.append(f"{lines} written before this run{source}.")
         if lines := self._name_lines(after):
             sentences.append(f"{lines} added after this run.")
+        if self.evidence.run and has_other_nodes(self.evidence.run, self.evidence.services):
+            sentences.append("Docker or Compose has replaced nodes in this run, so some lines may be older than their logs.")
         return sentences
 
     def describe_origin(self, line: int) -> list[str]:
@@ -208,7 +211,7 @@ class RunReader:
 
 def open_earlier_logs(engine: Engine, project: ComposeProject, since: float | None) -> RunReader | None:
     """Return a reader for a display that follows a cluster from `since` on; None if no recorded run reaches to that time."""
-    ends = [run.kept.timestamp() for run in store.project_runs(project) if run.ended and run.kept]
+    ends = [run.ended.timestamp() for run in store.project_runs(project) if run.ended]
     if not ends or max(ends) + 1 < (since or 0):  # a record has whole seconds
         return None
     with store.warn_on_failure("earlier runs are not shown"):  # a container may keep the file private
