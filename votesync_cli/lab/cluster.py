@@ -87,12 +87,13 @@ class _OperationScope:
     This is a class because `contextlib.contextmanager` would restore the traceback that `__exit__` removes.
     """
 
-    def __init__(self, global_options: GlobalOptions) -> None:
-        self._global_options = global_options
+    def __init__(self, cluster: Cluster) -> None:
+        self._global_options = cluster._global_options
+        self._warn = PROGRESS.warning if cluster._shows_warnings else PROGRESS.info
         self._stack = contextlib.ExitStack()
 
     def __enter__(self) -> GlobalOptions:
-        self._stack.enter_context(redirect_progress(PROGRESS.info, PROGRESS.warning))
+        self._stack.enter_context(redirect_progress(PROGRESS.info, self._warn))
         self._stack.enter_context(advise_for(self._global_options.project_flags))
         return self._global_options
 
@@ -137,7 +138,7 @@ class Cluster:
         TypeError: A keyword is unknown. The values of the settings are checked when the cluster starts.
     """
 
-    _warns_of_unused_source = True
+    _shows_warnings = True
 
     def __init__(
         self,
@@ -192,7 +193,7 @@ class Cluster:
         try:
             self._prepare_directory()
             self._guard = self._guard or self._start_guard()
-            with _OperationScope(self._global_options) as options:
+            with _OperationScope(self) as options:
                 started = start_cluster(options, self._options, wait=wait)
                 summary = summarize_start(started)
         except BaseException:
@@ -200,7 +201,7 @@ class Cluster:
                 self._remove_temporary_directory()
                 self._release_guard()
             raise
-        if self._warns_of_unused_source:
+        if self._shows_warnings:
             warn_of_unused_source(started.project)
         return summary
 
@@ -215,7 +216,7 @@ class Cluster:
             keep = not self._is_temporary
         for load in self._loads:  # or else its clients would find the next cluster that gets these ports
             load.stop()
-        with _OperationScope(self._global_options) as options:
+        with _OperationScope(self) as options:
             remove_project(options, read_project_or_empty(options), record=keep)
         if not keep:
             self._remove_temporary_directory()
@@ -247,7 +248,7 @@ class Cluster:
         if given is None or (isinstance(given, Iterable) and not isinstance(given, str)):
             raise TypeError(f"The text of a message must be a str, not {type(text).__name__}.")
         name = None if node is None else str(node)
-        with _OperationScope(self._global_options) as options:
+        with _OperationScope(self) as options:
             return send_text(options, text, name, failover=failover, timeout=timeout)
 
     def load(
@@ -277,7 +278,7 @@ class Cluster:
             CommandFailed: No node has an address that this machine can reach.
         """
         peers = self.peers
-        with _OperationScope(self._global_options) as options, open_project(options) as (engine, project):
+        with _OperationScope(self) as options, open_project(options) as (engine, project):
             if not peers:
                 raise CommandFailed(
                     "No node has an address that clients can use.", "Start the nodes, or publish their ports with publish=5100."
@@ -408,7 +409,7 @@ class Cluster:
             UsageError: The words describe no fault.
             CommandFailed: The cluster allows no faults, or a node refuses this one.
         """
-        with _OperationScope(self._global_options) as options:
+        with _OperationScope(self) as options:
             return start_fault(options, shlex.split(words), seconds, seed)
 
     def heal(self, *kinds: str) -> FaultDone:
@@ -423,7 +424,7 @@ class Cluster:
         Raises:
             UsageError: A kind is unknown.
         """
-        with _OperationScope(self._global_options) as options:
+        with _OperationScope(self) as options:
             return heal_faults(options, kinds)
 
     # --- inspection ---
@@ -436,7 +437,7 @@ class Cluster:
     @property
     def peers(self) -> dict[int, Address]:
         """Like `addresses`, but as `Address` objects for votesync's own clients."""
-        with _OperationScope(self._global_options) as options:
+        with _OperationScope(self) as options:
             return find_client_addresses(list_services(options).services)
 
     def ps(self) -> list[ServiceRow]:
@@ -445,7 +446,7 @@ class Cluster:
         Returns:
             A row for each service. The nodes come first, in the order of their ids.
         """
-        with _OperationScope(self._global_options) as options:
+        with _OperationScope(self) as options:
             found = list_services(options)
         return [build_service_row(found.project, found.engine, service) for service in sort_services(found.services)]
 
@@ -469,7 +470,7 @@ class Cluster:
             UsageError: The directory has no project, because the cluster was never started.
             CommandFailed: The cluster was removed.
         """
-        with _OperationScope(self._global_options) as options:
+        with _OperationScope(self) as options:
             found = query_cluster(options)
         return [build_status_row(found.project.name, node) for node in found.nodes]
 
@@ -485,7 +486,7 @@ class Cluster:
         Raises:
             UsageError: `last` is neither a number of rounds nor `all`.
         """
-        with _OperationScope(self._global_options) as options, contextlib.redirect_stdout(_TerminalBuffer()) as printed:
+        with _OperationScope(self) as options, contextlib.redirect_stdout(_TerminalBuffer()) as printed:
             count = _parse_last_rounds(last)
             with open_vote_source(options, None) as source:
                 show_votes(source, DisplayOptions(options, Selection(), count, follow=False, dense=None, last_lines=count))
@@ -501,13 +502,13 @@ class Cluster:
             Inconclusive: The run has no file to check.
             OSError: The file cannot be read, for example because the cluster was never started.
         """
-        with _OperationScope(self._global_options) as options:
+        with _OperationScope(self) as options:
             return verify_run(options, find_evidence_source(options, None, needs_votes=False))
 
     # --- helpers ---
 
     def _apply_action(self, action: str, which: Iterable[Node], *, check: bool = True) -> list[int]:
-        with _OperationScope(self._global_options) as options:
+        with _OperationScope(self) as options:
             results = apply_action(options, action, [str(node) for node in which], check=check)
             return [int(result.facts["id"]) for result in results]
 

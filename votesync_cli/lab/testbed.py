@@ -85,7 +85,7 @@ class TemporaryCluster(Cluster):
     Each custom node runs in a copy of the current directory. `has_whole_copies` is False if that was too large.
     """
 
-    _warns_of_unused_source = False  # `grade` and `compare` say themselves that they run votesync's own node
+    _shows_warnings = False  # `grade` and `compare` say themselves what has failed, and which node they run
 
     def __init__(self, nodes: int, command: str | None, engine: str | None) -> None:
         self.is_local = platform.IS_POSIX and engine != "docker"

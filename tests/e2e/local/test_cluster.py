@@ -38,6 +38,16 @@ def test_a_cluster_is_loaded_broken_healed_and_verified(tmp_path):
     assert "  rate: 0.0\n" in (tmp_path / "compose.yml").read_text("utf-8"), "clients of a program need not be watched"
 
 
+def test_a_warning_is_logged_as_a_warning_and_progress_is_not(tmp_path, caplog):
+    with Cluster(nodes=1, directory=tmp_path, writer="winner"):
+        pass
+    (tmp_path / "compose.yml").unlink()
+    with caplog.at_level("INFO", "votesync"), Cluster(nodes=1, directory=tmp_path):
+        pass
+    levels = {(record.levelname, record.message.startswith("warning: ")) for record in caplog.records}
+    assert levels == {("WARNING", True), ("INFO", False)}
+
+
 class _RecordingProxy:
     """Stands for an object, and notes the names of the attributes that are used."""
 
