@@ -78,10 +78,11 @@ THEME = TerminalTheme(
 class Screen:
     """What one command writes to a terminal of its own."""
 
-    def __init__(self, *words: str) -> None:
+    def __init__(self, *words: str, shows_progress: bool = False) -> None:
         main, terminal = pty.openpty()
         fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("HHHH", HEIGHT, WIDTH, 0, 0))
-        self._process = subprocess.Popen([*VOTESYNC, *words], stdin=terminal, stdout=terminal, stderr=subprocess.DEVNULL)
+        progress = terminal if shows_progress else subprocess.DEVNULL
+        self._process = subprocess.Popen([*VOTESYNC, *words], stdin=terminal, stdout=terminal, stderr=progress)
         os.close(terminal)
         self._written = bytearray()
         self._main = main
@@ -97,6 +98,11 @@ class Screen:
             if not part:
                 return
             self._written += part
+
+    def wait_for(self, text: str) -> None:
+        """Wait until the command has written this text, or has ended."""
+        while text.encode() not in self._written and self._reader.is_alive():
+            time.sleep(0.02)
 
     def text(self, *, stop: bool = False) -> str:
         """All that it wrote, when it has ended."""
@@ -125,12 +131,11 @@ def main() -> None:
 
 @contextlib.contextmanager
 def draw_terminal(name: str, title: str) -> Iterator[Console]:
-    """Start five nodes without clients, and yield a terminal that is then saved as a picture."""
+    """Yield a terminal in an empty directory, which is then saved as a picture."""
     console = Console(record=True, width=WIDTH, file=io.StringIO())
     with tempfile.TemporaryDirectory() as place, contextlib.chdir(place):
         os.environ["COMPOSE_PROJECT_NAME"] = "votesync"
         try:
-            quietly("up", "--engine", "local", "--nodes", "5", "--clients", "0", "--round-window", "3000")
             yield console
         finally:
             quietly("down")
@@ -149,17 +154,20 @@ def send_round(number: int) -> None:
 
 
 def draw_start() -> None:
-    """Draw `tail` for two rounds."""
-    with draw_terminal("start", "five nodes vote") as console:
-        send_round(0)
-        send_round(1)
-        words = "tail", "--event", "round", "--no-follow"
-        show(console, f"votesync {' '.join(words)}", Screen(*words).text())
+    """Draw the README's three commands. `tail` gets its Ctrl-C as soon as it has shown a round."""
+    with draw_terminal("start", "three commands") as console:
+        os.environ["COMPOSE_PROJECT_NAME"] = "readme-lab"  # on Docker, you may have a project `lab` of your own
+        show(console, "votesync up --nodes 5", Screen("up", "--nodes", "5", shows_progress=True).text())
+        tail = Screen("tail", shows_progress=True)
+        tail.wait_for("of 5")
+        show(console, "votesync tail", tail.text(stop=True))
+        show(console, "votesync verify", Screen("verify", shows_progress=True).text())
 
 
 def draw_tail() -> None:
     """Draw `tail` for a round before the leader is killed, one without it, and one after it is back."""
     with draw_terminal("tail", "five nodes vote; the leader is killed") as console:
+        quietly("up", "--engine", "local", "--nodes", "5", "--clients", "0", "--round-window", "3000")
         leader = find_leader()
         send_round(0)
         tail = Screen("tail", "-n", "1")
