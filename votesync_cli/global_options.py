@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from votesync_cli.advice import ProjectFlags
+from votesync_cli.debug_log import is_debugging_on_terminal
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,16 +28,22 @@ class GlobalOptions:
         return ProjectFlags(self.project, self.file, None if self.engine == "auto" else self.engine)
 
     @property
+    def _can_use_escapes(self) -> bool:
+        return not self.plain and os.environ.get("TERM") != "dumb"
+
+    @property
     def can_redraw(self) -> bool:
         """Whether lines on the screen may be redrawn."""
-        return not self.plain and os.environ.get("TERM") != "dumb"
+        return self._can_use_escapes and not is_debugging_on_terminal()
 
     @property
     def color(self) -> bool:
         """Whether to use colors."""
-        return self.can_redraw and not self.no_color and not os.environ.get("NO_COLOR")
+        return self._can_use_escapes and not self.no_color and not os.environ.get("NO_COLOR")
 
     @property
     def interactive(self) -> bool:
         """Whether a full-screen view can run: it needs the terminal and the keyboard."""
-        return self.can_redraw and not self.json and all(stream.isatty() for stream in (sys.stdin, sys.stdout, sys.stderr))
+        return (
+            self._can_use_escapes and not self.json and all(stream.isatty() for stream in (sys.stdin, sys.stdout, sys.stderr))
+        )

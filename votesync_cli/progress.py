@@ -11,6 +11,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Literal, NamedTuple, TypeVar
 
+from votesync_cli.debug_log import is_debugging
 from votesync_cli.escapes import escape_codes
 
 T = TypeVar("T")
@@ -117,7 +118,7 @@ def redirect_steps(listener: Callable[[Step], None]) -> Iterator[None]:
 
 def is_progress_on_terminal() -> bool:
     """Return whether progress goes to a terminal that can redraw a line."""
-    return _listener.get() is _print and sys.stderr.isatty() and os.environ.get("TERM") != "dumb"
+    return _listener.get() is _print and sys.stderr.isatty() and os.environ.get("TERM") != "dumb" and not is_debugging()
 
 
 def track_progress(items: Sequence[T], label: str, clock: Callable[[], float] = time.monotonic) -> Iterator[T]:

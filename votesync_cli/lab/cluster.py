@@ -58,6 +58,7 @@ from votesync_cli.operations.sending.lines import send_text
 from votesync_cli.operations.services import apply_action
 from votesync_cli.operations.up.steps import start_cluster
 from votesync_cli.operations.verification import verify_run
+from votesync_cli.programs import start_program
 from votesync_cli.progress import redirect_progress
 from votesync_cli.result import Said
 from votesync_cli.verify.verdict import Report
@@ -523,7 +524,7 @@ class Cluster:
             guard = [sys.executable, "-c", "import subprocess, sys; sys.stdin.readline() or subprocess.run(sys.argv[1:])"]
         options = [f"--file={self._global_options.file}", f"--engine={self._global_options.engine}"]
         python_path = platform.python_path(os.environ.get("PYTHONPATH", ""))
-        return subprocess.Popen(
+        return start_program(
             [*guard, sys.executable, "-P", "-m", "votesync_cli", *options, "down"],
             stdin=subprocess.PIPE,
             stdout=subprocess.DEVNULL,

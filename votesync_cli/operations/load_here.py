@@ -18,6 +18,7 @@ from votesync_cli.cluster.engines.base import Engine, ExecResult
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import LOOPBACK
 from votesync_cli.errors import TimedOut, VotesyncError
+from votesync_cli.programs import run_program
 from votesync_cli.progress import print_progress
 
 
@@ -53,7 +54,7 @@ def run_load_generator(project: ComposeProject, command: Sequence[str], timeout:
     """
     environment = {**os.environ, "PYTHONPATH": platform.python_path(), "SHARED_DIR": str(project.shared_dir)}
     try:
-        done = subprocess.run([sys.executable, "-P", *command[1:]], env=environment, capture_output=True, timeout=timeout)
+        done = run_program([sys.executable, "-P", *command[1:]], env=environment, capture_output=True, timeout=timeout)
     except subprocess.TimeoutExpired:
         message = f"The load generator did not finish within {timeout:g} seconds."
         raise TimedOut(message, f"See {format_command('status')}.") from None

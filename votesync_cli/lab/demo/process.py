@@ -15,6 +15,8 @@ import threading
 from pathlib import Path
 
 from node_runtime import platform
+from votesync_cli.debug_log import WITHOUT_DEBUG_LOG
+from votesync_cli.programs import start_program
 
 STOP_TIMEOUT = 60.0  # seconds that a command gets to roll back after an interrupt
 _COLORS = re.compile(r"\x1b\[[\d;]*[A-Za-z]|\r")
@@ -37,10 +39,11 @@ class RunningCommand:
         else:
             source, sink = os.pipe()
         executable = [sys.executable, "-P", "-m", _MODULES[program]] if program in _MODULES else [program]
-        self._process = subprocess.Popen(
+        variables = {"PYTHONIOENCODING": sys.stdout.encoding, "PYTHONUNBUFFERED": "1", "TTY_INTERACTIVE": "0"}
+        self._process = start_program(
             [*executable, *self._arguments],
             cwd=directory,
-            env=os.environ | {"PYTHONIOENCODING": sys.stdout.encoding, "PYTHONUNBUFFERED": "1", "TTY_INTERACTIVE": "0"},
+            env=os.environ | variables | WITHOUT_DEBUG_LOG,
             stdin=subprocess.DEVNULL,
             stdout=sink,
             stderr=sink,

@@ -11,7 +11,9 @@ from collections.abc import Callable, Sequence
 
 from node_runtime import platform
 from votesync_cli.cluster.engines.context import compose_file_path
+from votesync_cli.debug_log import WITHOUT_DEBUG_LOG
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.programs import start_program
 
 COMMAND_TIMEOUT = 120.0  # seconds
 _POLL_INTERVAL = 0.1  # seconds between two calls of `should_cancel`
@@ -48,10 +50,10 @@ def run_program(
     python_path = platform.python_path(os.environ.get("PYTHONPATH", ""))
     deadline = time.monotonic() + COMMAND_TIMEOUT
     # The page breaks long lines itself, and picks whole lines out of the output.
-    with subprocess.Popen(
+    with start_program(
         command,
         cwd=compose_file_path(global_options).parent,
-        env={**os.environ, "PYTHONPATH": python_path, "COLUMNS": "400", "NO_COLOR": "1"},
+        env={**os.environ, **WITHOUT_DEBUG_LOG, "PYTHONPATH": python_path, "COLUMNS": "400", "NO_COLOR": "1"},
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,

@@ -12,6 +12,7 @@ from textual.app import App
 from textual.worker import WorkerFailed
 
 from node_runtime import platform
+from votesync_cli.debug_log import hold_debug_log
 from votesync_cli.global_options import GlobalOptions
 
 
@@ -56,7 +57,8 @@ def run_app(create_app: Callable[[], Application], options: GlobalOptions) -> No
     else:
         os.environ["NO_COLOR"] = "1"
     app = create_app()
-    ended_by = app.run()
+    with hold_debug_log():
+        ended_by = app.run()
     if (error := getattr(app, "_exception", None)) is not None:  # it has no public name
         raise error.error if isinstance(error, WorkerFailed) else error
     if app.return_code:

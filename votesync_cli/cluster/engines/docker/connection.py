@@ -22,6 +22,7 @@ from node_runtime import platform
 from node_runtime.protocol.config import is_loopback
 from votesync_cli.cluster.engines.docker.contexts import DEFAULT_TLS_ADDRESS, Endpoint, find_endpoint, read_tls_variables
 from votesync_cli.cluster.engines.docker.images.registry_auth import tolerate_failing_helpers
+from votesync_cli.cluster.engines.docker.logged_client import LoggedClient
 from votesync_cli.cluster.engines.docker.podman import advise_on_podman
 from votesync_cli.cluster.engines.docker.sdk_errors import DockerUnusable, translate_sdk_errors
 from votesync_cli.cluster.engines.docker.ssh import connect_over_ssh
@@ -98,7 +99,7 @@ def _plan_attempts(endpoint: Endpoint, timeout: float) -> list[Callable[[], APIC
         if endpoint.tls is not None or any(map(_SDK_VARIABLE.fullmatch, os.environ)):
             attempts.append(partial(_connect_like_sdk, endpoint, timeout))
         return attempts
-    attempts.append(partial(_open_client, APIClient, address, None, timeout))  # a socket or a pipe has no TLS
+    attempts.append(partial(_open_client, LoggedClient, address, None, timeout))  # a socket or a pipe has no TLS
     if not address and not endpoint.is_named and os.environ.get("DOCKER_TLS"):  # second: clusters may exist behind the socket
         attempts.append(partial(_connect_like_docker, Endpoint(DEFAULT_TLS_ADDRESS), timeout))
     return attempts
@@ -113,17 +114,17 @@ def _connect_like_sdk(endpoint: Endpoint, timeout: float) -> APIClient:
     """Connect over TCP. To the SDK, DOCKER_CERT_PATH alone asks for TLS, also in a context, and DOCKER_TLS means nothing."""
     has_certificates = endpoint.tls is not None and (endpoint.tls.cert or endpoint.tls.ca_cert)
     tls = endpoint.tls if has_certificates else kwargs_from_env().get("tls")
-    return _open_client(APIClient, endpoint.address, tls, timeout)
+    return _open_client(LoggedClient, endpoint.address, tls, timeout)
 
 
-def _open_client(client: type[APIClient], address: str, tls: TLSConfig | None, timeout: float) -> APIClient:
+def _open_client(client: type[LoggedClient], address: str, tls: TLSConfig | None, timeout: float) -> APIClient:
     with client(address or None, version=_PING_API_VERSION, timeout=math.ceil(timeout), tls=tls or False) as probe:
         probe.get(f"{probe.base_url}/_ping", timeout=probe.timeout).close()
     seconds = math.ceil(max(timeout, _INFO_TIMEOUT))
     return client(address or None, timeout=seconds, tls=tls or False, num_pools=_CONNECTION_POOLS)
 
 
-class _TcpClient(APIClient):
+class _TcpClient(LoggedClient):
     """Like the docker command, it uses no proxy for this machine, and ignores ALL_PROXY and REQUESTS_CA_BUNDLE."""
 
     def merge_environment_settings(self, url: Any, proxies: Any, stream: Any, verify: Any, cert: Any) -> Any:

@@ -24,8 +24,10 @@ import urllib3
 from docker.api.client import APIClient
 
 from node_runtime import platform
+from votesync_cli.cluster.engines.docker.logged_client import LoggedClient
 from votesync_cli.cluster.engines.docker.sdk_errors import DockerUnusable
 from votesync_cli.errors import EnvironmentFault
+from votesync_cli.programs import start_program
 
 BASE_URL = "http+docker://remote"  # the SDK treats only `http+docker://ssh` as a channel of paramiko
 _CONNECT_TIMEOUT = 20  # seconds
@@ -51,7 +53,7 @@ def connect_over_ssh(address: str, *, version: str, timeout: int) -> APIClient:
 
 
 def _client(adapter: _Adapter, version: str, timeout: int) -> APIClient:
-    api = APIClient("tcp://remote:2375", version=version, timeout=timeout)
+    api = LoggedClient("tcp://remote:2375", version=version, timeout=timeout)
     api.base_url = BASE_URL
     api.trust_env = False  # HTTP_PROXY is not meant for this
     api.mount(BASE_URL, adapter)
@@ -93,9 +95,7 @@ class _Tunnel:
         self.exit_code: int | None = None
         self.error_message = ""
         self._errors = tempfile.TemporaryFile()  # noqa: SIM115  # closed when the process has ended
-        self._process = subprocess.Popen(
-            [*prefix, *command], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._errors
-        )
+        self._process = start_program([*prefix, *command], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._errors)
         self.socket, self._far_end = socket.socketpair()
         threading.Thread(target=self._copy_requests, name="docker-ssh-requests", daemon=True).start()
         threading.Thread(target=self._copy_answers, name="docker-ssh-answers", daemon=True).start()

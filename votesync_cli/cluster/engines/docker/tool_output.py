@@ -11,6 +11,7 @@ from contextvars import copy_context
 from pathlib import Path
 from typing import IO, NamedTuple
 
+from votesync_cli.programs import start_program
 from votesync_cli.progress import print_progress
 
 CONTROL_CODES = re.compile(r"\x1b\[[\d;]*m|[\x00-\x08\x0b-\x1f\x7f-\x9f]")
@@ -57,7 +58,7 @@ def run_docker_tool(
     """
     environment = {**os.environ, **variables}
     try:
-        process = subprocess.Popen(
+        process = start_program(
             command, cwd=directory, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
         )
     except OSError as error:

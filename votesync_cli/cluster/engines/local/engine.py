@@ -59,6 +59,7 @@ from votesync_cli.cluster.project.project_files import hold_lock, make_directory
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import LOOPBACK
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
+from votesync_cli.programs import run_program
 from votesync_cli.progress import print_note, print_progress
 
 _LOCK_WAIT = 10.0  # seconds that a command waits for another one to finish its step
@@ -251,7 +252,7 @@ class LocalEngine(Engine):
         argv = services.local_command(command, address_rewriter(lifecycle.state.ports))
         user_options = as_user(_user_for(project, record))
         try:
-            result = subprocess.run(
+            result = run_program(
                 argv,
                 input=stdin,
                 capture_output=True,

@@ -48,6 +48,7 @@ from votesync_cli.cluster.engines.polling import poll_for, wait_until
 from votesync_cli.cluster.project.node_kinds import is_runtime_command, names_runtime
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.errors import CommandFailed, EnvironmentFault
+from votesync_cli.programs import run_program
 
 _GRACE = 5.0  # seconds between SIGTERM and SIGKILL, by default
 _KILL_TIMEOUT = 10.0  # seconds that the kernel may take to end a process after SIGKILL (it may wait for a slow disk)
@@ -291,7 +292,7 @@ class Lifecycle:
                 if record.user is not None:
                     with ignore_refusal():
                         os.fchown(log.fileno(), *record.user)
-                result = subprocess.run(
+                result = run_program(
                     [*supervisor, *record.command],
                     env={**record.environment, **self._log_variables(record), MARKER_VARIABLE: marker},
                     cwd=record.directory or self._log_directory,

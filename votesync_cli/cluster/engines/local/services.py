@@ -9,7 +9,6 @@ from __future__ import annotations
 import dataclasses
 import os
 import shutil
-import subprocess
 import sys
 import tempfile
 from collections.abc import Callable, Mapping, Sequence
@@ -24,6 +23,7 @@ from votesync_cli.cluster.project.node_kinds import is_runtime_command
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import LOOPBACK
 from votesync_cli.errors import EnvironmentFault, UsageError, advise_on_taken_port
+from votesync_cli.programs import run_program
 
 _DEFAULT_PORTS = {"PORT": 5000, "CLUSTER_PORT": 6000}  # plus the node's id
 _SECRET_PATH_VARIABLES = (*TLS_VARIABLES, "CLIENT_TOKEN_FILE")
@@ -188,6 +188,6 @@ def replace_missing_votesync(record: ServiceRecord) -> ServiceRecord:
 
 def _has_votesync(python: str, environment: Mapping[str, str]) -> bool:
     try:
-        return subprocess.run([python, "-P", "-c", "import node_runtime"], env=environment, capture_output=True).returncode == 0
+        return run_program([python, "-P", "-c", "import node_runtime"], env=environment, capture_output=True).returncode == 0
     except OSError:
         return False

@@ -17,6 +17,7 @@ from votesync_cli.cluster.engines.local.lifecycle import as_user
 from votesync_cli.cluster.engines.local.processes import drop_exited, suppress_exited
 from votesync_cli.cluster.engines.local.state import LocalState
 from votesync_cli.cluster.engines.polling import wait_until
+from votesync_cli.programs import run_program
 from votesync_cli.progress import print_note
 
 _PROGRAM = Path(__file__).with_name("time_recorder.py")
@@ -31,7 +32,7 @@ def restart_time_recorder(directory: Path, state: LocalState, role: str, user: t
     services = [f"{record.own}:{name}" for name, record in state.records.items() if record.role == role and record.own]
     command = ["/bin/sh", "-c", _LAUNCHER, f"{role}_times", sys.executable, "-I", "-S", str(_PROGRAM), ".", *services]
     try:
-        subprocess.run(command, cwd=directory, capture_output=True, start_new_session=True, check=True, **as_user(user))
+        run_program(command, cwd=directory, capture_output=True, start_new_session=True, check=True, **as_user(user))
     except (OSError, subprocess.CalledProcessError):
         print_note(f"Cannot start the process that records when the {role}s print. Their lines may be out of order.")
 

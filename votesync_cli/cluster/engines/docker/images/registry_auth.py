@@ -14,6 +14,7 @@ from docker.auth import INDEX_NAME, AuthConfig
 from docker.credentials import StoreError
 from docker.errors import DockerException
 
+from votesync_cli.debug_log import TimedAction, is_debugging
 from votesync_cli.progress import print_note
 
 # A helper may also print invalid JSON, or JSON of an unexpected shape.
@@ -43,6 +44,7 @@ class _Logins(AuthConfig):
 
     @contextlib.contextmanager
     def _tolerating(self, helper: str | None, registry: str) -> Iterator[None]:
+        action = TimedAction("program docker-credential-*") if helper and is_debugging() else None  # the SDK runs it
         try:
             with warnings.catch_warnings():
                 warnings.filterwarnings("ignore", "docker-credential-")  # the note below says the same
@@ -54,6 +56,9 @@ class _Logins(AuthConfig):
                     f"docker-credential-{helper}, which Docker's config.json names, is missing or failed."
                     f" Continuing without a login for {registry}."
                 )
+        finally:
+            if action is not None:
+                action.log_outcome("ended")
 
 
 def tolerate_failing_helpers(api: Any) -> None:
