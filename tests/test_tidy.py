@@ -5,6 +5,7 @@ import re
 from collections.abc import Iterable, Iterator
 
 from tests.support.sources import CODE, none, sources
+from tests.support.unlogged import MAY_SUPPRESS, find_unlogged_calls, find_unlogged_errors
 from votesync_cli.commands.app import COMMANDS
 
 LONGEST_FUNCTION = 60
@@ -12,6 +13,7 @@ LONGEST_MODULE = 800
 
 
 TESTS = sources("tests")
+CLI = [source for source in CODE if source.name.startswith("votesync_cli/")]
 
 
 def test_there_is_something_to_look_at():
@@ -96,6 +98,32 @@ def test_an_ignored_exception_is_found():
 def test_no_exception_is_silently_ignored():
     found = (f"{source.name}:{line}" for source in CODE for line in find_ignored_exceptions(source.nodes, source.text))
     none(found, "use contextlib.suppress, or say why in a comment:")
+
+
+def test_what_the_debug_log_would_miss_is_found():
+    calls = "subprocess.run(a)\nfrom os import system\nAPIClient()\nrun_program(a)\nprocess: subprocess.Popen\n"
+    assert sorted(find_unlogged_calls(ast.walk(ast.parse(calls)), "new")) == [1, 2, 3]
+    errors = [
+        "try: contextlib.suppress(OSError)",
+        "except A: return None",
+        "except B: log_suppressed_error()",
+        "except C as error: print_note(error.message)",
+        "except D: raise",
+        "except E as error:",
+        "    if error.errno: raise",
+    ]
+    assert sorted(node.lineno for node in find_unlogged_errors(ast.walk(ast.parse("\n".join(errors))))) == [1, 2, 6]
+
+
+def test_programs_and_requests_reach_the_debug_log():
+    found = (f"{source.name}:{line}" for source in CLI for line in find_unlogged_calls(source.nodes, source.name))
+    none(found, "use run_program, start_program or LoggedClient:")
+
+
+def test_suppressed_errors_reach_the_debug_log():
+    checked = (source for source in CLI if not source.name.startswith(MAY_SUPPRESS))
+    found = (f"{source.name}:{node.lineno}" for source in checked for node in find_unlogged_errors(source.nodes))
+    none(found, "use suppress_and_log or log_suppressed_error of votesync_cli/debug_log.py:")
 
 
 def test_exceptions_to_lint_rules_have_reasons():

@@ -70,7 +70,11 @@ class TimedAction:
 
 def log_suppressed_error() -> None:
     """Log the exception that is being handled. An `except` clause calls this if it neither raises nor reports it."""
-    if not is_debugging() or (error := sys.exception()) is None:
+    _log_error(sys.exception())
+
+
+def _log_error(error: BaseException | None) -> None:
+    if error is None or not is_debugging():
         return
     origin = ""
     trace = error.__traceback__
@@ -92,7 +96,7 @@ class suppress_and_log(contextlib.suppress):
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> bool:
         is_suppressed = super().__exit__(kind, error, trace)
         if is_suppressed:
-            log_suppressed_error()
+            _log_error(error)
         return is_suppressed
 
 

@@ -9,7 +9,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from votesync_cli.debug_log import TimedAction, is_debugging, mask_unknown_words
+from votesync_cli.debug_log import TimedAction, is_debugging, log_suppressed_error, mask_unknown_words
 
 COMPOSE_COMMANDS = (("docker", "compose"), ("docker-compose",))
 # What the debug log shows of a command. Any other word may be a secret, the value of a variable or the text of a message.
@@ -76,6 +76,7 @@ def command_output(command: Sequence[str], timeout: float = 5.0, cwd: Path | Non
     try:
         process = run_program(command, cwd=cwd, stdin=subprocess.DEVNULL, capture_output=True, timeout=timeout, check=True)
     except (OSError, subprocess.SubprocessError):
+        log_suppressed_error()
         return ""
     return process.stdout.decode(errors="replace").strip()
 

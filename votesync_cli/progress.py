@@ -11,7 +11,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Literal, NamedTuple, TypeVar
 
-from votesync_cli.debug_log import is_debugging
+from votesync_cli.debug_log import is_debugging, suppress_and_log
 from votesync_cli.escapes import escape_codes
 
 T = TypeVar("T")
@@ -49,7 +49,7 @@ def _print(text: str) -> None:
 
 
 def _write(text: str) -> None:
-    with contextlib.suppress(OSError):  # a closed pipe or terminal
+    with suppress_and_log(OSError):  # a closed pipe or terminal
         sys.stderr.write(text)
         sys.stderr.flush()
 

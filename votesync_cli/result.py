@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from node_runtime.protocol.formatting import plural as plural
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.escapes import escape_text as escape_text
 
 
@@ -27,6 +28,7 @@ def shorten_path(path: os.PathLike[str]) -> str:
     try:
         return os.path.relpath(path)
     except ValueError:
+        log_suppressed_error()
         return os.fspath(path)
 
 

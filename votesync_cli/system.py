@@ -5,7 +5,6 @@ Platform-specific modules are imported inside the functions, so this module can 
 
 from __future__ import annotations
 
-import contextlib
 import errno
 import os
 import sys
@@ -13,6 +12,7 @@ from typing import TextIO
 
 from node_runtime.file_system import REFUSAL_ERRORS, UNSUPPORTED_ERRORS, ignore_refusal
 from node_runtime.platform import IS_POSIX, full_fsync, is_readable
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 
 EOF_KEYS = "Ctrl-D" if IS_POSIX else "Ctrl-Z and Enter"  # the keys that end input on a terminal
 
@@ -39,6 +39,7 @@ def sync_path(path: os.PathLike[str]) -> None:
         # For a file on NFS, "permission denied" means that its data was not written.
         if error.errno not in (REFUSAL_ERRORS if os.path.isdir(path) else UNSUPPORTED_ERRORS):
             raise
+        log_suppressed_error()
     finally:
         os.close(handle)
 
@@ -93,7 +94,7 @@ def limit_file_size(pid: int, size: int) -> None:
 def lower_priority(increment: int) -> None:
     """Lower the scheduling priority of this process, if the system allows it."""
     if hasattr(os, "nice"):
-        with contextlib.suppress(OSError):
+        with suppress_and_log(OSError):
             os.nice(increment)
 
 

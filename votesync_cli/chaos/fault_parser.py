@@ -14,6 +14,7 @@ from node_runtime.protocol.fault_kinds import FAULT_KINDS, LOCAL_KINDS, Amount, 
 from node_runtime.protocol.faults import format_amount, format_title
 from votesync_cli.advice import format_command_line
 from votesync_cli.cluster.project.spec import parse_node_id
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.durations import parse_duration
 from votesync_cli.errors import UsageError, nearest
 
@@ -218,6 +219,7 @@ def _parse_quantity(text: str, amount: Amount) -> _Quantity | None:
         try:
             return _Quantity(float(text[:-1])) if text.endswith("%") else None
         except ValueError:
+            log_suppressed_error()
             return None
     parts = _WITH_JITTER.match(text) if amount.has_jitter else None
     value = parse_milliseconds(parts[1] if parts else text)

@@ -12,6 +12,7 @@ from votesync_cli.chaos.stalls import StallDetector
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.project.project_files import HISTORY_DIR
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.following import ClusterFollower, read_file_stamp
 from votesync_cli.evidence.reading.open_messages import find_open_messages
@@ -80,5 +81,6 @@ class ChaosNews:
         try:
             messages = find_open_messages(project.shared_dir / HISTORY_DIR, self.started_at, now)
         except OSError:  # the final check reports a history that cannot be read
+            log_suppressed_error()
             return 0.0
         return max((message.seconds for message in messages if message.session not in killed), default=0.0)

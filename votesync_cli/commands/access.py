@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import os
 import socket
@@ -23,6 +22,7 @@ from votesync_cli.cluster.engines.context import in_current_directory, open_proj
 from votesync_cli.cluster.project.project_files import translate_os_errors
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.state import Intent
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import CommandFailed
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.survey import diagnose_project
@@ -113,7 +113,7 @@ def _infer_project(global_options: GlobalOptions) -> GlobalOptions:
 
 def _make_stdout_private() -> None:
     """If stdout is a new file (`> team.votesync`), make it private to the user, because it will contain the token."""
-    with contextlib.suppress(OSError, ValueError):  # stdout is not a file
+    with suppress_and_log(OSError, ValueError):  # stdout is not a file
         status = os.fstat(sys.stdout.fileno())
         if stat.S_ISREG(status.st_mode) and not status.st_size and platform.IS_POSIX:
             os.fchmod(sys.stdout.fileno(), 0o600)
@@ -148,5 +148,6 @@ def detect_host_address() -> str:
         try:
             probe.connect(("192.0.2.1", 9))  # sends nothing, but selects the outgoing interface
         except OSError:
+            log_suppressed_error()
             return "127.0.0.1"
         return str(probe.getsockname()[0])

@@ -15,6 +15,7 @@ import typer
 from node_runtime.state_paths import StatePaths
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, find_sources
 from votesync_cli.cluster.project.spec import parse_node_service_name
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import VotesyncError
 
 _MAX_CHARACTERS = 1024 * 1024  # characters of a compose file that are searched
@@ -48,6 +49,7 @@ def runs(ctx: typer.Context, incomplete: str) -> list[str]:
     try:
         names = [path.name for path in StatePaths.of(_compose_file(ctx).parent).runs.iterdir() if path.is_dir()]
     except OSError:
+        log_suppressed_error()
         return []
     if not names:
         return []
@@ -64,6 +66,7 @@ def _read_service_names(ctx: typer.Context) -> list[str]:
         with _compose_file(ctx).open(encoding="utf-8", errors="replace") as stream:
             text = stream.read(_MAX_CHARACTERS)
     except OSError:
+        log_suppressed_error()
         return []
     section = re.search(r"(?m)^services:[ \t]*(?:#.*)?\n((?:[ \t#].*\n|\n)*)", text + "\n")
     names = _SERVICE.findall(section[1]) if section is not None else []
@@ -74,4 +77,5 @@ def _compose_file(ctx: typer.Context) -> Path:
     try:
         return find_sources(ctx.obj.file, os.environ).main
     except VotesyncError:  # a damaged .env, which the command itself will report
+        log_suppressed_error()
         return Path(DEFAULT_FILE)

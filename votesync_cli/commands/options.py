@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import re
 from collections.abc import Collection, Iterable, Iterator
 from datetime import UTC, datetime, timedelta
@@ -15,6 +14,7 @@ import typer
 from node_runtime.protocol.config import TUNABLES, format_variable
 from votesync_cli.cluster.project.spec import OPTIONS, SETTING_TYPES, flag_of
 from votesync_cli.commands import completions
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.durations import parse_duration
 from votesync_cli.errors import UsageError, nearest
 
@@ -40,7 +40,7 @@ def parse_duration_option(text: object) -> float:
 
 def parse_timeout(text: object) -> float:
     """Parse a timeout: a number of seconds, or a duration such as `2m`."""
-    with contextlib.suppress(ValueError):
+    with suppress_and_log(ValueError):
         value = parse_duration(str(text))
         if value is None:
             value = float(str(text))

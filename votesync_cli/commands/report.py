@@ -13,6 +13,7 @@ from votesync_cli.advice import format_command
 from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.compose.file import template_file
 from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import Inconclusive
 from votesync_cli.evidence.reading.checking import add_earlier_failures, read_run_histories
 from votesync_cli.evidence.reading.custom import read_custom_run
@@ -124,6 +125,7 @@ def _check_for_report(found: RunEvidence) -> tuple[RunEvidence, Report | None, H
     try:
         checked = check_run(found, CheckOptions(saves="if it differs", keeps_logs=True))  # `runs` must not contradict it
     except (Inconclusive, FileNotFoundError):  # there is no file, and no proof that there was one
+        log_suppressed_error()
         return found, None, read_run_histories(found)
     verdict = add_earlier_failures(checked.report, checked.run_verdict)
     sources = {*checked.run_evidence.problems, *checked.run_evidence.notes, NO_VOTE_EVENTS}  # the report says that in its words

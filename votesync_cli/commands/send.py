@@ -23,6 +23,7 @@ from node_runtime.protocol.messages import MAX_TIME
 from votesync_cli.cluster.engines.context import compose_file_path, open_project, read_project, warn_of_project_above
 from votesync_cli.commands import completions
 from votesync_cli.commands.options import TimeoutOption
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.sending.account import RepeatedOptions, SendAccount
@@ -125,6 +126,7 @@ def _has_project(global_options: GlobalOptions) -> bool:
     try:
         read_project(global_options)
     except UsageError:  # the compose file is missing, another program's, or damaged
+        log_suppressed_error()
         file = compose_file_path(global_options)
         return file.exists() and file.with_name(STATE_DIR_NAME).exists()
     return True

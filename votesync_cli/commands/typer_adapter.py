@@ -24,6 +24,7 @@ import typer
 from typer.core import TyperCommand, TyperGroup
 
 from votesync_cli.advice import advise_for, format_command
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import OPEN_FILES_HINT, EnvironmentFault, VotesyncError
 from votesync_cli.escapes import escape_codes
 from votesync_cli.global_options import GlobalOptions
@@ -320,6 +321,7 @@ def _explain_os_error(error: OSError) -> EnvironmentFault | None:
         try:
             os.getcwd()
         except FileNotFoundError:
+            log_suppressed_error()
             return EnvironmentFault("The current directory no longer exists.", "Change to another one: cd ~")
         fault = EnvironmentFault(
             f"There is no {error.filename}.", f"Check its name, or start a cluster with {format_command('up')}."

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import time
 from collections.abc import Mapping, Sequence
@@ -20,6 +19,7 @@ from votesync_cli.cluster.engines.node_status import not_working_reason
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL, poll_for, query_in_parallel, wait_until
 from votesync_cli.cluster.project.services import DECLARE_CLIENT_HINT, ComposeProject, Service, describe_other_services
 from votesync_cli.commands.options import parse_timeout
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import Inconclusive, TimedOut
 from votesync_cli.evidence.reading.missing_file import describe_rollback
 from votesync_cli.evidence.reading.watching import RunWatch
@@ -75,7 +75,7 @@ def _count_resent_messages(client: Service) -> int:
         return 0
     history = replace(LoadConfig.from_env(client.environment), shared_dir=str(client.shared_dir)).history
     resent: set[int] = set()
-    with contextlib.suppress(FileNotFoundError), history.open("rb") as lines:
+    with suppress_and_log(FileNotFoundError), history.open("rb") as lines:
         for event in read_events(line for line in lines if b'"begin"' in line or b'"resend"' in line):
             match event:
                 case {"event": "begin"}:
@@ -191,4 +191,5 @@ def _describe_failure(client: ServiceState, last_line: str) -> str:
         counts = f"{progress['acked']} of {progress['of']} messages acknowledged, {progress['unknown']} unknown"
         return f"{client.service} {outcome}: {counts}."
     except (ValueError, TypeError, KeyError):
+        log_suppressed_error()
         return f"{client.service} {outcome}: {last_line or 'no output'}"

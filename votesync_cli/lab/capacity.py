@@ -5,7 +5,6 @@ In a container, the system reports those of the whole host. The limits are in th
 
 from __future__ import annotations
 
-import contextlib
 import math
 import os
 import sys
@@ -14,6 +13,8 @@ from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
 import psutil
+
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 
 MIN_PROCESS_MEMORY = 64 << 20  # bytes that are reserved for each node of a cluster, and for its links
 MEMORY_GROWTH = 2  # under load, a node may need this many times the memory that it needed for its first message
@@ -48,6 +49,7 @@ def measure_process_memory(pid: int) -> int:
     try:
         return int(psutil.Process(pid).memory_info().rss)
     except psutil.Error:
+        log_suppressed_error()
         return 0
 
 
@@ -84,6 +86,6 @@ def _read_words(group: Path, *names: str) -> list[str]:
 
 
 def _read_text(path: Path) -> str:
-    with contextlib.suppress(OSError):  # each group has only the files of its version and its controllers
+    with suppress_and_log(OSError):  # each group has only the files of its version and its controllers
         return os.fsdecode(path.read_bytes())
     return ""

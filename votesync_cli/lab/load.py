@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import threading
 from collections.abc import Sequence
 from types import TracebackType
@@ -13,6 +12,7 @@ from node_runtime.errors import NodeError
 from node_runtime.load.batch import Latencies, run_batch
 from node_runtime.protocol.config import LoadConfig
 from votesync_cli.cluster.engines.polling import wait_until
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed, TimedOut
 from votesync_cli.result import plural
 
@@ -104,7 +104,7 @@ class Load:
     def _signal_and_join(self, event: asyncio.Event | None, timeout: float) -> bool:
         """Set an event and wait until all clients have ended. Return False if that takes more than `timeout` seconds."""
         if event is not None:
-            with contextlib.suppress(RuntimeError):  # the loop is closed: they have ended
+            with suppress_and_log(RuntimeError):  # the loop is closed: they have ended
                 self._loop.call_soon_threadsafe(event.set)
         self._thread.join(timeout)
         return not self._thread.is_alive()

@@ -21,6 +21,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from votesync_cli.debug_log import log_suppressed_error
+
 if TYPE_CHECKING:
     from votesync_cli.lab.cluster import Cluster
     from votesync_cli.verify.verdict import Report
@@ -89,6 +91,7 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Iterator[None]:
     try:
         report = cluster.verify()
     except Inconclusive:
+        log_suppressed_error()
         return  # nothing was written
     except VotesyncError as error:
         _fail(outcome, error)

@@ -20,6 +20,7 @@ from votesync_cli.cluster.engines.local.ports import is_port_free
 from votesync_cli.cluster.project.project_files import make_directory, translate_os_errors
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import LINKS_SERVICE, LOOPBACK, node_service_name
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.evidence.runs.printed import read_printed_records
 from votesync_cli.evidence.votelog.activity import ActivityReader, PrintedLine
@@ -43,7 +44,7 @@ def _reserve_ports(count: int) -> tuple[int, socket.socket]:
     candidates = range(20_000, 32_000, _PORT_BLOCK)
     for first in random.sample(candidates, len(candidates)):
         reservation = socket.socket()
-        with contextlib.suppress(OSError):
+        with suppress_and_log(OSError):
             reservation.bind((LOOPBACK, first + _PORT_BLOCK - 1))
             if all(map(is_port_free, range(first, first + count))):
                 return first, reservation

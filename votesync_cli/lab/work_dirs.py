@@ -6,7 +6,6 @@ links to the original.
 
 from __future__ import annotations
 
-import contextlib
 import shutil
 from collections import deque
 from itertools import islice
@@ -16,6 +15,7 @@ from node_runtime import platform
 from node_runtime.file_system import is_inside
 from node_runtime.protocol.layout import STATE_DIR_NAME
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, copy_file, make_directory
+from votesync_cli.debug_log import suppress_and_log
 
 MAX_FILES = 1000
 MAX_BYTES = 32 * 1024 * 1024
@@ -40,7 +40,7 @@ def copy_folder(source: Path, target: Path, source_for_node: PurePath) -> bool:
             continue
         relative = entry.relative_to(source)
         # What cannot be read is linked too, so that the node gets the error if it needs it.
-        with contextlib.suppress(PermissionError, FileNotFoundError, shutil.SpecialFileError):
+        with suppress_and_log(PermissionError, FileNotFoundError, shutil.SpecialFileError):
             if not _is_dependency(entry):
                 children = sorted(entry.iterdir()) if entry.is_dir() and not entry.is_symlink() else []
                 size = entry.lstat().st_size
@@ -81,7 +81,7 @@ def link_surroundings(source: Path, root: Path) -> Path:
     place = root
     for directory in reversed([source, *source.parents][:-1][:PARENTS]):
         make_directory(place)
-        with contextlib.suppress(PermissionError):  # a directory may be entered without being readable
+        with suppress_and_log(PermissionError):  # a directory may be entered without being readable
             for sibling in islice(directory.parent.iterdir(), MAX_FILES):
                 if sibling != directory:
                     (place / sibling.name).symlink_to(sibling)

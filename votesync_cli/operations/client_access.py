@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Iterable
 
 from node_runtime.client.credentials import NO_CREDENTIALS, Credentials
@@ -11,6 +10,7 @@ from node_runtime.tls import TlsError, client_context
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.project.services import ComposeProject, Service
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import EnvironmentFault
 
 
@@ -45,7 +45,7 @@ def _read_node_file(engine: Engine, project: ComposeProject, node: Service, path
     """
     host_path = node.host_path(path)
     if host_path is not None:
-        with contextlib.suppress(OSError):
+        with suppress_and_log(OSError):
             return host_path.read_text("ascii", "replace")
     result = engine.run_command(project, node.name, ["cat", path])
     if result.code:

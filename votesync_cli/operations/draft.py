@@ -55,6 +55,7 @@ from votesync_cli.cluster.project.spec import (
     flag_of,
 )
 from votesync_cli.cluster.project.unmet_options import find_unmet_options
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import ComposeFileError, EnvironmentFault, UsageError
 from votesync_cli.evidence.runs import store
 from votesync_cli.global_options import GlobalOptions
@@ -247,7 +248,7 @@ def _keep_users_file(global_options: GlobalOptions, facts: DraftFacts, requested
 def _restore_edited_copy(global_options: GlobalOptions, facts: DraftFacts) -> ComposeDraft | None:
     """Return the copy of a lost file, or None if it does not describe the services or the options need another file."""
     text = facts.edited_copy or ""
-    with contextlib.suppress(_ReplacementRefused, ComposeFileError):  # the copy may need a file that is gone too
+    with suppress_and_log(_ReplacementRefused, ComposeFileError):  # the copy may need a file that is gone too
         if facts.lost.is_described_by(load_project(compose_sources(global_options), global_options.project, text)):
             project = _read_unchanged(global_options, text, facts.lost.settings, facts.requested, fresh=False)
             note = "The compose file of the cluster was lost, so the copy in its run is used, which has your edits."
@@ -311,7 +312,7 @@ def _read_unchanged(
     unmet = _find_unmet_options(project, spec, requested)
     unmet_in_file = unmet
     if unmet and project.overrides:
-        with contextlib.suppress(ComposeFileError):  # the file may be incomplete without its overrides
+        with suppress_and_log(ComposeFileError):  # the file may be incomplete without its overrides
             alone = load_project(replace(sources, files=(sources.main,), is_found=False), global_options.project, text)
             unmet_in_file = _find_unmet_options(alone, spec, unmet)
     if new := [name for name in unmet_in_file if not _is_repeated(name, requested[name], stored)]:
@@ -330,6 +331,7 @@ def _keep_file_without_peers(global_options: GlobalOptions, hint: str) -> None:
     try:
         project = read_project(global_options)
     except UsageError:  # `--force` is the way to replace a damaged file
+        log_suppressed_error()
         return
     if project.has_assumed_roles:
         raise UsageError(
@@ -472,6 +474,7 @@ def _read_existing(path: Path, *, force: bool, from_defaults: bool) -> tuple[str
         settings = ComposeDocument((path.name, text)).settings if text else {}
     except ComposeFileError:
         if force or (from_defaults and text):
+            log_suppressed_error()
             return text, {}
         raise
     return text, {name: value.replace("$$", "$") if isinstance(value, str) else value for name, value in settings.items()}
@@ -488,7 +491,7 @@ def _service_user(global_options: GlobalOptions, old_text: str | None) -> tuple[
     if before in {user, (0, 0)}:
         return before
     if user != (0, 0) and global_options.engine in {None, "auto", "docker"}:
-        with contextlib.suppress(EnvironmentFault), contextlib.closing(selection.connect_docker()) as docker:
+        with suppress_and_log(EnvironmentFault), contextlib.closing(selection.connect_docker()) as docker:
             return (0, 0) if docker.rootless else user
     return user
 

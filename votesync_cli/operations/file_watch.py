@@ -16,6 +16,7 @@ from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, ServiceState
 from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.evidence.runs.file_copies import keep_file, keep_for_good
 from votesync_cli.evidence.runs.starts import Start, advise_on_sending, hash_end
@@ -124,7 +125,7 @@ class FileWatch:
 
 def _read_beginning(file: Path) -> bytes:
     """Return the first bytes of a file; nothing if it is missing. Raises: OSError."""
-    with contextlib.suppress(FileNotFoundError), file.open("rb") as stream:
+    with suppress_and_log(FileNotFoundError), file.open("rb") as stream:
         return stream.read(_COMPARED_BYTES)
     return b""
 

@@ -5,7 +5,6 @@ Nodes and clients change their files in place, which would change the backup as 
 
 from __future__ import annotations
 
-import contextlib
 import os
 import stat
 from collections.abc import Iterator, Sequence
@@ -17,6 +16,7 @@ from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, ServiceStat
 from votesync_cli.cluster.project import journals
 from votesync_cli.cluster.project.project_files import HISTORY_DIR, separate_file
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.evidence.runs import store
 from votesync_cli.progress import print_progress
 from votesync_cli.result import plural
@@ -80,7 +80,7 @@ def _find_linked_files(top: Path) -> Iterator[Path]:
     """Yield the regular files at or below a path that have several names."""
     paths = [top, *(Path(directory, name) for directory, _, names in os.walk(top) for name in sorted(names))]
     for path in paths:
-        with contextlib.suppress(OSError):
+        with suppress_and_log(OSError):
             status = path.stat()
             if stat.S_ISREG(status.st_mode) and status.st_nlink > 1:
                 yield path

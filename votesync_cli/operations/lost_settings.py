@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -28,6 +27,7 @@ from votesync_cli.cluster.project.spec import (
     format_option,
     node_service_name,
 )
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import UsageError
 from votesync_cli.evidence.runs import store
 from votesync_cli.progress import Notice, print_warning
@@ -135,7 +135,7 @@ def _count_services(recorded: Mapping[str, Any], services: Sequence[ServiceState
 def _update_settings(settings: dict[str, Any], existing: ExistingServices, project: ComposeProject) -> dict[str, Any]:
     """Return the settings of a run with what the services were created with."""
     nodes = _list_creations(existing, "node")
-    with contextlib.suppress(ConfigError, ValueError):  # a variable of an edited file, with which its service cannot run
+    with suppress_and_log(ConfigError, ValueError):  # a variable of an edited file, with which its service cannot run
         if not names_custom_node(settings):
             built_in = [(node, creation) for node, creation in nodes if names_runtime(creation.command)]
             settings |= _select_common([_read_node_settings(*each, settings) for each in built_in])

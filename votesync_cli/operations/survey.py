@@ -26,6 +26,7 @@ from votesync_cli.cluster.project.node_kinds import names_custom_node
 from votesync_cli.cluster.project.project_files import describe_broken_link, find_broken_link, relative_to_cwd
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.cluster.project.state import Intent, ProjectDiagnosis, Survey, decide_state
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import VotesyncError
 from votesync_cli.operations.draft import read_last_run_settings
 from votesync_cli.operations.hard_links import has_hard_linked_journals
@@ -234,6 +235,7 @@ def _survey_journals(
         try:
             remains = read_remains(engine, project, observed, quick=True)
         except VotesyncError:  # such as a newer format, which the nodes report themselves
+            log_suppressed_error()
             return survey
     # The journal of a node that is writing may look damaged, or newer than the others.
     trusted = set(survey.healthy) if thorough else _find_nodes(observed, ACTIVE_STATES)

@@ -10,6 +10,7 @@ from votesync_cli.cluster.deploy.plan import Operation, effective_operations
 from votesync_cli.cluster.deploy.readiness import agreed_leader
 from votesync_cli.cluster.engines.base import EXITED_STATES, NodeStatus
 from votesync_cli.cluster.project.services import DECLARE_CLIENT_HINT, OUTPUT_FILE, ComposeProject
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.operations.up.compose_backend import describe_outdated_job
 from votesync_cli.operations.up.steps import StartResult
 from votesync_cli.result import CommandResult, Said, Table, plural
@@ -131,6 +132,7 @@ def _describe_duration(project: ComposeProject) -> str:
             messages = int(client.environment["MESSAGES"])
             rate = float(client.environment.get("RATE") or 0)
         except (KeyError, ValueError):  # a hand-written compose file; the client itself reports the mistake
+            log_suppressed_error()
             return ""
         if rate:
             seconds = max(seconds, messages / rate)

@@ -23,6 +23,7 @@ from rich.live import Live
 from rich.theme import Theme
 
 from votesync_cli import streams, system
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.escapes import escape_codes
 
 UNLIMITED_WIDTH = 100_000  # for a pipe, so that no line is wrapped
@@ -82,6 +83,7 @@ def is_in_background() -> bool:
     try:
         return sys.platform != "win32" and os.tcgetpgrp(sys.stdout.fileno()) != os.getpgrp()
     except OSError:  # not the terminal that controls this process
+        log_suppressed_error()
         return False
 
 
@@ -93,7 +95,7 @@ def restore_on_signals(stream: TextIO, leave: Callable[[], str]) -> Iterator[Non
     """
 
     def on_signal(number: int, _: object) -> None:
-        with contextlib.suppress(OSError):  # the terminal is gone
+        with suppress_and_log(OSError):  # the terminal is gone
             os.write(stream.fileno(), leave().encode())  # the signal may have interrupted `stream.write`
         signal.signal(number, signal.SIG_DFL)
         signal.raise_signal(number)

@@ -32,6 +32,7 @@ from votesync_cli.cluster.engines.open_ports import may_finish
 from votesync_cli.cluster.engines.polling import poll_for, query_in_parallel
 from votesync_cli.cluster.project.project_files import relative_to_cwd, write_chunks
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut, VotesyncError
 from votesync_cli.notes import format_quote
 from votesync_cli.printed_errors import excerpt_output
@@ -97,6 +98,7 @@ def read_output(engine: Engine, project: ComposeProject, service: ServiceState, 
         try:
             lines = _read_excerpt(engine, project, service, _READ_LINES if is_urgent or service.role != "node" else None)
         except VotesyncError:
+            log_suppressed_error()
             return ()
     return [line for line in lines if votelog.decode(line) is None] or lines  # events would bury the reason
 
@@ -168,6 +170,7 @@ def explain_timeout(engine: Engine, project: ComposeProject, error: TimedOut) ->
             return TimedOut(f"The cluster is not ready, because {lost.service} does not run: {lost.problem}", lost.remedy)
         failures = read_failures(engine, project, observed, is_hanging=True)
     except VotesyncError:  # the first error matters more
+        log_suppressed_error()
         return error
     return TimedOut(f"{error.message}\n{_describe_failures(failures)}", error.hint) if failures else error
 

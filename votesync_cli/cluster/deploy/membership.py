@@ -6,7 +6,6 @@ change.
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
@@ -19,6 +18,7 @@ from votesync_cli.cluster.engines.polling import POLL_INTERVAL, poll_for, wait_u
 from votesync_cli.cluster.project.certificates import authority_of
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import PEER_PORT, node_service_name
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import CommandFailed, TimedOut, VotesyncError
 from votesync_cli.progress import print_progress
 
@@ -177,6 +177,7 @@ def _fetch_members(engine: Engine, project: ComposeProject) -> Mapping[str, Any]
                     return members
                 return None
         except VotesyncError:
+            log_suppressed_error()
             continue
     return None
 
@@ -202,7 +203,7 @@ def transfer_leadership(engine: Engine, project: ComposeProject, name: str) -> N
     def is_leader() -> bool:
         return decode_report(engine.admin_request(project, name, {"op": "status"}, 1.0)).role == "leader"
 
-    with contextlib.suppress(VotesyncError):  # a node that does not answer cannot transfer leadership
+    with suppress_and_log(VotesyncError):  # a node that does not answer cannot transfer leadership
         for other in project.nodes:
             if not is_leader():
                 return

@@ -11,6 +11,7 @@ from votesync_cli.cluster.deploy.plan import Operation, effective_operations, gr
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import CommandFailed
 
 
@@ -107,3 +108,4 @@ def _unpause(engine: Engine, project: ComposeProject, name: str) -> None:
     except CommandFailed:
         if not any((service.service, service.state) == (name, "running") for service in engine.observe(project)):
             raise
+        log_suppressed_error()

@@ -19,6 +19,7 @@ from votesync_cli.cluster.project.compose.images import is_generated_name
 from votesync_cli.cluster.project.path_text import decode_path, encode_resolved_path
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import log_suppressed_error
 
 
 def read_cluster_id(project: ComposeProject, observed: Sequence[ServiceState] = ()) -> str | None:
@@ -69,6 +70,7 @@ def _read_identities(directory: Path) -> dict[str, str]:
         identities = {**stored.get("earlier", {}), stored["directory"]: stored["id"]}
         return {str(path): str(cluster_id) for path, cluster_id in identities.items()}
     except (OSError, ValueError, KeyError, TypeError, AttributeError):  # clients and nodes also work without one
+        log_suppressed_error()
         return {}
 
 

@@ -22,6 +22,7 @@ from votesync_cli.cluster.project.loading import load_project
 from votesync_cli.cluster.project.ownership import require_own_state
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import BASE_IMAGE_VARIABLE, DEFAULT_BASE_IMAGE
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import CommandFailed, EnvironmentFault, UsageError, VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_note, print_progress
@@ -71,6 +72,7 @@ def find_base_image(global_options: GlobalOptions) -> str:
     try:
         environment = compose_sources(global_options).environment
     except VotesyncError:  # reported by whatever reads the project
+        log_suppressed_error()
         environment = os.environ
     return environment.get(BASE_IMAGE_VARIABLE) or DEFAULT_BASE_IMAGE
 
@@ -125,6 +127,7 @@ def _can_compose_start(project: ComposeProject) -> bool:
         with contextlib.closing(selection.connect_docker()) as docker:
             return not docker.needs_own_containers(project)
     except EnvironmentFault:
+        log_suppressed_error()
         return True
 
 
@@ -240,4 +243,5 @@ def last_lines(engine: Engine, project: ComposeProject, name: str, count: int = 
     try:
         return list(engine.last_lines(project, name, count))
     except VotesyncError:
+        log_suppressed_error()
         return []

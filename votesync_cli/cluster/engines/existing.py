@@ -12,6 +12,7 @@ from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Creation, ServiceState
 from votesync_cli.cluster.project.compose_reading import find_current_compose
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import EnvironmentFault
 
 
@@ -41,6 +42,7 @@ def find_existing_services(project: ComposeProject, requested_engine: str | None
         try:
             engine = selection.connect_engine(name)
         except EnvironmentFault:  # a command that needs this engine reports it
+            log_suppressed_error()
             continue
         with contextlib.closing(engine):
             others += engine.list_other_containers(project)

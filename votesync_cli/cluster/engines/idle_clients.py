@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from votesync_cli.advice import format_command_line, format_command_list
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, ServiceState
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import VotesyncError
 from votesync_cli.result import plural
 
@@ -21,6 +22,7 @@ def idle_clients_reason(engine: Engine, project: ComposeProject) -> str:
     try:
         clients = [service for service in engine.observe(project) if service.service in names]
     except VotesyncError:
+        log_suppressed_error()
         return ""
     if len(clients) < len(names) or any(client.state not in EXITED_STATES for client in clients):
         return ""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -10,6 +9,7 @@ from pathlib import Path
 from node_runtime.protocol.config import KEPT_LOG_FILE
 from votesync_cli.cluster.engines.log_files import read_chunks
 from votesync_cli.cluster.project.services import ComposeProject, Service
+from votesync_cli.debug_log import suppress_and_log
 
 _CHUNK_BYTES = 1 << 20
 
@@ -48,5 +48,5 @@ def list_kept_logs(project: ComposeProject) -> list[Path]:
 
 def read_log_file(path: Path) -> Iterator[bytes]:
     """Yield a log in chunks, without the holes where old lines were removed; none if there is no file."""
-    with contextlib.suppress(FileNotFoundError), path.open("rb") as stream:
+    with suppress_and_log(FileNotFoundError), path.open("rb") as stream:
         yield from read_chunks(stream, _CHUNK_BYTES)

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from votesync_cli.cluster.engines.polling import poll_for
+from votesync_cli.debug_log import log_suppressed_error
 
 _RECORD = re.compile(rb"(\d+) (\d+\.\d+)\n")
 _RECORD_DELAY_SECONDS = 2.0  # if a record has not come after this time, the recorder has ended
@@ -30,6 +31,7 @@ class LineTimes:
         try:
             return self._date_chunks(log, self._path.open("rb"), limit)
         except (FileNotFoundError, PermissionError):
+            log_suppressed_error()
             return None
 
     def _date_chunks(self, log: BinaryIO, records: BinaryIO, limit: int) -> Iterator[tuple[bytes, float]]:

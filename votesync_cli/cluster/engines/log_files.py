@@ -21,6 +21,7 @@ from node_runtime.protocol.link_records import RECORD_START
 from votesync_cli.cluster.engines.base import LineFilter, LogLine
 from votesync_cli.cluster.engines.line_times import LineTimes
 from votesync_cli.cluster.engines.polling import poll_for
+from votesync_cli.debug_log import log_suppressed_error
 
 _POLL = 0.1  # seconds between two checks for new lines
 _LIVENESS_INTERVAL = 0.5  # seconds between two checks whether any service still runs
@@ -81,6 +82,7 @@ class LogTail:
         try:
             self._file = self._path.open("rb")
         except FileNotFoundError:
+            log_suppressed_error()
             return False
         self._times = LineTimes(self._path)
         if self._since:
@@ -106,6 +108,7 @@ class LogTail:
         try:
             on_disk = self._path.stat()
         except FileNotFoundError:
+            log_suppressed_error()
             return False
         opened = os.fstat(self._file.fileno())
         return not os.path.samestat(opened, on_disk) or on_disk.st_size < self._file.tell()
@@ -174,6 +177,7 @@ def read_last_lines(path: Path, count: int) -> list[str]:
                 chunks.append(file.read(size))
                 newlines += chunks[-1].count(b"\n")
     except FileNotFoundError:
+        log_suppressed_error()
         return []
     lines = b"".join(reversed(chunks)).decode(errors="replace").removesuffix("\n").split("\n")
     return lines[-count:] if chunks and count > 0 else []

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 from node_runtime.protocol.status import StatusProbe
 from node_runtime.protocol.text_lines import COMMITTED, SLEEP
 from votesync_cli.cluster.engines.open_ports import PortWait
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.jsonlines import parse_json_object
 
 REDIRECTS = "it sends its clients on to another node"
@@ -54,6 +55,7 @@ def _ask(connect: Connect, request: bytes, timeout: float) -> dict[str, Any] | N
                 if received.startswith((COMMITTED, SLEEP)):
                     return None
         except TimeoutError:
+            log_suppressed_error()
             return {"error": f"it does not answer a client within {timeout:g} s"}
         except OSError as error:
             return {"error": f"its connection to a client has failed: {error.strerror or error}"}

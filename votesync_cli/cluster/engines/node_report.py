@@ -13,6 +13,7 @@ from typing import Any, NamedTuple, TypeVar, get_args
 
 from node_runtime.protocol.faults import FaultRule
 from node_runtime.protocol.status import RaftRole
+from votesync_cli.debug_log import log_suppressed_error
 
 T = TypeVar("T")
 
@@ -176,6 +177,7 @@ def _decode_fault(value: object) -> FaultRule | None:
     try:
         rule = FaultRule.parse(_decode_object(value))
     except (KeyError, TypeError, ValueError):  # the node means something else by a fault
+        log_suppressed_error()
         return None
     numbers = rule.amount, rule.jitter, rule.left_ms, rule.number
     return rule if all(number is None or _is_amount(number) for number in numbers) else None

@@ -24,6 +24,7 @@ from votesync_cli.cluster.project.loading import load_project
 from votesync_cli.cluster.project.ownership import read_last_used_file
 from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import EnvironmentFault, VotesyncError, importing
 
 
@@ -98,6 +99,7 @@ def _map_container_origins(project: ComposeProject) -> Mapping[Path, bool]:
     try:
         return map_container_origins(project, selection.DOCKER_CONNECT_TIMEOUT)
     except EnvironmentFault:
+        log_suppressed_error()
         return {}
 
 
@@ -106,6 +108,7 @@ def _load_cluster(file: Path) -> ComposeProject | None:
     try:
         return load_project(find_sources(file, os.environ))
     except VotesyncError:
+        log_suppressed_error()
         return None
 
 

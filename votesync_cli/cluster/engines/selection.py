@@ -17,6 +17,7 @@ from node_runtime import platform
 from votesync_cli.cluster.engines.capabilities import Capabilities
 from votesync_cli.cluster.engines.docker.podman import advise_on_podman
 from votesync_cli.cluster.project.project_files import hold_lock, make_directory, translate_os_errors, write_file
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import EnvironmentFault, UsageError, VotesyncError, importing
 from votesync_cli.progress import print_progress, report_activity
 
@@ -102,7 +103,7 @@ def find_engine(project: ComposeProject) -> str | None:
         or project.paths.list_journal_owners()
     )
     if not has_run and project.nodes and project.has_copies and project.is_secured:
-        with contextlib.suppress(VotesyncError), contextlib.closing(_connect_swarm()) as swarm:  # there may be no swarm
+        with suppress_and_log(VotesyncError), contextlib.closing(_connect_swarm()) as swarm:  # there may be no swarm
             if swarm.has_cluster(project):
                 record_engine(project, swarm.name)
     return recorded_engine(project)
@@ -143,7 +144,7 @@ def _select_automatically(project: ComposeProject) -> Engine:
 
 
 def _has_services(engine: Engine, project: ComposeProject) -> bool:
-    with contextlib.suppress(VotesyncError):  # the error comes up again if this engine is used
+    with suppress_and_log(VotesyncError):  # the error comes up again if this engine is used
         return bool(engine.observe(project))
     return False
 
@@ -171,7 +172,7 @@ def project_lock(project: ComposeProject, wait: float = 0.0) -> Iterator[None]:
 
 
 def _remove_if_empty(directory: Path) -> None:
-    with contextlib.suppress(OSError):  # it is no longer empty
+    with suppress_and_log(OSError):  # it is no longer empty
         directory.rmdir()
 
 
@@ -199,7 +200,7 @@ def _may_have_services(project: ComposeProject) -> bool:
 
 def exists_on_engine(name: str, project: ComposeProject) -> bool | None:
     """Return whether the project has services on the engine of this name, or None if that does not answer."""
-    with contextlib.suppress(VotesyncError), contextlib.closing(connect_engine(name)) as engine:
+    with suppress_and_log(VotesyncError), contextlib.closing(connect_engine(name)) as engine:
         return bool(engine.observe(project))
     return None
 
@@ -220,7 +221,7 @@ def record_engine(project: ComposeProject, name: str | None) -> None:
 
 
 def _read_engine_name(path: Path) -> str | None:
-    with contextlib.suppress(OSError):
+    with suppress_and_log(OSError):
         text = path.read_text(encoding="utf-8").strip()
         return text if text in ENGINES else None
     return None

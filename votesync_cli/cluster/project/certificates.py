@@ -6,7 +6,6 @@ mounted into a node.
 
 from __future__ import annotations
 
-import contextlib
 import hashlib
 import os
 import secrets
@@ -23,6 +22,7 @@ from node_runtime.tls import NODE_NAME, READ_TOKEN_FILE, identity_uri, monitorin
 from votesync_cli import system
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, file_error, make_directory, translate_os_errors
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import importing
 
 if TYPE_CHECKING:
@@ -105,6 +105,7 @@ class CertificateAuthority:
         try:
             return public_key_digest((self._directory / f"node_{node}" / CERT).read_text("ascii")).hex()
         except (OSError, ValueError):
+            log_suppressed_error()
             return ""
 
     def renew(self, node: int) -> TlsFiles:
@@ -113,7 +114,7 @@ class CertificateAuthority:
         Raises: EnvironmentFault.
         """
         path = self._directory / f"node_{node}"
-        with contextlib.suppress(FileNotFoundError):
+        with suppress_and_log(FileNotFoundError):
             shutil.rmtree(path)
         return self.node_certificate(node)
 
@@ -163,7 +164,7 @@ def _restrict_permissions(directory: Path) -> None:
         for name in (*folders, *files):
             path = Path(parent, name)
             # Another `up` may have renamed the file, and some mounts have one fixed mode for all files.
-            with contextlib.suppress(FileNotFoundError), ignore_refusal():
+            with suppress_and_log(FileNotFoundError), ignore_refusal():
                 if path.stat().st_mode & 0o077:
                     path.chmod(0o700 if path.is_dir() else 0o600)
 
@@ -213,6 +214,7 @@ def _create_directory(path: Path, files: Mapping[str, bytes]) -> None:
         except OSError:
             if not path.exists():  # if it exists, another `up` was faster
                 raise
+            log_suppressed_error()
         system.sync_path(path.parent)
     except OSError as error:
         raise file_error(path, error) from None

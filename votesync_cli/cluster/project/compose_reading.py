@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import re
 from collections.abc import Sequence
 from dataclasses import replace
@@ -14,6 +13,7 @@ from votesync_cli.cluster.project.compose.missing_nodes import NoNodeService
 from votesync_cli.cluster.project.compose.sources import ComposeSources
 from votesync_cli.cluster.project.node_source import PACKAGE
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import ComposeFileError, VotesyncError
 from votesync_cli.programs import command_output, find_compose
 
@@ -93,7 +93,7 @@ def _ask_compose(sources: ComposeSources, name: str | None, text: str | None, ot
     options = list_compose_options(name, sources.files, is_found=sources.is_found)
     # As YAML, because the JSON lacks the `x-votesync` of a service.
     flattened = command_output([*command, *options, "config"], QUERY_TIMEOUT) if command else ""
-    with contextlib.suppress(ComposeFileError):  # then the first reading counts
+    with suppress_and_log(ComposeFileError):  # then the first reading counts
         project = load_flattened(sources, name, _read_texts(sources, text), flattened, others)
         return project if project.node_kind.is_hand_written else None
     return None
@@ -105,5 +105,6 @@ def is_left_to_compose(sources: ComposeSources) -> bool:
         texts = _read_texts(sources, None)
         ComposeDocument(*zip((path.name for path in sources.files), texts, strict=True))
     except VotesyncError:
+        log_suppressed_error()
         return False
     return authorship(texts[0]) == "foreign" and not any(PACKAGE in text for text in texts)

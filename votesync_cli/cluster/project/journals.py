@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import time
 from collections.abc import Collection, Mapping
@@ -19,6 +18,7 @@ from votesync_cli.cluster.project.project_files import (
 )
 from votesync_cli.cluster.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject, Service
 from votesync_cli.cluster.project.spec import node_service_name
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 
 REPLACED = (
     b"replaced\n"  # the content of a node's marker file if a new journal may replace the old (docs/internals/decisions/0005)
@@ -168,7 +168,7 @@ def _read_marked_nodes(directory: Path) -> set[str]:
     if not os.access(directory, os.R_OK):
         return names
     for marker in directory.glob("node_*[0-9]"):
-        with contextlib.suppress(OSError):
+        with suppress_and_log(OSError):
             if marker.read_bytes() == REPLACED:
                 continue
         names.add(marker.name)
@@ -180,6 +180,7 @@ def is_superseded(project: ComposeProject, node: int, identity: bytes) -> bool:
     try:
         return (find_markers_dir(project) / f"node_{node}").read_bytes().strip() != identity.hex().encode()
     except FileNotFoundError:
+        log_suppressed_error()
         return False
 
 
@@ -208,8 +209,10 @@ def is_fresh(node: Service) -> bool:
             return not names
         return "state" not in names and not (JOURNAL_DIR in names and list_entries(node.data_dir / JOURNAL_DIR))
     except FileNotFoundError:
+        log_suppressed_error()
         return True
     except OSError:
+        log_suppressed_error()
         return False
 
 
@@ -226,6 +229,7 @@ def _read_member_counts(state_dir: Path) -> list[int]:
     try:
         counts = [int(word) for word in StatePaths(state_dir).members.read_text(encoding="ascii").split()]
     except (OSError, ValueError):
+        log_suppressed_error()
         return []
     lists = _read_first_members(state_dir)
     # A journal that has replaced another one does not list its own node, so it proves nothing alone.

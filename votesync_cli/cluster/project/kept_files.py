@@ -10,6 +10,7 @@ from node_runtime.file_system import file_size
 from node_runtime.protocol.blocks import KEPT_PREFIX
 from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.progress import Notice
 
 _OFFSET = re.compile(re.escape(KEPT_PREFIX) + r"(\d+)-")
@@ -58,6 +59,7 @@ def _find_other_lines(paths: Sequence[Path]) -> list[bytes] | None:
                 output.seek(max(0, int(offset[1]) - _MARGIN_BYTES))
                 nearby = output.read(len(kept) + 2 * _MARGIN_BYTES)
         except OSError:
+            log_suppressed_error()
             return None
         lines += _subtract_lines(kept, nearby)
     return list(dict.fromkeys(lines))

@@ -16,6 +16,7 @@ from node_runtime.file_system import is_deleted_file
 from node_runtime.state_paths import name_old_directory
 from votesync_cli import system
 from votesync_cli.cluster.project.project_files import OWNER_FILE, make_directory
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 
 RECOVERED_DIR = ".votesync-recovered"  # where `recover` prepares a journal that is not on the disk of `.votesync`
 _KEPT_NAME = re.compile(r"lost\+found|" + name_old_directory(r"\d{8}T\d{6}Z(-generation-\d+)?"))
@@ -51,6 +52,7 @@ def is_on_same_mount(first: Path, second: Path) -> bool:
     try:
         os.rename(first / missing, second / missing)
     except OSError as error:
+        log_suppressed_error()
         return error.errno != errno.EXDEV
     return True
 
@@ -107,5 +109,5 @@ def _move_content(source: Path, target: Path) -> None:
 
 def _sync_directories(*directories: Path) -> None:
     for directory in directories:
-        with contextlib.suppress(PermissionError):  # a directory that may be written, but not read
+        with suppress_and_log(PermissionError):  # a directory that may be written, but not read
             system.sync_path(directory)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import errno
 import os
 from collections.abc import Callable
@@ -10,6 +9,7 @@ from pathlib import Path
 
 from node_runtime import platform
 from node_runtime.file_system import REFUSAL_ERRORS
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import EnvironmentFault
 
 _REFUSALS = {*REFUSAL_ERRORS, errno.ENOLCK}  # NFS answers ENOLCK if its server runs no lock manager
@@ -27,6 +27,7 @@ def find_refused_call(directory: Path) -> EnvironmentFault | None:
     try:
         file = path.open("xb", buffering=0)
     except OSError:
+        log_suppressed_error()
         return None
     calls: dict[str, Callable[[], object]] = {
         "lock a file (flock)": lambda: platform.try_lock(file.fileno()),
@@ -42,7 +43,7 @@ def find_refused_call(directory: Path) -> EnvironmentFault | None:
             call()
         except OSError as error:
             for clean_up in (file.close, path.unlink):
-                with contextlib.suppress(OSError):
+                with suppress_and_log(OSError):
                     clean_up()
             problem = f"votesync needs to {description}, which the file system of {directory} refuses: {error.strerror}."
             return EnvironmentFault(problem, _HINT) if error.errno in _REFUSALS else None

@@ -15,6 +15,7 @@ from votesync_cli.cluster.project.compose.sources import find_sources
 from votesync_cli.cluster.project.compose_reading import QUERY_TIMEOUT, find_current_compose, list_compose_options
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import parse_node_service_name
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import ComposeFileError
 from votesync_cli.programs import command_output
 
@@ -40,6 +41,7 @@ def _read_documents(project: ComposeProject, environment: Mapping[str, str]) -> 
         files = [(path.name, read_text(path)) for path in project.files if path.exists()]
         document = ComposeDocument(("", "services: {}"), *files, environment=environment)
     except ComposeFileError:  # `up --force` is about to replace the first file, since the project could be read without it
+        log_suppressed_error()
         files = [(path.name, read_text(path)) for path in project.overrides]
         document = ComposeDocument(("", "services: {}"), *files, environment=environment)
     yield document
@@ -72,6 +74,7 @@ def _list_service_mounts(
         try:
             mount = parse_mount(item, project.directory, environment)
         except ValueError:  # a volume of the engine
+            log_suppressed_error()
             continue
         is_data_dir = any(is_same_path(mount.source, directory) for directory in data_dirs)
         if not (mount in data_mounts or (is_data_dir and (is_client or mount.read_only))):

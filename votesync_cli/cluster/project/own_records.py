@@ -8,6 +8,7 @@ from pathlib import Path
 
 from node_runtime.protocol.layout import MARKER_DIR
 from votesync_cli.cluster.project.services import Service
+from votesync_cli.debug_log import log_suppressed_error
 
 # How the files in a data directory begin, in every format (docs/internals/journal-format.md).
 _HEADERS = {"state": b"VSST", "promised": b"VSW"}
@@ -43,6 +44,7 @@ def _has_visible_files(directory: Path) -> bool:
     try:
         return any(not name.startswith(".") for name in os.listdir(directory))
     except OSError:  # it is gone, or only the node's user may read it
+        log_suppressed_error()
         return False
 
 
@@ -54,4 +56,5 @@ def _read_start(path: Path) -> bytes:
         with path.open("rb") as stream:
             return stream.read(_START_BYTES)
     except OSError:
+        log_suppressed_error()
         return b""

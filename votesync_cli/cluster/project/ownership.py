@@ -7,7 +7,6 @@ until it releases the data with `down -v`.
 
 from __future__ import annotations
 
-import contextlib
 import json
 import os
 from collections.abc import Iterator, Sequence
@@ -30,6 +29,7 @@ from votesync_cli.cluster.project.project_files import (
     write_file,
 )
 from votesync_cli.cluster.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import CheckFailed, EnvironmentFault, VotesyncError
 from votesync_cli.progress import print_warning
 
@@ -104,7 +104,7 @@ def record_owner(project: ComposeProject) -> None:
         # Docker creates a missing directory as root. Then no copy of the project can move or delete anything in it either.
         if project.has_assumed_roles and not os.access(record.parent, os.W_OK):
             continue
-        with contextlib.suppress(OSError, ValueError):
+        with suppress_and_log(OSError, ValueError):
             if record.read_text(encoding="ascii") == text:
                 continue
         try:
@@ -208,6 +208,7 @@ def _load_claim(claim: _Claim) -> ComposeProject | None:
     try:
         return load_project(replace(find_sources(claim.files[0], os.environ), files=claim.files))
     except VotesyncError:
+        log_suppressed_error()
         return None
 
 
@@ -244,7 +245,7 @@ def _list_files(directory: Path) -> list[Path]:
 
     An owner record is replaced and never changed in place, so a hard link to it does no harm.
     """
-    with contextlib.suppress(OSError):
+    with suppress_and_log(OSError):
         return sorted(path for path in directory.iterdir() if path.is_file() and not path.name.endswith(OWNER_FILE))
     return []
 
@@ -290,7 +291,7 @@ def _read_nearest_claim(path: Path) -> _Claim | None:
 
 
 def _read_claim(record: Path) -> _Claim | None:
-    with contextlib.suppress(OSError, ValueError, KeyError, TypeError, AttributeError):
+    with suppress_and_log(OSError, ValueError, KeyError, TypeError, AttributeError):
         stored = json.loads(record.read_bytes())
         directory = Path(decode_path(stored["directory"]))
         first, *overrides = [directory / decode_path(file) for file in stored["files"]]

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import os
 from pathlib import Path
 
 from node_runtime.file_system import is_same_path
 from node_runtime.state_paths import StatePaths
+from votesync_cli.debug_log import suppress_and_log
 
 
 def encode_path(path: str | os.PathLike[str]) -> str:
@@ -36,6 +36,6 @@ def encode_resolved_path(path: Path) -> str:
 
 def read_start_directory(directory: Path) -> Path | None:
     """Return where the project that is now in `directory` was when it was last started, or None if that is not recorded."""
-    with contextlib.suppress(OSError, ValueError, KeyError, TypeError, AttributeError):
+    with suppress_and_log(OSError, ValueError, KeyError, TypeError, AttributeError):
         return Path(decode_path(json.loads(StatePaths.of(directory).cluster_id.read_bytes())["directory"]))
     return None

@@ -16,6 +16,7 @@ from node_runtime.standalone import PROJECT_DIR, find_owner
 from votesync_cli import system
 from votesync_cli.cluster.project.needed_calls import explain_refusal
 from votesync_cli.cluster.project.services import Service
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.programs import command_output
 
@@ -90,7 +91,7 @@ def ensure_state_dir(directory: Path) -> str:
     make_directory(directory)
     if ignore.exists():
         return ""
-    with contextlib.suppress(EnvironmentFault):  # a full disk: the next `up` tries again
+    with suppress_and_log(EnvironmentFault):  # a full disk: the next `up` tries again
         write_file(ignore, "*\n")
     if is_new or not command_output(["git", "ls-files", "--", "."], cwd=directory):
         return ""
@@ -136,10 +137,10 @@ def replace_atomically(path: Path) -> Iterator[Path]:
             chown_to_invoking_user(temporary)
             system.sync_path(temporary)
             temporary.replace(path)
-            with contextlib.suppress(PermissionError):  # a directory that may be written, but not read
+            with suppress_and_log(PermissionError):  # a directory that may be written, but not read
                 system.sync_path(path.parent)
     finally:
-        with contextlib.suppress(OSError):
+        with suppress_and_log(OSError):
             temporary.unlink()
 
 
@@ -225,7 +226,7 @@ def hold_lock(path: Path, wait: float, busy_message: str) -> Iterator[None]:
     while True:
         with translate_os_errors(path.parent):
             fd = platform.open_lock_file(path)
-            with contextlib.suppress(FileNotFoundError):  # its last holder has just removed it
+            with suppress_and_log(FileNotFoundError):  # its last holder has just removed it
                 chown_to_invoking_user(path)
         try:
             if _take_lock(fd, path):
@@ -244,10 +245,11 @@ def _take_lock(fd: int, path: Path) -> bool:
         if not platform.try_lock(fd) or not os.path.samestat(os.fstat(fd), path.stat()):
             return False
     except FileNotFoundError:
+        log_suppressed_error()
         return False
     except OSError as error:
         raise file_error(path, error) from None
-    with contextlib.suppress(OSError):  # a full disk: then the holder's pid is unknown
+    with suppress_and_log(OSError):  # a full disk: then the holder's pid is unknown
         if os.fstat(fd).st_nlink == 1:  # otherwise the file is in a copy of the project too
             os.truncate(fd, 0)
             platform.write_at(fd, b"%d\n" % os.getpid(), 0)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import os
 from collections.abc import Mapping
@@ -12,6 +11,7 @@ from typing import Any
 from node_runtime.state_paths import StatePaths
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject, Service
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.result import plural
 
 RECOVERIES_FILE = "recoveries.json"  # beside the histories, so that it is recorded with a run and moved aside with the file
@@ -36,7 +36,7 @@ def generation_of(node: Service) -> int:
 
 def recorded_generation(state_dir: Path) -> int:
     """Return the generation that the last recovery in this project created, or 0."""
-    with contextlib.suppress(OSError, ValueError):
+    with suppress_and_log(OSError, ValueError):
         return int(StatePaths(state_dir).generation.read_text(encoding="ascii"))
     return 0
 
@@ -71,7 +71,7 @@ def is_installation_begun(project: ComposeProject) -> bool:
     staging = RecoveryDir(project)
     if not os.path.exists(staging.plan):
         return False
-    with contextlib.suppress(OSError, ValueError, TypeError, KeyError):  # `recover` reports a damaged plan
+    with suppress_and_log(OSError, ValueError, TypeError, KeyError):  # `recover` reports a damaged plan
         generation = int(json.loads(staging.plan.read_bytes())["generation"])
         return staging.uploads.exists() or generation <= recorded_generation(project.state_dir)
     return True
@@ -79,7 +79,7 @@ def is_installation_begun(project: ComposeProject) -> bool:
 
 def read_recoveries(history: Path) -> list[dict[str, Any]]:
     """Return the recoveries that are recorded in a directory of histories, oldest first."""
-    with contextlib.suppress(OSError, ValueError, TypeError):
+    with suppress_and_log(OSError, ValueError, TypeError):
         return [dict(record) for record in json.loads((history / RECOVERIES_FILE).read_bytes())]
     return []
 

@@ -32,6 +32,7 @@ from votesync_cli.cluster.project.project_files import (
 )
 from votesync_cli.cluster.project.recovery import RECOVERIES_FILE, RecoveryDir, is_installation_begun
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import CheckFailed, EnvironmentFault
 from votesync_cli.progress import print_note, print_progress
 
@@ -297,6 +298,7 @@ def _has_content(path: Path) -> bool:
     try:
         return path.is_file() or (path.is_dir() and bool(list_entries(path)))
     except PermissionError:  # a container may run as another user
+        log_suppressed_error()
         return True
 
 

@@ -7,6 +7,7 @@ from collections.abc import Callable, Hashable, Iterable
 from node_runtime.protocol.config import TUNABLES, format_variable, read_tunable
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import CLIENT_VARIABLES, OPTIONS
+from votesync_cli.debug_log import log_suppressed_error
 
 _Reader = Callable[[ComposeProject], Iterable[Hashable]]
 
@@ -27,6 +28,7 @@ def _read_variable(service: Service, variable: str, default: object = "") -> flo
     try:
         return float(text)
     except ValueError:
+        log_suppressed_error()
         return text.lower()
 
 

@@ -17,6 +17,7 @@ from votesync_cli.cluster.deploy.failures import has_crashed, has_ended, has_fin
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL
 from votesync_cli.cluster.project.recovery import recovery_notes
 from votesync_cli.cluster.project.services import JOURNAL_DIR
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import Inconclusive, VotesyncError
 from votesync_cli.evidence.reading.earlier_runs import read_vote_logs
 from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, RunEvidence
@@ -108,6 +109,7 @@ def _parse_failure(row: Row) -> Verdict:
     try:
         return msgspec.convert(row, Verdict)
     except msgspec.ValidationError:
+        log_suppressed_error()
         return Verdict(str(row["rule"]), Status.FAIL, f"its details in {store.VERDICT} are damaged", found_by="verify")
 
 
@@ -148,6 +150,7 @@ def read_for_checker(run_evidence: RunEvidence, *, keep_logs: bool = False) -> E
             raise
         votes = VoteIndex()
         notes.append(Note(f"No vote logs: {error.message}"))
+        log_suppressed_error()
     if votes.unusable:
         count = plural(votes.unusable.total(), "event")
         notes.append(Note(f"Left out: {count} of the vote logs with a missing or invalid field: {', '.join(votes.unusable)}."))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import cached_property
@@ -14,6 +13,7 @@ from node_runtime.state_paths import StatePaths
 from votesync_cli.cluster.engines.base import Engine, LogLine
 from votesync_cli.cluster.engines.log_files import read_logs
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.earlier_runs import list_own_logs
 from votesync_cli.evidence.reading.evidence import RunEvidence, name_runs
@@ -149,7 +149,7 @@ class RunReader:
     def _find_earlier_parts(self) -> Iterator[EarlierPart]:
         first_lines: list[bytes] = []
         if self.earlier_runs:
-            with contextlib.suppress(VotesyncError):  # reported when the logs themselves are read
+            with suppress_and_log(VotesyncError):  # reported when the logs themselves are read
                 first_lines = self.evidence.logs.list_first_lines()
         return find_earlier_parts(self.earlier_runs, first_lines)
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import math
 import queue
 import threading
@@ -16,6 +15,7 @@ from votesync_cli.cluster.engines.context import last_lines, read_project
 from votesync_cli.cluster.engines.kept_logs import list_kept_logs
 from votesync_cli.cluster.engines.log_files import read_last_lines
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.votelog.cluster_state import ProcessState
 from votesync_cli.evidence.votelog.sampling import find_start_of_last_rounds
@@ -62,6 +62,7 @@ def read_file_stamp(path: Path) -> tuple[int, int]:
     try:
         status = path.stat()
     except OSError:
+        log_suppressed_error()
         return (0, 0)
     return (status.st_size, status.st_mtime_ns)
 
@@ -147,7 +148,7 @@ class ClusterFollower:
         if stamp == self._compose_stamp:
             return
         self._compose_stamp = stamp
-        with contextlib.suppress(VotesyncError):  # somebody is editing the file; the nodes that run are the same
+        with suppress_and_log(VotesyncError):  # somebody is editing the file; the nodes that run are the same
             project = read_project(self._global_options)
             if (project.name, project.file) == (self.project.name, self.project.file):
                 self.project = project
@@ -174,6 +175,7 @@ class ClusterFollower:
         try:
             services = self._engine.observe(self.project)
         except VotesyncError:  # the error that ended the logs has been reported
+            log_suppressed_error()
             return False
         return any(service.service in names and service.state not in {*EXITED_STATES, "created"} for service in services)
 

@@ -13,6 +13,7 @@ from node_runtime.file_system import file_size
 from node_runtime.protocol.block_parser import BODY_PREFIX, find_blocks
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.cluster.project.project_files import HISTORY_DIR
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.votelog.blocks import Block, parse_file_rounds
 from votesync_cli.evidence.votelog.recording import Recording, SentMessage, read_history
@@ -86,6 +87,7 @@ class FileFollower:
                     file.seek(0)
                 lines = _drop_open_line(file.readlines(), is_complete=is_complete)
         except FileNotFoundError:
+            log_suppressed_error()
             self._start_over()
             return []
         added = b"".join(lines)
@@ -157,6 +159,7 @@ def _read_lines_from(path: Path, offset: int, *, is_complete: bool) -> list[byte
             file.seek(offset)
             return _drop_open_line(file.readlines(), is_complete=is_complete)
     except FileNotFoundError:
+        log_suppressed_error()
         return []
 
 

@@ -26,6 +26,7 @@ from votesync_cli.cluster.project.node_source import PACKAGE
 from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.same_entry import is_same_entry
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import ComposeFileError, EnvironmentFault, Inconclusive, UsageError, VotesyncError
 from votesync_cli.evidence.reading.display import RunReader
 from votesync_cli.evidence.reading.evidence import EvidenceSource, RunEvidence, StandaloneFile
@@ -78,6 +79,7 @@ def find_evidence_source(
             note += f" {error.hint}"
         elif isinstance(error, NoNodeService) and not error.inactive_nodes:
             note = f"No service of {sources.main.name} has ID and PEERS, so none is a node, and no node's output was read."
+        log_suppressed_error()
         return StandaloneFile(read_project_name(sources, global_options.project), usual_file, (note,))
     if problem := _find_missing_shared_dir(project):
         if needs_votes or not usual_file.is_file() or not _may_write(project, usual_file):
@@ -99,7 +101,7 @@ def _find_last_run(project: ComposeProject) -> store.Run | None:
         return None
     if runs := store.runs_of_removed_cluster(project):
         return runs[-1]
-    with contextlib.suppress(PermissionError):  # a container may keep the file private
+    with suppress_and_log(PermissionError):  # a container may keep the file private
         return FileHistory.of_project(project, project.output, file_size(project.output), cluster_exists=False).final_run
     return None
 
@@ -139,7 +141,7 @@ def _has_same_files(run: store.Run, project: ComposeProject) -> bool:
 def _has_nodes(global_options: GlobalOptions, project: ComposeProject) -> bool:
     """Return whether Compose is known to have created nodes, which opens no run. A recorded run needs no engine."""
     name = global_options.project_flags.engine or "docker"
-    with contextlib.suppress(VotesyncError), contextlib.closing(selection.select(name, project)) as engine:
+    with suppress_and_log(VotesyncError), contextlib.closing(selection.select(name, project)) as engine:
         return any(service.role == "node" for service in engine.observe(project))
     return False
 
@@ -156,6 +158,7 @@ def _is_unrelated_to_votesync(path: Path) -> bool:
         source = ComposeDocument((path.name, text))
         is_generated = authorship(text) != "foreign" or "nodes" in source.settings
     except ComposeFileError:
+        log_suppressed_error()
         return False
     return not is_generated and PACKAGE not in text and bool(source.data.get("services") or "include" in source.data)
 
@@ -204,6 +207,7 @@ def _reject_mistaken_file(file: Path, sources: ComposeSources, name: str | None)
     try:
         output = load_selected_project(sources, name).output
     except VotesyncError:  # without a compose file, `verify` looks in the default place
+        log_suppressed_error()
         output = sources.directory / SHARED_DIR_NAME / OUTPUT_FILE
     if output.is_file():
         raise EnvironmentFault(problem, f"Did you mean {relative_to_cwd(output)}? To check it: {format_command_line('verify')}")
@@ -220,7 +224,7 @@ def find_other_project(global_options: GlobalOptions, file: Path) -> Path | None
         compose_file = next((directory / name for name in FILE_NAMES if os.path.isfile(directory / name)), None)
         if compose_file is None:
             continue
-        with contextlib.suppress(VotesyncError):  # a compose file that cannot be read names no file
+        with suppress_and_log(VotesyncError):  # a compose file that cannot be read names no file
             if _project_with(file, find_sources(compose_file, os.environ), global_options.project):
                 return relative_to_cwd(compose_file)
     return None
@@ -231,6 +235,7 @@ def _project_with(file: Path, sources: ComposeSources, name: str | None) -> Comp
     try:
         project = load_selected_project(sources, name)
     except VotesyncError:
+        log_suppressed_error()
         return None
     return project if any(is_same_entry(file, path) for path in project.outputs.values()) else None
 

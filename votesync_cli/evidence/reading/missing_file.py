@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import re
 from pathlib import Path
@@ -10,6 +9,7 @@ from pathlib import Path
 from node_runtime.file_system import file_size
 from votesync_cli.advice import format_command, format_command_line, quote_word
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.evidence.runs import store
 from votesync_cli.result import shorten_path
 
@@ -42,8 +42,10 @@ def has_no_messages(project: ComposeProject) -> bool:
     try:
         size = project.output.stat().st_size
     except FileNotFoundError:
+        log_suppressed_error()
         size = 0
     except OSError:  # a container may keep its files private
+        log_suppressed_error()
         return False
     return not size and not describe_other_files(project)
 
@@ -77,7 +79,7 @@ def describe_other_files(project: ComposeProject, since: float = 0.0) -> str:
     found = []
     paths = {*output.parent.glob("*"), *output.parent.glob(f"*/{output.name}")}
     for path in sorted(paths):
-        with contextlib.suppress(OSError):  # a container may keep its files private
+        with suppress_and_log(OSError):  # a container may keep its files private
             if not _KEPT_FILE.match(path.name) and path.is_file() and path.stat().st_mtime >= since:
                 with path.open("rb") as file:
                     found += [shorten_path(path)] if _BLOCK.search(file.read(_SEARCHED_BYTES)) else []

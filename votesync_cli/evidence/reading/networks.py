@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.engines.open_ports import OpenPorts
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.connections import ServiceNetwork
 
@@ -33,4 +34,5 @@ def _read_own_ports(engine: Engine, project: ComposeProject, service: ServiceSta
         ports = engine.read_open_ports(project, declared)
         return None if ports is None or ports.scope == "shared" or engine.list_sidecars(project, service) else ports
     except VotesyncError:  # it was removed meanwhile
+        log_suppressed_error()
         return None

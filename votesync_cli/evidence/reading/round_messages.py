@@ -8,6 +8,7 @@ from pathlib import Path
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.evidence.votelog.blocks import Block, parse_file_rounds
 from votesync_cli.evidence.votelog.rounds import RoundView
 
@@ -24,6 +25,7 @@ def read_from_files(paths: Iterable[Path], offset: int, length: int) -> bytes:
                 file.seek(offset)
                 data = file.read(length)
         except (OSError, ValueError, OverflowError):  # the table then says that the messages are not in the file
+            log_suppressed_error()
             continue
         if len(data) == length:
             return data

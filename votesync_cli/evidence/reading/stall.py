@@ -6,7 +6,6 @@ For all of them, `explain_pause` says why the user's nodes write nothing.
 
 from __future__ import annotations
 
-import contextlib
 import shutil
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -35,6 +34,7 @@ from votesync_cli.cluster.engines.node_status import not_working_reason
 from votesync_cli.cluster.project.compose.differing_mounts import describe_differing_mounts
 from votesync_cli.cluster.project.node_names import NodeNames
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import Inconclusive
 from votesync_cli.evidence.reading.connections import ServiceNetwork, build_service_table, find_obstacle
 from votesync_cli.evidence.reading.evidence import RunEvidence
@@ -163,7 +163,7 @@ def explain_missing_file(
 def measure_quiet_seconds(file: Path, services: Iterable[ServiceState], now: float) -> float:
     """Return for how long the file has not been written, and no service has been started."""
     changes = [each.started_at for each in services if each.started_at and not each.restarts]
-    with contextlib.suppress(FileNotFoundError, PermissionError):  # it appears late, and a container may keep it private
+    with suppress_and_log(FileNotFoundError, PermissionError):  # it appears late, and a container may keep it private
         changes.append(file.stat().st_mtime)
     return now - max(changes, default=now)
 
@@ -342,6 +342,7 @@ def _has_written(pause: Pause) -> bool:
     try:
         status = pause.file.stat()
     except OSError:
+        log_suppressed_error()
         return False
     return status.st_size > 0 and status.st_mtime >= min(each.started_at or 0 for each in pause.services)
 

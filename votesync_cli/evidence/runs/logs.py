@@ -14,6 +14,7 @@ from votesync_cli.cluster.engines.kept_logs import read_log_file
 from votesync_cli.cluster.engines.log_files import lines_from_chunks, read_logs
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import parse_node_service_name
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.votelog.events import LogReader, Start
@@ -123,6 +124,7 @@ class ClusterLogs:
             try:
                 first = next(filter(None, map(reader.read, read_log_lines(self._engine, self._project, node.service))), None)
             except VotesyncError:  # reported when the logs themselves are read
+                log_suppressed_error()
                 return 0
             if not isinstance(first, Start) or not first.last:
                 return 0

@@ -30,6 +30,7 @@ from votesync_cli.cluster.project.compose.file import read_text
 from votesync_cli.cluster.project.compose.sources import find_sources
 from votesync_cli.cluster.project.recovery import current_generation
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import CommandFailed, VotesyncError
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.gather import CopyBudget, copy_logs, gather_evidence
@@ -141,7 +142,7 @@ def _end_run_of_old_nodes(
 def _measure_written_size(project: ComposeProject) -> int:
     """Return the size of the file. If it was deleted or cut since the last run, return the size that the nodes will restore."""
     size = 0
-    with contextlib.suppress(OSError):
+    with suppress_and_log(OSError):
         size = project.output.stat().st_size
     runs = store.project_runs(project)
     recorded_size = (runs[-1].size or 0) if runs else 0
@@ -309,6 +310,7 @@ def _read_recorded_project(project: ComposeProject, run: store.Run) -> ComposePr
         sources = replace(find_sources(project.file, os.environ), files=files, is_found=True)
         return load_selected_project(sources, project.name, read_text(run.path / store.COMPOSE))
     except VotesyncError:  # then the run lists its file as missing
+        log_suppressed_error()
         return project
 
 

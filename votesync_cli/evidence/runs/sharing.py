@@ -15,6 +15,7 @@ from pathlib import Path
 from votesync_cli import system
 from votesync_cli.cluster.project.project_files import file_starts_with, replace_atomically
 from votesync_cli.cluster.project.services import OUTPUT_FILE
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.evidence.runs import store
 
 MIN_BYTES = 1024 * 1024  # smaller files are not worth it, so the runs of a class stay plain directories
@@ -54,6 +55,7 @@ def _append_and_link(old: Path, new: Path) -> None:
     try:
         os.link(old, link)
     except OSError:
+        log_suppressed_error()
         return  # this file system has no hard links, so the run keeps its own copy
     with new.open("rb") as source, link.open("ab") as target:
         source.seek(target.tell())

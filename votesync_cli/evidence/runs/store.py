@@ -26,6 +26,7 @@ from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, file_starts_with, make_directory, write_file
 from votesync_cli.cluster.project.recovery import current_generation
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import UsageError, VotesyncError, check_format
 from votesync_cli.evidence.runs.starts import Start
 from votesync_cli.jsonlines import parse_json_object
@@ -169,7 +170,7 @@ def create_run_directory(runs: Path, started: datetime) -> Path:
     name = f"{started.astimezone(UTC):%Y-%m-%dT%H-%M-%SZ}"
     for number in itertools.count(1):
         path = runs / (name if number == 1 else f"{name}-{number}")
-        with contextlib.suppress(FileExistsError):
+        with suppress_and_log(FileExistsError):
             path.mkdir()
             break
     chown_to_invoking_user(path)
@@ -181,6 +182,7 @@ def read_json(path: Path) -> dict[str, Any]:
     try:
         return parse_json_object(path.read_bytes())
     except OSError:
+        log_suppressed_error()
         return {}
 
 
@@ -196,6 +198,7 @@ def read_run(path: Path) -> Run | None:
         parsed = {name: parse(values[name]) for name, parse in _PARSERS.items() if name in values}
         return Run(path, **values | parsed)
     except (ValueError, TypeError, AttributeError):
+        log_suppressed_error()
         return None
 
 
@@ -247,6 +250,7 @@ def _list_run_names(runs: Path) -> list[str]:
         with os.scandir(runs) as entries:
             names = [entry.name for entry in entries if is_run_name(entry.name) and entry.is_dir(follow_symlinks=False)]
     except OSError:
+        log_suppressed_error()
         return []
     return sorted(names, key=lambda name: (_read_position(runs / name), len(name), name))
 
@@ -297,7 +301,7 @@ def update_latest_link(runs: Path) -> None:
     records = all_runs(runs)
     if link.exists() and not link.is_symlink():
         return
-    with contextlib.suppress(OSError):
+    with suppress_and_log(OSError):
         if not records:
             link.unlink(missing_ok=True)
             return
@@ -310,7 +314,7 @@ def update_latest_link(runs: Path) -> None:
 
 def latest_run(runs: Path) -> Run | None:
     """Return the run that `latest` points to, or else the newest."""
-    with contextlib.suppress(OSError):
+    with suppress_and_log(OSError):
         target = Path(os.readlink(runs / LATEST))
         run = read_run(runs / target.name) if is_run_name(target.name) else None
         if run is not None:
@@ -407,7 +411,7 @@ def walk_files(path: Path) -> Iterator[tuple[str, os.stat_result]]:
         directories[:] = sorted(name for name in directories if not name.startswith(STAGING_PREFIX))
         for name in sorted(names):
             file = Path(root) / name
-            with contextlib.suppress(OSError):
+            with suppress_and_log(OSError):
                 status = file.lstat()
                 if not file.is_symlink() and file.is_file():
                     yield file.relative_to(path).as_posix(), status

@@ -13,6 +13,7 @@ import typer
 from votesync_cli.cluster.project.compose.file import template_file
 from votesync_cli.commands import completions
 from votesync_cli.commands.options import check_known
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import TimedOut, VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.lab.capacity import measure_capacity
@@ -86,6 +87,7 @@ def _measure_cost(contender: Contender, nodes: int, messages: int, engine: str |
     try:
         return measure_cost(contender, nodes, messages, engine)
     except TimedOut:
+        log_suppressed_error()
         print_progress(f"{contender.name} stopped: not all messages were acknowledged.")
         return Cost(0)
 

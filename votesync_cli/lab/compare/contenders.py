@@ -9,6 +9,7 @@ import shlex
 from collections.abc import Sequence
 from pathlib import Path
 
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.lab.compare.results import Contender
 
 BUILTIN_NODE = Contender("votesync", None, "4 N a round")
@@ -34,6 +35,7 @@ def read_stated_cost(program: Path) -> str:
     try:
         docstring = ast.get_docstring(ast.parse(program.read_bytes()))
     except (OSError, SyntaxError, ValueError):
+        log_suppressed_error()
         return ""
     match = _THEORY.search(docstring or "")
     return match[1] if match else ""

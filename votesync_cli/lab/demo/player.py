@@ -17,6 +17,7 @@ from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli import system
 from votesync_cli.cluster.engines.polling import poll_for
 from votesync_cli.cluster.project.services import OUTPUT_FILE
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed, Interrupted, TimedOut
 from votesync_cli.evidence.votelog.blocks import parse_file_rounds
 from votesync_cli.evidence.votelog.text import format_duration
@@ -79,10 +80,10 @@ class DemoPlayer:
         old_handlers = [signal.signal(number, signal.SIG_IGN) for number in platform.STOP_SIGNALS]
         line = "votesync down" if show_output else "votesync down --no-keep"
         try:
-            with contextlib.suppress(OSError):
+            with suppress_and_log(OSError):
                 self._print(f"$ {line}" if show_output else "Removing the cluster …", style="good")
             command = RunningCommand(line, self._directory).finish()
-            with contextlib.suppress(OSError):
+            with suppress_and_log(OSError):
                 if show_output or command.exit_code:
                     summary = [
                         text for text in HIDDEN_LINES.sub("", command.output).splitlines() if not text.startswith("Removing ")

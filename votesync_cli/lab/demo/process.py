@@ -15,7 +15,7 @@ import threading
 from pathlib import Path
 
 from node_runtime import platform
-from votesync_cli.debug_log import WITHOUT_DEBUG_LOG
+from votesync_cli.debug_log import WITHOUT_DEBUG_LOG, suppress_and_log
 from votesync_cli.programs import start_program
 
 STOP_TIMEOUT = 60.0  # seconds that a command gets to roll back after an interrupt
@@ -60,7 +60,7 @@ class RunningCommand:
 
     def _read(self, source: int) -> None:
         # Reading from a pseudo-terminal raises OSError once its other end is closed.
-        with contextlib.suppress(OSError), open(source, encoding=sys.stdout.encoding, errors="replace", newline="\n") as lines:
+        with suppress_and_log(OSError), open(source, encoding=sys.stdout.encoding, errors="replace", newline="\n") as lines:
             for line in lines:
                 self._lines.put(line)
         self._lines.put("")
@@ -87,7 +87,7 @@ class RunningCommand:
             self._process.send_signal(signal.SIGINT)
         elif self._arguments[0] == "tail":
             self._process.kill()
-        with contextlib.suppress(subprocess.TimeoutExpired):
+        with suppress_and_log(subprocess.TimeoutExpired):
             self._process.wait(STOP_TIMEOUT)
         self._process.kill()
         self.exit_code = self._process.wait()

@@ -17,6 +17,7 @@ from node_runtime.protocol.blocks import native_body
 from node_runtime.protocol.client_lines import append_requests, hello_request
 from node_runtime.protocol.config import Address
 from node_runtime.protocol.text_lines import COMMITTED, SLEEP, split_reply, text_request
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.lab.grade.connection import TICK, NodeConnection
@@ -147,6 +148,7 @@ class JsonClient(TrialClient):
                 connection.send(hello_request(self._history.session))
             reply = connection.read_reply(time.monotonic() + TICK, halt)
         except OSError:
+            log_suppressed_error()
             connection.close()
             return False
         if reply is not None and last_seq_of(reply) is None:
@@ -216,6 +218,7 @@ class JsonClient(TrialClient):
                     if (attempt := self._judge_reply(message, node, line)) is not None:
                         return attempt
         except OSError:
+            log_suppressed_error()
             self._record_connection_error(message, node, connection)
         if connection.unread:
             self._record_reply(message, node, connection.unread, " without a newline")
@@ -288,6 +291,7 @@ class TextClient(TrialClient):
         try:
             self._connection.connect()
         except OSError:
+            log_suppressed_error()
             return False
         self._connection.close_if_ended(TICK)  # Docker accepts connections on a published port before the node does
         return self._connection.is_open
@@ -298,6 +302,7 @@ class TextClient(TrialClient):
             try:
                 reply = self._exchange(node, message, halt)
             except OSError:
+                log_suppressed_error()
                 self._record_connection_error(message, node, self._connection)
                 message.is_abandoned = self._awaited is message
                 halt.wait(SLEEP_DELAY)

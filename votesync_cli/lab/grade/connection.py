@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import socket
 import struct
 import threading
@@ -11,6 +10,7 @@ from collections.abc import Callable
 
 from node_runtime import platform
 from node_runtime.protocol.config import Address
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 
 TICK = 0.05  # seconds; how often a waiting client checks its deadline
 SEND_TIMEOUT = 2.0  # seconds to connect or to send
@@ -68,6 +68,7 @@ class NodeConnection:
             try:
                 data = self._socket.recv(65536)
             except TimeoutError:
+                log_suppressed_error()
                 if until is not None and time.monotonic() > until:
                     return None
                 continue
@@ -80,7 +81,7 @@ class NodeConnection:
     def finish_sending(self) -> None:
         """Tell the node that no more requests follow. Its replies can still be read."""
         if self._socket is not None:
-            with contextlib.suppress(OSError):  # the node has reset the connection
+            with suppress_and_log(OSError):  # the node has reset the connection
                 self._socket.shutdown(socket.SHUT_WR)
 
     def close_if_ended(self, wait: float = 0.0) -> None:
@@ -93,7 +94,7 @@ class NodeConnection:
         if self._socket is not None:
             if platform.IS_POSIX and self._has_ended(self._socket, 0.0):
                 # A reset leaves no TIME_WAIT on the node's port, which would keep it from listening there after a restart.
-                with contextlib.suppress(OSError):  # the node has reset the connection itself
+                with suppress_and_log(OSError):  # the node has reset the connection itself
                     self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             self._socket.close()
         self._socket = None
@@ -105,6 +106,8 @@ class NodeConnection:
         try:
             return not connected.recv(1, socket.MSG_PEEK)
         except (TimeoutError, BlockingIOError):
+            log_suppressed_error()
             return False
         except OSError:
+            log_suppressed_error()
             return True

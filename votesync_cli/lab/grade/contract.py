@@ -16,6 +16,7 @@ from node_runtime.protocol.block_parser import BODY_START
 from node_runtime.protocol.blocks import SEPARATOR, native_body
 from node_runtime.protocol.client_lines import append_requests, hello_request
 from node_runtime.protocol.text_lines import COMMITTED, SLEEP, split_reply, text_request
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.lab.grade import contract_rules as rules
 from votesync_cli.lab.grade.connection import TICK, NodeConnection, split_line
@@ -91,6 +92,7 @@ def _check_text(setup: GradeSetup, runs: RunStore) -> ContractResult | None:
             first = probe.send_messages()[0]
             probe.wait_briefly(first)
         except _Unplayable:
+            log_suppressed_error()
             return None  # the first cluster has the same problem, and reports it
         if first.reply not in (COMMITTED, SLEEP):
             return None
@@ -172,6 +174,7 @@ class _Probe:
         try:
             connection.connect()
         except OSError:
+            log_suppressed_error()
             return False
         if not self._trial_cluster.cluster.is_local:
             connection.close_if_ended(STEP)  # Docker accepts connections on a published port before the node does
@@ -220,6 +223,7 @@ class _Probe:
         try:
             self._connections[exchange.client].send(exchange.request)
         except OSError:
+            log_suppressed_error()
             exchange.is_closed = True
         return exchange
 
@@ -232,6 +236,7 @@ class _Probe:
         try:
             exchange.reply = connection.read_reply(began + seconds, self._never_set)
         except OSError:
+            log_suppressed_error()
             exchange.is_closed = True
         exchange.fragment = connection.unread
         exchange.seconds += time.monotonic() - began

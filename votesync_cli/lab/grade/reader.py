@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from node_runtime.client.history import now_mono
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.lab.grade.failure_report import describe_change
 from votesync_cli.lab.grade.promises import NO_LOSS
 from votesync_cli.lab.grade.trial import ReaderViolation, TrialMessage
@@ -30,6 +31,7 @@ class FileWatcher:
         try:
             return self._path.read_bytes()
         except FileNotFoundError:
+            log_suppressed_error()
             return b""
 
     def missing(self, messages: Iterable[TrialMessage]) -> list[TrialMessage]:

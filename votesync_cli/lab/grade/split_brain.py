@@ -6,12 +6,12 @@ one of them inside for longer, and is taken only if the steps before it have sho
 
 from __future__ import annotations
 
-import contextlib
 import threading
 import time
 from dataclasses import replace
 
 from node_runtime.client.history import now_mono
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 from votesync_cli.lab.grade.client_group import ClientGroup
 from votesync_cli.lab.grade.exclusion import SPLIT_DELAY
@@ -94,7 +94,7 @@ class SplitSearch:
         if not self._trial_cluster.sides or not self._group.are_on_both_sides(self._find_writers()):
             return False
         if not self._has_overlap():
-            with contextlib.suppress(CommandFailed):  # the node has exited; its sections show that it was not held
+            with suppress_and_log(CommandFailed):  # the node has exited; its sections show that it was not held
                 self._pause_writer()
         return True
 

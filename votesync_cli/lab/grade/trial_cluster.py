@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import re
 import signal
@@ -18,6 +17,7 @@ from node_runtime.client.history import now_mono
 from node_runtime.protocol.block_parser import BODY_START, find_blocks
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.polling import poll_for, wait_until
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 from votesync_cli.evidence.votelog.activity import PrintedLine
 from votesync_cli.evidence.votelog.node_output import NodeOutput
@@ -79,7 +79,7 @@ class TrialCluster:
     def await_links(self) -> None:
         """Wait until every node that listens for its peers can be reached through the links. Raises: EnvironmentFault."""
         for _ in poll_for(LINKS_LIMIT, 0.05):
-            with contextlib.suppress(CommandFailed):  # the service is still starting
+            with suppress_and_log(CommandFailed):  # the service is still starting
                 if not self._has_links or self.cluster.request_links("open")["ok"]:
                     self._refresh_nodes()  # by now, scripts have started their programs
                     return
@@ -105,6 +105,7 @@ class TrialCluster:
         except CommandFailed:
             if any(row["state"] == "running" for row in self._refresh_nodes()):
                 raise
+            log_suppressed_error()
             return InjectedFault("")  # all nodes have crashed, which the missing answers will show
         return InjectedFault(done.text if done.applied else "", _isolated_nodes(command, rest))
 
@@ -113,7 +114,7 @@ class TrialCluster:
         try:
             self.cluster.partition_network(self.sides)
         except EnvironmentFault:
-            with contextlib.suppress(EnvironmentFault):  # it fails again where nothing was cut
+            with suppress_and_log(EnvironmentFault):  # it fails again where nothing was cut
                 self.cluster.partition_network([list(self.addresses)])
             raise
         self._is_network_cut = True
@@ -170,7 +171,7 @@ class TrialCluster:
         """Return how many seconds the running nodes have waited for a processor so far, or 0 if the system does not tell."""
         waited = 0
         for pid in chain(*self._program_pids.values()):
-            with contextlib.suppress(OSError):  # a process that has just ended
+            with suppress_and_log(OSError):  # a process that has just ended
                 waited += sum(map(_waiting_time, Path(f"/proc/{pid}/task").glob("*/schedstat")))
         return waited / 1e9
 
@@ -188,7 +189,7 @@ class TrialCluster:
             return
         import fcntl
 
-        with contextlib.suppress(OSError), self.output.open("rb") as file:
+        with suppress_and_log(OSError), self.output.open("rb") as file:
             self._note_write()
             fcntl.fcntl(file, fcntl.F_SETSIG, signal.SIGURG)  # ignored by default, unlike SIGIO, which would end this process
             fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_RDLCK)
@@ -225,14 +226,14 @@ class TrialCluster:
         if self.cluster.is_local:
             self._signal_programs(node, is_frozen=is_frozen)
         else:
-            with contextlib.suppress(CommandFailed):  # the node has exited
+            with suppress_and_log(CommandFailed):  # the node has exited
                 control.set_paused(node, is_paused=is_frozen)
         return time.monotonic() - began
 
     def _signal_programs(self, node: int, *, is_frozen: bool) -> None:
         assert sys.platform != "win32"
         for pid in self._program_pids.get(node, ()):
-            with contextlib.suppress(ProcessLookupError):
+            with suppress_and_log(ProcessLookupError):
                 if is_frozen:
                     os.kill(pid, signal.SIGSTOP)
                 else:  # `pause` also stops processes whose parent has exited
@@ -245,7 +246,7 @@ class TrialCluster:
         """
         for node in nodes:
             # One whose ports are blocked stays down, until the fault `start` has waited for them.
-            with contextlib.suppress(EnvironmentFault, CommandFailed):
+            with suppress_and_log(EnvironmentFault, CommandFailed):
                 self.cluster.start_paused(node)
                 self._killed.discard(node)
         self._refresh_nodes()
@@ -270,6 +271,7 @@ class TrialCluster:
         except CommandFailed:
             if self._in_state(_REQUIRED_STATES[command], nodes):
                 raise
+            log_suppressed_error()
             # Otherwise a node has crashed at the same moment.
         if command == "kill":
             self._killed.update(nodes)
@@ -285,6 +287,7 @@ class TrialCluster:
             except EnvironmentFault:
                 if not (self._has_links and self.cluster.is_local) or time.monotonic() > deadline:
                     raise
+                log_suppressed_error()
             if attempt == 1:
                 self.has_waited_for_ports = True
                 print_progress(f"Waiting up to a minute for the ports of a node that was killed. {REUSE_ADVICE}")
@@ -324,7 +327,7 @@ class TrialCluster:
         size = self.output.stat().st_size if self.output.exists() else 0
         self._size_limit = size + free_bytes
         for pid in chain(*self._program_pids.values()):
-            with contextlib.suppress(ProcessLookupError):
+            with suppress_and_log(ProcessLookupError):
                 limit_file_size(pid, self._size_limit)
         return f"the disk is full {free_bytes} bytes past the end of the file"
 
@@ -340,6 +343,7 @@ def _waiting_time(schedstat: Path) -> int:
     try:
         return int(schedstat.read_text("ascii").split()[1])
     except (OSError, IndexError):
+        log_suppressed_error()
         return 0
 
 

@@ -11,6 +11,7 @@ from typing import Any
 
 from node_runtime import platform
 from votesync_cli.advice import format_command
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.evidence.reading.following import read_file_stamp
 from votesync_cli.jsonlines import parse_json_lines
 from votesync_cli.lab.live.hub import EventHub
@@ -77,6 +78,7 @@ class FileChecker(threading.Thread):
             )
             return
         except CommandCancelled:
+            log_suppressed_error()
             self._publish_outdated(BUSY)
             return
         except OSError as error:

@@ -28,6 +28,7 @@ from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands.options import ClusterOptions, RunOption
 from votesync_cli.commands.up import up
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import CommandFailed
 from votesync_cli.evidence.reading.display import RunReader
 from votesync_cli.evidence.reading.finders import open_run_evidence
@@ -161,7 +162,7 @@ def _serve_cluster(
 def _ensure_cluster(global_options: GlobalOptions) -> None:
     """Start the cluster, unless some of its nodes run."""
     if compose_file_path(global_options).exists():
-        with open_project(global_options) as (engine, project), contextlib.suppress(CommandFailed):
+        with open_project(global_options) as (engine, project), suppress_and_log(CommandFailed):
             running_nodes(engine, project)
             return
     print_progress("There is no cluster here. Starting one.")
@@ -194,5 +195,6 @@ def _read_timing(project: ComposeProject) -> dict[str, float] | None:
     try:
         tunables = read_tunables(project.nodes[0].environment)
     except ConfigError:  # the compose file was edited after the nodes had started
+        log_suppressed_error()
         return None
     return {"heartbeatMs": scale_timeouts(tunables, len(project.nodes)).heartbeat_ms}

@@ -7,6 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from node_runtime.protocol.blocks import SEPARATOR
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.evidence.votelog.blocks import FileRound, parse_file_rounds
 from votesync_cli.views.timeline.page import ShownMessage, list_shown_messages
 
@@ -31,6 +32,7 @@ class FileSearch:
                     self._position += len(chunk)
                     self._window = self._window[-len(self._text) :] + chunk
         except OSError:  # the file is created with the first message
+            log_suppressed_error()
             return False
         return self._text in self._window
 
@@ -51,6 +53,7 @@ class SharedFileReader:
                 stream.seek(self._position)
                 body, separator, _ = stream.read(_CHUNK_SIZE).rpartition(SEPARATOR)
         except OSError:  # the file is created with the first message
+            log_suppressed_error()
             return []
         text = body + separator
         rounds = [self._renumber(round_) for round_ in parse_file_rounds(io.BytesIO(text))]
@@ -73,6 +76,7 @@ class SharedFileReader:
                     self._advance(chunk)
                 text = stream.read(end - start if keep else min(end - start, MAX_ROUND_BYTES))
         except OSError:  # a copy that is being rebuilt
+            log_suppressed_error()
             return []
         round_ = next(parse_file_rounds(io.BytesIO(text)), None)
         if round_ is not None:

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import json
 import threading
 import time
 from collections import Counter, deque
 from collections.abc import AsyncIterator
 from typing import Any, NamedTuple
+
+from votesync_cli.debug_log import suppress_and_log
 
 MAX_VIEWERS = 400
 MAX_UPDATES = 1000  # kept for viewers that are behind; a viewer that has missed more reloads the page
@@ -92,7 +93,7 @@ class EventHub:
                     yield f"retry: {POLL_MS}\n{text}{format_event('poll', None, cursor)}"
                     return
                 yield text + format_event("synced", None, cursor)
-                with contextlib.suppress(TimeoutError):
+                with suppress_and_log(TimeoutError):
                     await asyncio.wait_for(wake_up.wait(), KEEPALIVE_SECONDS)
             yield format_event("gone" if self._is_closed else "reload", None)
         finally:

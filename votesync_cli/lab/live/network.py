@@ -14,6 +14,7 @@ import segno
 import uvicorn
 from starlette.types import ASGIApp
 
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import EnvironmentFault, UsageError
 
 # Names of network adapters on Linux, macOS and Windows.
@@ -40,6 +41,7 @@ def listen(host: str, wanted: int | None, first: int, count: int) -> socket.sock
         except OSError as error:
             if error.errno not in (errno.EADDRINUSE, errno.EACCES):
                 raise EnvironmentFault(f"Cannot listen on {host}:{port}: {error.strerror}.", "Choose another --port.") from None
+            log_suppressed_error()
     raise EnvironmentFault(f"Port {wanted or first} is in use.", "Choose another one: --port 9000")
 
 

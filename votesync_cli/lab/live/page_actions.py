@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import time
 from collections.abc import Sequence
 
@@ -11,6 +10,7 @@ from votesync_cli.cluster.deploy.readiness import agreed_leader
 from votesync_cli.cluster.engines.context import open_project
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed
 from votesync_cli.evidence.votelog.text import format_nodes
 from votesync_cli.global_options import GlobalOptions
@@ -96,7 +96,7 @@ def choose_minority(nodes: Sequence[int], running: set[int], leader: int | None)
 
 def _recover(global_options: GlobalOptions) -> str:
     for command in ("unpause", "start"):
-        with contextlib.suppress(CommandFailed):  # there may be nothing to do
+        with suppress_and_log(CommandFailed):  # there may be nothing to do
             list(apply_action(global_options, command, ["all"]))
     with open_project(global_options) as (_, project):
         if not project.node_kind.has_admin_socket:  # such a cluster has no faults

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import subprocess
 import sys
@@ -11,7 +10,7 @@ from collections.abc import Callable, Sequence
 
 from node_runtime import platform
 from votesync_cli.cluster.engines.context import compose_file_path
-from votesync_cli.debug_log import WITHOUT_DEBUG_LOG
+from votesync_cli.debug_log import WITHOUT_DEBUG_LOG, suppress_and_log
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.programs import start_program
 
@@ -61,7 +60,7 @@ def run_program(
         errors="replace",
     ) as process:
         while True:
-            with contextlib.suppress(subprocess.TimeoutExpired):
+            with suppress_and_log(subprocess.TimeoutExpired):
                 stdout, stderr = process.communicate(timeout=_POLL_INTERVAL)
                 return subprocess.CompletedProcess(command, process.returncode, stdout, stderr)
             if should_cancel is not None and should_cancel():

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import sys
 import threading
@@ -21,6 +20,7 @@ from votesync_cli.chaos.inject import read_stored_faults
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.project.node_names import NodeNames
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.display import open_earlier_logs
 from votesync_cli.evidence.reading.following import (
@@ -108,7 +108,7 @@ class ClusterWatcher(threading.Thread):
     def _read_past(self, until: float) -> None:
         """Read the events before the first shown round, because elections, faults and crashes may still be in effect."""
         for name in self.project.vote_loggers:
-            with contextlib.suppress(VotesyncError):  # a node on a host that is off
+            with suppress_and_log(VotesyncError):  # a node on a host that is off
                 for line in read_state_lines(self._engine.raw_log(self.project, name), until):
                     if (event := self._reader.read(line, time.monotonic())) is not None:
                         self.feed.add_event(event, is_shown=False)
@@ -133,7 +133,7 @@ class ClusterWatcher(threading.Thread):
     def _take_lines(self, follower: ClusterFollower) -> Iterator[bytes]:
         """Yield the needed lines among those that were read. Not every engine applies the filter itself."""
         by_service: defaultdict[str, list[str]] = defaultdict(list)
-        with contextlib.suppress(VotesyncError):  # `_observe` reports an engine that does not answer
+        with suppress_and_log(VotesyncError):  # `_observe` reports an engine that does not answer
             for line in follower.take_lines():
                 if self.feed.exchanges is not None:
                     self.feed.exchanges.add_line(replace(line, service=self.project.to_evidence_name(line.service)))
@@ -167,7 +167,7 @@ class ClusterWatcher(threading.Thread):
         path = run.path / store.MANUAL_ACTIONS
         stamp = read_file_stamp(path)
         if stamp != self._actions_stamp:
-            with contextlib.suppress(OSError):  # a run moves when it ends
+            with suppress_and_log(OSError):  # a run moves when it ends
                 self.feed.set_manual_actions(parse_manual_actions(path.read_bytes().splitlines(), self.feed.clocks), now)
             self._actions_stamp = stamp
             self._observe_at = now
@@ -238,6 +238,7 @@ class ClusterWatcher(threading.Thread):
             logs = self._engine.logs(project, project.vote_loggers, follow=False, since=since)
             lines = [line.line for line in logs if mentions_round(line.line, number)]
         except VotesyncError:  # the message is written anyway
+            log_suppressed_error()
             return []
         events = list(filter(None, map(LogReader().read, lines)))
         return self.feed.build_single_round(events, number, partial(SharedFileReader(project.output).read_messages, keep=text))

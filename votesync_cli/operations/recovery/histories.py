@@ -6,7 +6,6 @@ starts. The histories also tell a damaged message from the one that was sent.
 
 from __future__ import annotations
 
-import contextlib
 import json
 import re
 from collections.abc import Callable
@@ -15,6 +14,7 @@ from typing import Any
 
 from node_runtime.client.history import read_events
 from node_runtime.protocol.blocks import native_block
+from votesync_cli.debug_log import suppress_and_log
 
 LastSeq = Callable[[str], int]  # the number of a session's last message in the recovered log
 
@@ -33,7 +33,7 @@ def find_sent_lines(history: Path, lines: set[bytes]) -> set[bytes]:
             for event in read_events(line for line in stream if b'"invoke"' in line and _find_time(line) in times):
                 match event:
                     case {"event": "invoke", "session": str(session), "time": int(time), "text": str(text)}:
-                        with contextlib.suppress(UnicodeEncodeError):  # no node accepts such a text
+                        with suppress_and_log(UnicodeEncodeError):  # no node accepts such a text
                             sent.add(native_block(0, session, time, text).splitlines()[1])
     return sent & lines
 

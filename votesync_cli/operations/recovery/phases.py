@@ -43,6 +43,7 @@ from votesync_cli.cluster.project.project_files import (
 from votesync_cli.cluster.project.recovery import RecoveryDir
 from votesync_cli.cluster.project.services import JOURNAL_DIR, ComposeProject, Service
 from votesync_cli.cluster.project.state import Intent
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import CheckFailed
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.draft import draft_compose_file
@@ -134,6 +135,7 @@ def _link_or_copy_files(source: Path, target: Path) -> None:
         try:
             os.link(file, target / file.name)
         except OSError:
+            log_suppressed_error()
             shutil.copyfile(file, target / file.name)
 
 

@@ -27,6 +27,7 @@ from votesync_cli.cluster.project.project_files import file_error
 from votesync_cli.cluster.project.recovery import current_generation
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import node_service_name, parse_node_service_name
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
 from votesync_cli.progress import print_progress
 
@@ -106,7 +107,7 @@ def find_compacted_bytes(project: ComposeProject) -> int:
     ends = []
     for node in project.nodes:
         data_dir = str(data_dir_of(node))
-        with contextlib.suppress(NodeError, UsageError, OSError):  # a journal that is missing or damaged has none of them
+        with suppress_and_log(NodeError, UsageError, OSError):  # a journal that is missing or damaged has none of them
             base = local_journal(_config_of(project, node).cluster_tag, node.id, data_dir, data_dir).load_checkpoints().base
             ends.append(0 if base is None else base.round.end)
     return min(ends, default=0)

@@ -31,6 +31,7 @@ from votesync_cli.cluster.engines.node_status import advise_on_idle_nodes, obser
 from votesync_cli.cluster.engines.tunnels import NoTunnel
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, make_directory
 from votesync_cli.cluster.project.services import ComposeProject, Service
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import CommandFailed, EnvironmentFault, UsageError, VotesyncError
 from votesync_cli.operations.client_access import find_client_addresses, read_client_credentials
 from votesync_cli.operations.sending.access_file import load_access
@@ -151,6 +152,7 @@ class ProjectRoute:
         try:
             return self._engine.last_lines(self._project, node.name, _WATCHED_LINES)
         except VotesyncError:  # a log that cannot be read proves nothing
+            log_suppressed_error()
             return ()
 
     def send(self, data: bytes, first_time: int) -> Replies:
@@ -170,7 +172,7 @@ class ProjectRoute:
             return
         session = self._job.session
         for pattern in (f"{session}.jsonl", f"{session}.[0-9]*.jsonl"):  # a writer adds a number to a name that is in use
-            with contextlib.suppress(OSError):  # the history was pruned, or the writer has warned that it cannot keep one
+            with suppress_and_log(OSError):  # the history was pruned, or the writer has warned that it cannot keep one
                 for history in self._history_dir.glob(pattern):
                     chown_to_invoking_user(history)
 
@@ -200,6 +202,7 @@ class ProjectRoute:
         try:
             self._engine.connect_to_node(self._project, nodes[0]).close()
         except VotesyncError as error:  # after any error but NoTunnel, the sender tries this node and the others again
+            log_suppressed_error()
             return not isinstance(error, NoTunnel)
         return True
 
@@ -252,7 +255,7 @@ class ProjectRoute:
                 # Keep no history. The node may write another file than the project's, and `verify` would miss the messages.
                 return ClusterLocation(access)
         self._history_dir = self._engine.find_history_dir(project)
-        with contextlib.suppress(EnvironmentFault):  # the writer warns that it cannot keep a history
+        with suppress_and_log(EnvironmentFault):  # the writer warns that it cannot keep a history
             make_directory(self._history_dir)
         return ClusterLocation(access, None, self._history_dir)
 
@@ -270,7 +273,7 @@ class ProjectRoute:
             return None
         listed = tuple((node.id, addresses[node.id]) for node in nodes)
         access = Access(self._project.cluster, listed, credentials._replace(cluster_id=cluster_id))
-        with contextlib.suppress(NodeError):  # no node answers at that address
+        with suppress_and_log(NodeError):  # no node answers at that address
             if run_query(IdentityQuery(), access._replace(nodes=listed[:1]), _PROBE_SECONDS):
                 return access
         return None

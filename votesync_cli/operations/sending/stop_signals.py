@@ -13,6 +13,7 @@ import threading
 from collections.abc import Iterator
 from typing import Any
 
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import VotesyncError
 from votesync_cli.progress import print_progress
 from votesync_cli.streams import abandon_output
@@ -95,5 +96,5 @@ class StopRequest:
             self._is_interruptible = False
             raise KeyboardInterrupt
         if self._is_interruptible and self.signal == signal.SIGINT:
-            with contextlib.suppress(RuntimeError):  # the signal has interrupted another write to stderr
+            with suppress_and_log(RuntimeError):  # the signal has interrupted another write to stderr
                 print_progress("Waiting for the lines that are on their way. Press Ctrl-C again to stop at once.")

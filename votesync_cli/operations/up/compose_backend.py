@@ -25,6 +25,7 @@ from votesync_cli.cluster.engines.base import ACTIVE_STATES, ServiceState
 from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.project import journals
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import CommandFailed, TimedOut, VotesyncError
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.notes import format_quote
@@ -81,6 +82,7 @@ class ComposeBackend(Backend):
                 if not dry_run:
                     raise
                 print_note(f"`up` would refuse. {error.message} {error.hint}")
+                log_suppressed_error()
             # The others are recreated too: their logs belong to the run that ends, and their network may be gone.
             self._left_to_compose = frozenset() if forecast.networks else forecast.recreated
         return expect_steps(self.project, self.before, None if forecast is None else forecast.services, image_ids)

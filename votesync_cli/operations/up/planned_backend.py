@@ -33,6 +33,7 @@ from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import node_service_name, parse_node_service_name
 from votesync_cli.cluster.project.state import Intent, ProjectState
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CheckFailed, CommandFailed, EnvironmentFault, TimedOut, VotesyncError
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.operations.draft import warn_of_other_version
@@ -236,7 +237,7 @@ def _explain_failure(engine: Engine, project: ComposeProject) -> Iterator[None]:
         flags = get_project_flags()
         if not isinstance(error, CheckFailed):  # whose advice is about the data, and no second attempt
             flags = get_retry_flags(has_started=isinstance(error, ServiceExited | TimedOut))
-        with contextlib.suppress(VotesyncError), advise_for(flags):  # the first error matters more
+        with suppress_and_log(VotesyncError), advise_for(flags):  # the first error matters more
             diagnosis = diagnose_project(engine, project, thorough=True)
             if diagnosis.prevents(Intent.WAIT) or diagnosis.state is ProjectState.FAULTS_STORED:
                 error.hint = str(diagnosis)

@@ -16,6 +16,7 @@ from votesync_cli.cluster.engines.base import Engine, NodeStatus, ServiceState
 from votesync_cli.cluster.engines.context import open_engine, read_project
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.draft import (
@@ -120,6 +121,7 @@ def previous_project(global_options: GlobalOptions, project: ComposeProject) -> 
     try:
         return read_project(global_options)
     except VotesyncError:
+        log_suppressed_error()
         return project
 
 

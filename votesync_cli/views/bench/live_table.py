@@ -12,6 +12,7 @@ from rich.live import Live
 from rich.text import Text
 
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.evidence.votelog.text import sparkline
 from votesync_cli.views.bench.figures import FileMeter
 from votesync_cli.views.page import build_rich_table
@@ -30,7 +31,7 @@ def live_table(project: ComposeProject, seconds: float, *, color: bool) -> Itera
     start_time = time.monotonic()
 
     def draw() -> Group:
-        with contextlib.suppress(OSError), file.open("rb") as stream:
+        with suppress_and_log(OSError), file.open("rb") as stream:
             stream.seek(start_offset + meter.size)
             while chunk := stream.read(CHUNK_BYTES):
                 meter.feed(chunk)

@@ -22,6 +22,7 @@ from votesync_cli.cluster.project.node_source import LINE_FORM_FILE, find_source
 from votesync_cli.cluster.project.services import ComposeProject, parse_container_name
 from votesync_cli.cluster.project.spec import parse_node_id, parse_node_service_name
 from votesync_cli.cluster.project.typed_names import parse_display_name
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import Inconclusive, UsageError, VotesyncError
 from votesync_cli.evidence.reading.display import RunReader, open_earlier_logs
 from votesync_cli.evidence.reading.evidence import RunEvidence
@@ -230,6 +231,7 @@ def _add_current_voters(voters: VoterHistory, engine: Engine, project: ComposePr
     try:
         answer: dict[str, Any] = ask_node(engine, project, most_advanced.service, {"op": "members"}, 1.0)
     except VotesyncError:  # no node runs: the table then counts votes without naming a total
+        log_suppressed_error()
         return
     if "members" in answer:
         voters.add(answer["round"], (member["node"] for member in answer["members"] if member["voter"]))

@@ -5,13 +5,13 @@ It is an ordinary last line that is erased before anything else is printed, so t
 
 from __future__ import annotations
 
-import contextlib
 import time
 from collections.abc import Iterable, Sequence
 
 from rich.console import Console
 
 from votesync_cli.cluster.engines.base import Engine, NodeStatus
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.following import OBSERVE_SECONDS, ClusterFollower, observe_processes
 from votesync_cli.evidence.votelog import events
@@ -79,7 +79,7 @@ class StatusLine:
     def _observe(self) -> None:
         project = self._follower.project
         members = [node.id for node in project.nodes]
-        with contextlib.suppress(VotesyncError):  # the follower reports an engine that does not answer
+        with suppress_and_log(VotesyncError):  # the follower reports an engine that does not answer
             for node, process in observe_processes(self._engine, project, [*members, *self._tracker.state().nodes]).items():
                 self._tracker.set_process(node, process)
             self._members = members

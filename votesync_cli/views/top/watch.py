@@ -12,6 +12,7 @@ from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.idle_clients import idle_clients_line
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import VotesyncError
 from votesync_cli.escapes import escape_codes
 from votesync_cli.evidence.reading.display import RunReader
@@ -51,6 +52,7 @@ def take_cluster_snapshot(engine: Engine, project: ComposeProject, history_secon
             meter.add_items(stream.take_ready())
         meter.add_items(stream.close())
     except VotesyncError:  # the nodes' status is still useful without logs
+        log_suppressed_error()
         meter = RoundMeter()
     return build_snapshot(project.name, nodes, meter, time.time(), idle_clients_line(engine, project))
 

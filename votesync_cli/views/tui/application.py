@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import os
 import signal
 from collections.abc import Callable
@@ -12,7 +11,7 @@ from textual.app import App
 from textual.worker import WorkerFailed
 
 from node_runtime import platform
-from votesync_cli.debug_log import hold_debug_log
+from votesync_cli.debug_log import hold_debug_log, suppress_and_log
 from votesync_cli.global_options import GlobalOptions
 
 
@@ -31,7 +30,7 @@ class Application(App[signal.Signals]):
     def on_mount(self) -> None:
         """Install handlers that end the app on a signal."""
         loop = asyncio.get_running_loop()
-        with contextlib.suppress(NotImplementedError):  # Windows has no such handlers; closing a console ends its programs
+        with suppress_and_log(NotImplementedError):  # Windows has no such handlers; closing a console ends its programs
             for number in platform.STOP_SIGNALS:
                 loop.add_signal_handler(number, self.exit, number)
 

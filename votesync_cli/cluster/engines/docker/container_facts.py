@@ -21,6 +21,7 @@ from votesync_cli.cluster.engines.docker import labels
 from votesync_cli.cluster.engines.docker.images.identity import identify_container_image
 from votesync_cli.cluster.engines.open_ports import NetworkCounters, OpenPorts, OpenSocket, find_peer_ports, format_address
 from votesync_cli.cluster.project.services import Mount, Service
+from votesync_cli.debug_log import log_suppressed_error
 
 _MAX_LINKS = 40  # in one path, as in Linux
 # The tables in /proc/net, and the states of their sockets: listening, established, and without a peer.
@@ -104,6 +105,7 @@ def is_mounted(source: Path, inspected: Mapping[str, Any], target: str) -> bool 
         seen = os.stat(resolve_in_root(f"/proc/{pid}/root", target))
         return source.exists() and os.path.samestat(seen, source.stat())
     except OSError:
+        log_suppressed_error()
         return None
 
 
@@ -117,6 +119,7 @@ def read_container_ports(inspected: Mapping[str, Any], service: Service) -> Open
         paths = [process / "net" / name for name in ("tcp", "tcp6", "udp", "udp6")]
         tables = {path.name: path.read_text("ascii") for path in paths if path.exists()}
     except OSError:
+        log_suppressed_error()
         return None
     network_mode = str((inspected.get("HostConfig") or {}).get("NetworkMode"))
     is_shared = network_mode.partition(":")[0] in {"host", "container"}
@@ -172,6 +175,7 @@ def read_counters(path: Path) -> NetworkCounters | None:
         tried, failed, accepted = (int(tcp[name]) for name in ("ActiveOpens", "AttemptFails", "PassiveOpens"))
         return NetworkCounters(tried, failed, accepted, datagrams, int(tcp["OutSegs"]))
     except (OSError, LookupError, ValueError):
+        log_suppressed_error()
         return None
 
 

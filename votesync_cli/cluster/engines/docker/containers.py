@@ -19,6 +19,7 @@ from votesync_cli.cluster.engines.docker.images.identity import find_image
 from votesync_cli.cluster.engines.docker.sdk_errors import HAS_DEPENDENTS, translate_sdk_errors
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.progress import print_progress
 
@@ -177,6 +178,7 @@ class ContainerFinder:
                 print_progress(f"Removing {name} first, since Podman keeps a container on which another one depends")
                 remove_dependent(project, name)
             self._api.remove_container(container, force=True, v=with_volumes)
+            log_suppressed_error()
 
     def _is_ours(self, project: ComposeProject, summary: Summary) -> bool:
         """Return whether a container is one of the cluster's, which includes a custom node that the file no longer names."""
@@ -218,6 +220,7 @@ def _read_recorded_labels(project: ComposeProject) -> Mapping[str, Mapping[str, 
     try:
         record = parse_json_object(project.paths.locate_container_record(project.name).read_bytes())
     except OSError:  # most projects have none; without it, the compose file says which containers are the cluster's
+        log_suppressed_error()
         return {}
     return record.get("containers", {}) if record.get("format") == _RECORD_FORMAT else {}
 

@@ -15,6 +15,7 @@ from docker.errors import TLSParameterError
 from docker.tls import TLSConfig
 
 from votesync_cli.cluster.engines.docker.sdk_errors import DockerUnusable
+from votesync_cli.debug_log import log_suppressed_error
 
 DEFAULT_TLS_ADDRESS = "tcp://localhost:2376"  # where the docker command looks if a variable asks for TLS
 
@@ -44,6 +45,7 @@ def find_endpoint() -> Endpoint:
     try:
         return _read_context(directory / "contexts", name)
     except FileNotFoundError:
+        log_suppressed_error()
         problem = f"The Docker context {name} does not exist."
     except (OSError, ValueError, KeyError, TypeError, AttributeError, TLSParameterError) as error:
         problem = f"The Docker context {name} in {directory} cannot be read: {str(error).rstrip('.')}."
@@ -82,6 +84,7 @@ def _read_current_context(config_file: Path) -> str:
     try:
         return str(json.loads(config_file.read_bytes()).get("currentContext") or "default")
     except (OSError, ValueError, AttributeError):
+        log_suppressed_error()
         return "default"
 
 

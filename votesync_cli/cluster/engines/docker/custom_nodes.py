@@ -22,6 +22,7 @@ from votesync_cli.cluster.engines.open_ports import OpenPorts, choose_port_to_co
 from votesync_cli.cluster.project.path_text import encode_path
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import LOOPBACK
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed
 from votesync_cli.progress import print_progress
 
@@ -142,7 +143,7 @@ def _find_endpoint(summary: Mapping[str, Any]) -> _Endpoint | None:
 
 def _is_own_address(address: str) -> bool:
     """Return whether this machine has an address. A container that was given the engine's socket lacks those of its host."""
-    with socket.socket() as probe, contextlib.suppress(OSError):
+    with socket.socket() as probe, suppress_and_log(OSError):
         probe.bind((address, 0))
         return bool(address)
     return False

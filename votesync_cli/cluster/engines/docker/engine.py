@@ -66,6 +66,7 @@ from votesync_cli.cluster.engines.kept_logs import find_kept_log, may_keep_logs,
 from votesync_cli.cluster.engines.open_ports import OpenPorts
 from votesync_cli.cluster.project import removal
 from votesync_cli.cluster.project.services import ComposeProject, Port, Service
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 from votesync_cli.progress import Notice, print_note, print_progress, print_warning
 
@@ -295,7 +296,7 @@ class DockerEngine(Engine):
     def pause(self, project: ComposeProject, name: str) -> None:
         """Freeze the service's processes. Retry if the kernel fails to, as happens with cgroup v1 under load."""
         for _ in range(_PAUSE_ATTEMPTS - 1):
-            with contextlib.suppress(FreezeFailed):
+            with suppress_and_log(FreezeFailed):
                 return self._call_sdk("pause", project, name)
             time.sleep(0.2)
         return self._call_sdk("pause", project, name)

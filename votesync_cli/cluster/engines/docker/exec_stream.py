@@ -12,6 +12,7 @@ from docker.api.client import APIClient
 
 from votesync_cli.cluster.engines.docker.connection import NAMED_PIPE
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import VotesyncError
 
 CHUNK_BYTES = 64 * 1024
@@ -55,7 +56,7 @@ def start_exec(api: APIClient, exec_id: str) -> Iterator[socket.socket]:
 
 def _shut_down(sock: socket.socket) -> None:
     """End a connection in both directions, unless it has ended."""
-    with contextlib.suppress(OSError, RuntimeError):  # RuntimeError: a named pipe that is closed already
+    with suppress_and_log(OSError, RuntimeError):  # RuntimeError: a named pipe that is closed already
         sock.shutdown(socket.SHUT_RDWR)
 
 
@@ -66,7 +67,7 @@ def adapt_pipe(pipe: Any) -> socket.socket:
 
     def copy(source: Any, target: Any) -> None:
         buffer = bytearray(CHUNK_BYTES)
-        with contextlib.suppress(VotesyncError), translate_sdk_errors("copy"):  # the other side sees the connection end
+        with suppress_and_log(VotesyncError), translate_sdk_errors("copy"):  # the other side sees the connection end
             # The SDK opens the pipe for overlapped I/O. Its `recv_into` uses that, but its `recv` does not, and so cannot
             # reliably wait while another thread writes.
             while size := source.recv_into(buffer):

@@ -6,7 +6,6 @@ milliseconds. Otherwise a command in the container sends it. That starts three p
 
 from __future__ import annotations
 
-import contextlib
 import json
 import socket
 import threading
@@ -23,6 +22,7 @@ from votesync_cli.cluster.engines.docker.connection import NAMED_PIPE
 from votesync_cli.cluster.engines.docker.exec_stream import CHUNK_BYTES, ExecFrames, start_exec
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
 from votesync_cli.cluster.engines.polling import poll_for
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
 from votesync_cli.jsonlines import parse_json_object
 
@@ -39,6 +39,7 @@ def ask_directly(pid: int, data_dir: str, name: str, request: dict[str, object],
     except TimeoutError:
         raise no_response_error(name, timeout) from None
     except (OSError, ValueError):
+        log_suppressed_error()
         return None
 
 
@@ -91,7 +92,7 @@ def _read_outputs(sock: socket.socket, deadline: float) -> tuple[bytes, bytes] |
     """Return the standard output and the standard error of a command, or None if they have not ended by the deadline."""
     frames = ExecFrames()
     stdout = bytearray()
-    with contextlib.suppress(TimeoutError):
+    with suppress_and_log(TimeoutError):
         while (remaining := deadline - time.monotonic()) > 0:
             sock.settimeout(remaining)
             data = sock.recv(CHUNK_BYTES)
@@ -103,7 +104,7 @@ def _read_outputs(sock: socket.socket, deadline: float) -> tuple[bytes, bytes] |
 
 def _write_stdin(sock: socket.socket, data: bytes, can_close_input: bool) -> None:
     """Write the input and close it. If the command exits first, the rest of the input is dropped."""
-    with contextlib.suppress(OSError):
+    with suppress_and_log(OSError):
         sock.sendall(data)
         if can_close_input:
             sock.shutdown(socket.SHUT_WR)

@@ -31,6 +31,7 @@ from votesync_cli.cluster.engines.base import LineFilter, LogLine
 from votesync_cli.cluster.engines.docker.sdk_errors import GONE_STATUSES, translate_sdk_errors
 from votesync_cli.cluster.engines.log_files import lines_from_chunks, read_logs
 from votesync_cli.cluster.project.project_files import file_error
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import VotesyncError
 
 QUEUE_LINES = 10_000  # lines read but not consumed yet; with more, the readers wait
@@ -110,6 +111,7 @@ def lines_from_frames(service: str, frames: Iterable[bytes]) -> Iterator[LogLine
         try:
             ts = datetime.fromisoformat(stamp.decode()).timestamp()
         except ValueError:
+            log_suppressed_error()
             text = frame
         line += text
         if line.endswith(b"\n"):
@@ -161,7 +163,7 @@ def _open_frames(api: APIClient, source: LogSource, *, follow: bool, **options: 
 
 def _read_until_closed(response: Response) -> Iterator[bytes]:
     """Yield the chunks of a response. Like the SDK's streams, it ends without an error if the connection is closed."""
-    with contextlib.suppress(ChunkedEncodingError):
+    with suppress_and_log(ChunkedEncodingError):
         yield from response.iter_content(_CHUNK_BYTES)
 
 
@@ -353,5 +355,5 @@ class ContainerLogs:
 def _close(stream: Any) -> None:
     """Close a stream of the SDK from any thread; one that has ended has no socket left."""
     if stream is not None:
-        with contextlib.suppress(OSError, AttributeError, ValueError):
+        with suppress_and_log(OSError, AttributeError, ValueError):
             stream.close()

@@ -16,6 +16,7 @@ from votesync_cli.cluster.engines.docker.images.identity import find_image
 from votesync_cli.cluster.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT, known_error, translate_sdk_errors
 from votesync_cli.cluster.engines.docker.security import NO_NEW_PRIVILEGES, SELINUX_DISABLED, has_security_option
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import EnvironmentFault
 
 _NO_IMAGE = "votesync-asks:whether-you-see-these-directories"
@@ -36,10 +37,12 @@ def check_mounts(api: APIClient, project: ComposeProject, *, is_snap: bool = Fal
         try:
             api.create_container_from_config({"Image": _NO_IMAGE, "HostConfig": {"Mounts": mounts}})  # type: ignore[no-untyped-call]  # the stubs have no types for it
         except ImageNotFound:
+            log_suppressed_error()
             return
         except APIError as error:
             reason = known_error(str(error.explanation), "look at the project's directories")
             if reason is None:
+                log_suppressed_error()
                 return  # the error is not about the directories
             if address := remote_engine_address():
                 raise EnvironmentFault(
@@ -63,6 +66,7 @@ def describe_arp_shortage(project: ComposeProject, limit_file: Path = _ARP_LIMIT
     try:
         limit = int(limit_file.read_text("ascii"))
     except OSError:  # the file exists only in the machine's first network namespace
+        log_suppressed_error()
         return ""
     if needed <= limit:
         return ""

@@ -16,6 +16,7 @@ from docker.errors import DockerException
 
 from node_runtime import platform
 from votesync_cli.advice import add_project_flags
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import CommandFailed, EnvironmentFault, VotesyncError, advise_on_taken_port
 
 # The end of many hints.
@@ -225,6 +226,7 @@ def translate_sdk_errors(action: str, ignore: Collection[int] = (), address: str
         is_gone = "no such container" in str(error)  # Podman says so with the status 500 if it has only just been removed
         if (404 if is_gone else getattr(error, "status_code", None)) not in ignore:
             raise error_from_exception(error, action, address) from None
+        log_suppressed_error()
 
 
 def is_sdk_failure(error: Exception) -> bool:

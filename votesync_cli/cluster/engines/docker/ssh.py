@@ -7,7 +7,6 @@ for an engine on this machine.
 
 from __future__ import annotations
 
-import contextlib
 import io
 import shlex
 import shutil
@@ -26,6 +25,7 @@ from docker.api.client import APIClient
 from node_runtime import platform
 from votesync_cli.cluster.engines.docker.logged_client import LoggedClient
 from votesync_cli.cluster.engines.docker.sdk_errors import DockerUnusable
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.programs import start_program
 
@@ -106,24 +106,25 @@ class _Tunnel:
 
     def _copy_requests(self) -> None:
         requests = cast("io.BufferedWriter", self._process.stdin)
-        with contextlib.suppress(OSError), requests:  # `_copy_answers` notices that the process has ended
+        with suppress_and_log(OSError), requests:  # `_copy_answers` notices that the process has ended
             while data := self._far_end.recv(_CHUNK):
                 requests.write(data)
                 requests.flush()
 
     def _copy_answers(self) -> None:
         answers = cast("io.BufferedReader", self._process.stdout)
-        with contextlib.suppress(OSError), answers:  # the socket was closed
+        with suppress_and_log(OSError), answers:  # the socket was closed
             while data := answers.read1(_CHUNK):
                 self._far_end.sendall(data)
         self._await_exit()
-        with contextlib.suppress(OSError), self._far_end:
+        with suppress_and_log(OSError), self._far_end:
             self._far_end.shutdown(socket.SHUT_RDWR)
 
     def _await_exit(self) -> None:
         try:
             exit_code = self._process.wait(_EXIT_TIMEOUT)
         except subprocess.TimeoutExpired:
+            log_suppressed_error()
             self._process.kill()
             exit_code = self._process.wait()
         with self._errors:

@@ -16,6 +16,7 @@ from votesync_cli.cluster.engines.docker.exec_stream import CHUNK_BYTES, ExecFra
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
 from votesync_cli.cluster.engines.tunnels import start_tunnel
 from votesync_cli.cluster.project.services import Service
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed
 
 _START_TIMEOUT = 30.0  # seconds
@@ -56,7 +57,7 @@ def connect_through_exec(
         created = api.exec_create(container, [*python, "-I", "-S", "-c", PROGRAM, address], stdin=True)
         far = cleanup.enter_context(start_exec(api, created["Id"]))
         far.settimeout(_START_TIMEOUT)
-        with contextlib.suppress(BrokenPipeError):  # it has ended, and its output says why
+        with suppress_and_log(BrokenPipeError):  # it has ended, and its output says why
             far.sendall(b"\n")
         while data := far.recv(CHUNK_BYTES):
             output += frames.decode(data)

@@ -58,6 +58,7 @@ from votesync_cli.cluster.project.node_kinds import names_runtime
 from votesync_cli.cluster.project.project_files import hold_lock, make_directory, service_user
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import LOOPBACK
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
 from votesync_cli.programs import run_program
 from votesync_cli.progress import print_note, print_progress
@@ -199,7 +200,7 @@ class LocalEngine(Engine):
             removed.append(str(directory))
             # On NFS, the open lock file has kept the directory until now. Its parent may still contain other projects.
             for emptied in (directory, directory.parent):
-                with contextlib.suppress(OSError):
+                with suppress_and_log(OSError):
                     emptied.rmdir()
         self.close()
         return removed
@@ -340,6 +341,7 @@ class LocalEngine(Engine):
         except DamagedStateFile:
             if strict:
                 raise
+            log_suppressed_error()
             return Lifecycle(directory, LocalState(str(directory)))
 
     @contextlib.contextmanager
@@ -439,7 +441,7 @@ def _observe_unrecorded(project: ComposeProject, lifecycle: Lifecycle, name: str
 
 
 def _query_health(record: ServiceRecord) -> str:
-    with contextlib.suppress(OSError, ValueError):
+    with suppress_and_log(OSError, ValueError):
         if admin_client.send_request(record.environment["DATA_DIR"], {"op": "health"}, _HEALTH_TIMEOUT).get("healthy") is True:
             return "healthy"
     elapsed = time.time() - record.started_at  # negative if the clock was set back

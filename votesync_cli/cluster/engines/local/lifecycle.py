@@ -47,6 +47,7 @@ from votesync_cli.cluster.engines.parallel import complete_change
 from votesync_cli.cluster.engines.polling import poll_for, wait_until
 from votesync_cli.cluster.project.node_kinds import is_runtime_command, names_runtime
 from votesync_cli.cluster.project.project_files import write_file
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 from votesync_cli.programs import run_program
 
@@ -143,6 +144,7 @@ class Lifecycle:
         try:
             return self._exit_file(record).stat().st_mtime
         except FileNotFoundError:
+            log_suppressed_error()
             return None
 
     def read_log_offset(self, name: str) -> int:
@@ -332,6 +334,7 @@ def _read_number(file: Path) -> int | None:
     try:
         text = file.read_text("ascii")
     except FileNotFoundError:
+        log_suppressed_error()
         return None
     return int(text) if text.endswith("\n") and text.strip().isdigit() else None
 

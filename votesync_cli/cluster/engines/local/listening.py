@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import socket
 from collections.abc import Mapping
 
@@ -11,6 +10,7 @@ import psutil
 from votesync_cli.cluster.engines.local.processes import suppress_exited
 from votesync_cli.cluster.engines.open_ports import OpenPorts, OpenSocket, find_peer_ports
 from votesync_cli.cluster.project.services import Service
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 
 
 def list_sockets(pid: int) -> set[OpenSocket] | None:
@@ -23,6 +23,7 @@ def list_sockets(pid: int) -> set[OpenSocket] | None:
                 with suppress_exited():
                     found += member.net_connections("inet")
     except psutil.Error:
+        log_suppressed_error()
         return None
     sockets = set()
     for each in found:
@@ -50,7 +51,7 @@ def unexpected_ports(pid: int) -> list[int]:
 
     The list is empty if the process has ended or the system does not allow the query.
     """
-    with suppress_exited(), contextlib.suppress(psutil.Error):
+    with suppress_exited(), suppress_and_log(psutil.Error):
         environment = psutil.Process(pid).environ()
         expected = {environment.get("PORT"), environment.get("CLUSTER_PORT")}
         listening = {each.port for each in list_sockets(pid) or () if each.kind == "tcp"}

@@ -6,7 +6,6 @@ reserved while its node is down. While all of them are down, the project's recor
 
 from __future__ import annotations
 
-import contextlib
 import errno
 import os
 import re
@@ -22,6 +21,7 @@ from votesync_cli import system
 from votesync_cli.cluster.engines.local.state import PortMap, load_state
 from votesync_cli.cluster.engines.polling import wait_until
 from votesync_cli.cluster.project.spec import LOOPBACK
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import OPEN_FILES_HINT, EnvironmentFault
 from votesync_cli.progress import print_note
 
@@ -91,6 +91,7 @@ def _is_port_of(project: Path, port: int) -> bool:
     try:
         return any(port in mapped.values() for mapped in load_state(project).ports.values())
     except EnvironmentFault:
+        log_suppressed_error()
         return False
 
 
@@ -103,6 +104,7 @@ def is_port_free(port: int, *, reuse: bool = True) -> bool:
             probe.bind((LOOPBACK, port))
             probe.listen(1)
         except OSError:
+            log_suppressed_error()
             return False
     return True
 
@@ -119,6 +121,7 @@ def has_wildcard_server(port: int) -> bool:
         try:
             probe.bind(("0.0.0.0", port))  # without listening, which would make the firewall ask the user
         except OSError:
+            log_suppressed_error()
             return True
     return False
 
@@ -147,7 +150,7 @@ def address_rewriter(ports: Mapping[str, Mapping[int, int]]) -> Callable[[str], 
 
 def _open_lock_file(name: str) -> int:
     """Open a lock file that all users of this machine share. If that fails, open one for this user only."""
-    with contextlib.suppress(OSError):
+    with suppress_and_log(OSError):
         return _open_shared_lock_file(_SHARED_LOCK_DIR / name)
     try:
         return os.open(_private_lock_dir() / name, os.O_RDWR | os.O_CREAT, 0o600)
@@ -171,11 +174,11 @@ def _open_shared_lock_file(path: Path) -> int:
             file = Path(temporary, "port")
             directory.mkdir()
             directory.chmod(0o1777)
-            with contextlib.suppress(OSError):  # there is one already
+            with suppress_and_log(OSError):  # there is one already
                 directory.rename(path.parent)
             file.touch()
             file.chmod(0o666)
-            with contextlib.suppress(FileExistsError):
+            with suppress_and_log(FileExistsError):
                 os.link(file, path)
     fd = os.open(path, os.O_RDWR | os.O_NOFOLLOW | os.O_NONBLOCK)
     if not stat.S_ISREG(os.fstat(fd).st_mode):
@@ -190,7 +193,7 @@ def _private_lock_dir() -> Path:
     Raises: EnvironmentFault if it belongs to somebody else.
     """
     directory = Path(tempfile.gettempdir()) / f"votesync-{os.getuid()}"
-    with contextlib.suppress(FileExistsError):
+    with suppress_and_log(FileExistsError):
         directory.mkdir(mode=0o700)
     status = directory.lstat()
     if status.st_uid != os.getuid() or not directory.is_dir() or directory.is_symlink():

@@ -17,6 +17,7 @@ import psutil
 from node_runtime.file_system import is_same_path
 from node_runtime.platform import RESOURCE_ERRORS
 from votesync_cli.advice import format_command
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import EnvironmentFault
 
 MARKER_VARIABLE = "VOTESYNC_LOCAL"  # directory|service|nonce
@@ -39,11 +40,12 @@ def suppress_exited() -> Iterator[None]:
     For one that is exiting, psutil on macOS may raise SystemError, or an OSError with any number.
     """
     try:
-        with contextlib.suppress(psutil.NoSuchProcess, SystemError):  # a zombie counts as NoSuchProcess too
+        with suppress_and_log(psutil.NoSuchProcess, SystemError):  # a zombie counts as NoSuchProcess too
             yield
     except OSError as error:
         if error.errno in RESOURCE_ERRORS:  # a problem of this program, which says nothing about that process
             raise
+        log_suppressed_error()
 
 
 def inspect_process(pid: int) -> MarkedProcess | None:
@@ -82,6 +84,7 @@ def _read_process_file(pid: int, name: str) -> bytes:
     except OSError as error:
         if error.errno in RESOURCE_ERRORS:
             raise
+        log_suppressed_error()
         return b""
 
 
@@ -148,7 +151,7 @@ def drop_exited(processes: Iterable[psutil.Process]) -> list[psutil.Process]:
 def signal_children(children: Iterable[psutil.Process], number: signal.Signals) -> None:
     """Send a signal to those of these processes that still exist and belong to this user."""
     for process in children:
-        with suppress_exited(), contextlib.suppress(psutil.AccessDenied):
+        with suppress_exited(), suppress_and_log(psutil.AccessDenied):
             process.send_signal(number)
 
 
@@ -164,10 +167,10 @@ def service_of(process: MarkedProcess) -> str:
 
 def _read_marker(process: psutil.Process) -> tuple[str, bool]:
     """Return a process's marker ("" if it is not one of ours), and whether it is the service's main process."""
-    with suppress_exited(), contextlib.suppress(psutil.AccessDenied):  # then the command line decides
+    with suppress_exited(), suppress_and_log(psutil.AccessDenied):  # then the command line decides
         if environment := process.environ():
             return environment.get(MARKER_VARIABLE, ""), MAIN_PROCESS_VARIABLE in environment
-    with contextlib.suppress(psutil.AccessDenied):
+    with suppress_and_log(psutil.AccessDenied):
         for candidate, is_service in ((process, False), (process.parent(), True)):
             for word in candidate.cmdline() if candidate is not None else ():
                 if word.startswith(f"{MARKER_VARIABLE}="):

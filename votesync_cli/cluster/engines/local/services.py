@@ -22,6 +22,7 @@ from votesync_cli.cluster.engines.local.state import PortMap, ServiceRecord
 from votesync_cli.cluster.project.node_kinds import is_runtime_command
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import LOOPBACK
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import EnvironmentFault, UsageError, advise_on_taken_port
 from votesync_cli.programs import run_program
 
@@ -190,4 +191,5 @@ def _has_votesync(python: str, environment: Mapping[str, str]) -> bool:
     try:
         return run_program([python, "-P", "-c", "import node_runtime"], env=environment, capture_output=True).returncode == 0
     except OSError:
+        log_suppressed_error()
         return False

@@ -6,7 +6,6 @@ without pids, whose processes are then found by their marker.
 
 from __future__ import annotations
 
-import contextlib
 import errno
 import json
 import os
@@ -20,6 +19,7 @@ from node_runtime.state_paths import LOCAL_STATE_FILE
 from votesync_cli.advice import format_command, format_retry
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, file_error, translate_os_errors
 from votesync_cli.cluster.project.services import Role
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import EnvironmentFault
 
 _FORMAT = 1
@@ -73,6 +73,7 @@ def load_state(directory: Path) -> LocalState:
     try:
         state = _from_json(json.loads(os.fsdecode(file.read_bytes())))
     except FileNotFoundError:
+        log_suppressed_error()
         return LocalState(str(directory))
     except (ValueError, TypeError, KeyError, AttributeError, RecursionError) as error:
         raise DamagedStateFile(
@@ -106,13 +107,14 @@ def save_state(directory: Path, state: LocalState) -> None:
             chown_to_invoking_user(temporary)
             temporary.replace(file)
         except OSError as error:
-            with contextlib.suppress(OSError):
+            with suppress_and_log(OSError):
                 temporary.unlink()
             if error.errno not in {errno.ENOSPC, errno.EDQUOT} or len(data) > file.stat().st_size:
                 raise
             with file.open("r+b") as out:
                 out.write(data)
                 out.truncate()
+            log_suppressed_error()
 
 
 def _from_json(data: Any) -> LocalState:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import signal
 from pathlib import Path
@@ -12,6 +11,7 @@ import psutil
 from node_runtime.file_system import is_inside
 from votesync_cli.cluster.engines.local.processes import drop_exited, signal_children, suppress_exited
 from votesync_cli.cluster.engines.polling import poll_for
+from votesync_cli.debug_log import suppress_and_log
 
 _KILL_TIMEOUT = 10.0  # seconds
 
@@ -19,7 +19,7 @@ _KILL_TIMEOUT = 10.0  # seconds
 def list_session(pid: int) -> list[psutil.Process]:
     """Return the processes in the session of a process, itself included; none if it has exited."""
     members = []
-    with contextlib.suppress(ProcessLookupError):
+    with suppress_and_log(ProcessLookupError):
         session = os.getsid(pid)
         for other in psutil.pids():
             with suppress_exited():
@@ -33,7 +33,7 @@ def kill_processes_in(directory: Path) -> None:
     for _ in poll_for(_KILL_TIMEOUT, 0.01):
         found = []
         for pid in psutil.pids():
-            with suppress_exited(), contextlib.suppress(psutil.AccessDenied):
+            with suppress_exited(), suppress_and_log(psutil.AccessDenied):
                 process = psutil.Process(pid)
                 working_dir = process.cwd()  # empty for a thread of the kernel
                 if working_dir and is_inside(working_dir, directory) and process.terminal() is None:

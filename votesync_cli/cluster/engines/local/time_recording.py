@@ -5,7 +5,6 @@ The clients have a recorder of their own, so that their start does not interrupt
 
 from __future__ import annotations
 
-import contextlib
 import subprocess
 import sys
 from pathlib import Path
@@ -17,6 +16,7 @@ from votesync_cli.cluster.engines.local.lifecycle import as_user
 from votesync_cli.cluster.engines.local.processes import drop_exited, suppress_exited
 from votesync_cli.cluster.engines.local.state import LocalState
 from votesync_cli.cluster.engines.polling import wait_until
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.programs import run_program
 from votesync_cli.progress import print_note
 
@@ -34,13 +34,14 @@ def restart_time_recorder(directory: Path, state: LocalState, role: str, user: t
     try:
         run_program(command, cwd=directory, capture_output=True, start_new_session=True, check=True, **as_user(user))
     except (OSError, subprocess.CalledProcessError):
+        log_suppressed_error()
         print_note(f"Cannot start the process that records when the {role}s print. Their lines may be out of order.")
 
 
 def stop_time_recorder(directory: Path, role: str) -> None:
     """End the recorder, and wait until it has exited. Its pid may have been reused, or copied here with another project."""
     pid_file = directory / f"{role}_times.pid"
-    with suppress_exited(), contextlib.suppress(FileNotFoundError, ValueError, psutil.AccessDenied):
+    with suppress_exited(), suppress_and_log(FileNotFoundError, ValueError, psutil.AccessDenied):
         process = psutil.Process(int(pid_file.read_bytes()))
         command = process.cmdline()  # empty for a moment while the shell starts the program
         working_directory = process.cwd()  # empty once it has begun to exit, when its files may still be open

@@ -50,6 +50,7 @@ from votesync_cli.cluster.project.node_kinds import is_runtime_command
 from votesync_cli.cluster.project.recovery import generation_of
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import node_service_name
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed, EnvironmentFault, VotesyncError
 from votesync_cli.progress import print_note, print_warning
 from votesync_cli.result import plural
@@ -195,7 +196,7 @@ class SwarmEngine(Engine):
     def read_remote_output(self, project: ComposeProject, offset: int, wait: float) -> bytes:
         """Read from the first copy that has bytes at `offset`. Any copy will do, since each is a prefix of the longest."""
         for node in project.nodes:
-            with contextlib.suppress(VotesyncError), self.supervisors.connect(project, node.name) as link:
+            with suppress_and_log(VotesyncError), self.supervisors.connect(project, node.name) as link:
                 if chunk := link.ask("read", file=mirror.REMOTE_OUTPUT, start=offset, wait=wait / len(project.nodes)).body:
                     return chunk
         self.supervisors.clear_cache(project)  # a node may have moved to another host
@@ -268,7 +269,7 @@ class SwarmEngine(Engine):
     def remove(self, project: ComposeProject, name: str) -> None:
         """Remove a service. Its process ends first, so that the next one finds the journal unlocked."""
         if service := self.supervisors.list_services(project).get(name):
-            with contextlib.suppress(VotesyncError):  # its host may be permanently gone
+            with suppress_and_log(VotesyncError):  # its host may be permanently gone
                 self._stop_and_fetch_histories(project, name)
                 self.first_starts.undo_start(project, name)
             if name in self.manager.list_markers(project):
@@ -317,7 +318,7 @@ class SwarmEngine(Engine):
     def raw_log(self, project: ComposeProject, name: str) -> Iterator[bytes]:
         """Yield a service's log. If its host cannot be reached, yield the local copy, then raise the error."""
         errors = sync_logs(self.supervisors, project, [name])
-        with contextlib.suppress(FileNotFoundError), log_copy_path(local_directory(project), name).open("rb") as stream:
+        with suppress_and_log(FileNotFoundError), log_copy_path(local_directory(project), name).open("rb") as stream:
             yield from log_files.read_chunks(stream, 1 << 20)
         if errors:
             raise errors[name]
@@ -344,7 +345,7 @@ class SwarmEngine(Engine):
         """Ask the node's admin socket, through its supervisor. A removal revokes the key that the node really has."""
         if "key" in request:  # the directory's may be an older one
             removed = node_service_name(int(str(request["remove"])))
-            with contextlib.suppress(VotesyncError), self.supervisors.connect(project, removed) as link:
+            with suppress_and_log(VotesyncError), self.supervisors.connect(project, removed) as link:
                 request = request | {"key": link.key}
         answer = self.supervisors.ask(project, name, "admin", timeout=timeout, request=request)["answer"]
         assert isinstance(answer, dict)

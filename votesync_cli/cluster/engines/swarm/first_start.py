@@ -5,7 +5,6 @@ A supervisor starts its node by itself only if there is a journal. The managers 
 
 from __future__ import annotations
 
-import contextlib
 from concurrent.futures import Future, ThreadPoolExecutor
 
 from votesync_cli.cluster.engines.polling import poll_for
@@ -15,6 +14,7 @@ from votesync_cli.cluster.engines.swarm.manager import SwarmManager
 from votesync_cli.cluster.engines.swarm.mirror import remote_files
 from votesync_cli.cluster.engines.swarm.supervisors import Supervisors
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
 
 JOURNAL_LOST = "its journal is gone, and a node that has forgotten its votes must not vote again"
@@ -66,12 +66,12 @@ class FirstStarts:
                     self._manager.remove_markers(project, [name])
 
     def _start_when_reachable(self, project: ComposeProject, name: str, run: str) -> None:
-        with contextlib.suppress(CommandFailed):  # it was removed
+        with suppress_and_log(CommandFailed):  # it was removed
             for _ in poll_for(_START_TIMEOUT):
                 service = self._supervisors.list_services(project).get(name)
                 if service is None or service.state == "dead":
                     return
-                with contextlib.suppress(EnvironmentFault, TimedOut), self._supervisors.connect(project, name) as link:
+                with suppress_and_log(EnvironmentFault, TimedOut), self._supervisors.connect(project, name) as link:
                     if str(link.ask("look").header["log"]).endswith(run):
                         self.start(project, name, link)
                         return

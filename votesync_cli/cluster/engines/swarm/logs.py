@@ -23,6 +23,7 @@ from votesync_cli.cluster.engines.swarm.connection import SupervisorConnection
 from votesync_cli.cluster.engines.swarm.supervisors import Supervisors, local_directory
 from votesync_cli.cluster.project.project_files import make_directory, translate_os_errors
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import EnvironmentFault, VotesyncError
 
 COPY_BYTES = 3 * LOG_BYTES
@@ -51,7 +52,7 @@ def keep_logs_in_sync(supervisors: Supervisors, project: ComposeProject, names: 
 
     def follow(name: str) -> None:
         while not stopped.is_set():
-            with contextlib.suppress(VotesyncError), supervisors.connect(project, name) as link:
+            with suppress_and_log(VotesyncError), supervisors.connect(project, name) as link:
                 while not stopped.is_set():
                     sync_log(link, local_directory(project), name, _FOLLOW_TIMEOUT)
             stopped.wait(_RETRY_DELAY)

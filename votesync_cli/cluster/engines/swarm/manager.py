@@ -27,6 +27,7 @@ from votesync_cli.cluster.engines.swarm.deployed import SwarmService
 from votesync_cli.cluster.engines.swarm.labels import Host
 from votesync_cli.cluster.project.certificates import authority_of
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import EnvironmentFault, UsageError
 from votesync_cli.progress import print_progress
 
@@ -293,10 +294,12 @@ class SwarmManager:
                 except APIError as error:
                     explanation = str(error.explanation or error).lower()
                     if any(text in explanation for text in success_on):
+                        log_suppressed_error()
                         return None
                     can_retry = any(text in explanation for text in (*_NO_LEADER_ERRORS, *retry_on))
                     if not can_retry or time.monotonic() > deadline:
                         raise
+                    log_suppressed_error()
             time.sleep(_POLL)
 
 

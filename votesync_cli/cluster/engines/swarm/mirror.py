@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import hashlib
 import os
 import time
@@ -23,6 +22,7 @@ from votesync_cli.cluster.project.project_files import (
     translate_os_errors,
 )
 from votesync_cli.cluster.project.services import ComposeProject, Service
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import VotesyncError
 from votesync_cli.progress import print_warning
 
@@ -69,7 +69,7 @@ def copy_histories(directory: Path, project: ComposeProject) -> None:
     """
     for source in directory.glob("*.jsonl"):
         target = project.shared_dir / HISTORY_DIR / source.name
-        with translate_os_errors(target), contextlib.suppress(FileNotFoundError):  # it has just been pruned
+        with translate_os_errors(target), suppress_and_log(FileNotFoundError):  # it has just been pruned
             status = source.stat()
             copied = target.stat() if target.exists() else None
             if copied is None or (copied.st_size, copied.st_mtime_ns) != (status.st_size, status.st_mtime_ns):
@@ -141,7 +141,7 @@ def _drop_deleted(service: Service, files: list[RemoteFile]) -> None:
 def _drop_or_report_kept(project: ComposeProject, kept: Path) -> None:
     """Delete a kept file if another node's copy has all of it, as while a new node catches up. Otherwise name it."""
     for output in project.outputs.values():
-        with contextlib.suppress(OSError):  # a copy that cannot be read proves nothing
+        with suppress_and_log(OSError):  # a copy that cannot be read proves nothing
             if file_starts_with(output, kept):
                 kept.unlink()
                 return
@@ -164,7 +164,7 @@ def _is_output(name: str) -> bool:
 def _size_to_fetch(remote: RemoteFile, target: Path) -> int:
     """Return how many bytes to copy. Since the listing, another command may have copied more of a growing output file."""
     if remote.name == REMOTE_OUTPUT:
-        with contextlib.suppress(FileNotFoundError):
+        with suppress_and_log(FileNotFoundError):
             return max(remote.size, target.stat().st_size)
     return remote.size
 
@@ -204,7 +204,7 @@ def fetch_file(connection: SupervisorConnection, remote: RemoteFile, target: Pat
 
     Raises: VotesyncError.
     """
-    with translate_os_errors(target), contextlib.suppress(FileNotFoundError):
+    with translate_os_errors(target), suppress_and_log(FileNotFoundError):
         local = target.stat()
         if (local.st_size, local.st_mtime_ns) == (remote.size, remote.mtime_ns):
             return None

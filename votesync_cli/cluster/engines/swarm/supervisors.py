@@ -25,6 +25,7 @@ from votesync_cli.cluster.engines.swarm.manager import SwarmManager
 from votesync_cli.cluster.project.certificates import authority_of
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import EnvironmentFault
 
 _SERVICES = "services.json"  # the last answer of the managers
@@ -45,7 +46,7 @@ def suggest_other_manager(project: ComposeProject, error: EnvironmentFault) -> s
     address = "HOST"
     for service in _load_services(project):
         if service.is_on_manager:
-            with contextlib.suppress(OSError), socket.create_connection((service.address, service.port), CONNECT_TIMEOUT):
+            with suppress_and_log(OSError), socket.create_connection((service.address, service.port), CONNECT_TIMEOUT):
                 address = service.address
                 break
     return f"{error.remedy}, or use another manager: `export DOCKER_HOST=ssh://{user}{address}`."
@@ -73,6 +74,7 @@ class Supervisors:
             if not saved:
                 raise
             services = saved
+            log_suppressed_error()
         with self._save_lock:
             if services != _load_services(project):
                 write_file(local_directory(project) / _SERVICES, json.dumps(list(map(asdict, services)), indent=1) + "\n")
@@ -132,6 +134,6 @@ class Supervisors:
 
 
 def _load_services(project: ComposeProject) -> list[SwarmService]:
-    with contextlib.suppress(OSError, ValueError, TypeError):
+    with suppress_and_log(OSError, ValueError, TypeError):
         return [SwarmService(**row) for row in json.loads((local_directory(project) / _SERVICES).read_bytes())]
     return []

@@ -33,6 +33,7 @@ from votesync_cli.cluster.project.compose.yaml_nodes import (
     parse_documents,
 )
 from votesync_cli.cluster.project.old_versions import remove_version_guard
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import ComposeFileError
 
 _NO_COMPOSE_FILE = "this is not a compose file: it has no `services:`."
@@ -234,6 +235,7 @@ class _YamlDocument:
             if service is None:
                 raise
             self.value_errors.setdefault(service, error)
+            log_suppressed_error()
             return node.value
 
     def _convert_scalar(self, node: yaml.Node, path: KeyPath) -> Any:

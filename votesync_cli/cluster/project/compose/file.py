@@ -6,7 +6,6 @@ says that votesync wrote it and contains a digest of the rest, which reveals lat
 
 from __future__ import annotations
 
-import contextlib
 import hashlib
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
@@ -51,6 +50,7 @@ from votesync_cli.cluster.project.spec import (
     node_service_name,
     project_name,
 )
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import ComposeFileError, EnvironmentFault, UsageError
 
 _HEADER = (
@@ -197,7 +197,7 @@ def load_flattened(
     """
     environment = {**sources.environment, "COMPOSE_PROJECT_NAME": name}
     origin = None
-    with contextlib.suppress(ComposeFileError):  # Compose reads more of YAML than votesync does
+    with suppress_and_log(ComposeFileError):  # Compose reads more of YAML than votesync does
         origin = ComposeDocument(*zip((path.name for path in sources.files), texts, strict=True))
     source = ComposeDocument((sources.main.name, flattened), environment=environment, origin=origin)
     services = source.merge({"services": True}).get("services") or {}
@@ -215,6 +215,7 @@ def read_project_name(sources: ComposeSources, project: str | None = None) -> st
     try:
         return _resolve_name(sources, project, [read_text(path) for path in sources.files if path.exists()])
     except (ComposeFileError, EnvironmentFault):
+        log_suppressed_error()
         return _resolve_name(sources, project, ())
 
 
@@ -232,11 +233,13 @@ def _name_in_text(text: str, sources: ComposeSources) -> str:
     try:
         name = ComposeDocument((sources.main.name, text)).data.get("name")
     except ComposeFileError:
+        log_suppressed_error()
         line = _NAME_LINE.search(text)
         name = ComposeDocument((sources.main.name, line[0])).data.get("name") if line else None
     try:
         return substitute_variables(str(name or ""), sources.environment.get)
     except (UnsetVariable, ValueError):
+        log_suppressed_error()
         return ""  # reading the whole file reports this with its line
 
 

@@ -25,6 +25,7 @@ from votesync_cli.cluster.project.compose.sources import read_env_file
 from votesync_cli.cluster.project.dependencies import STARTED
 from votesync_cli.cluster.project.node_kinds import role_of_command
 from votesync_cli.cluster.project.services import Build, Healthcheck, Logging, Mount, Port, Role, Service
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.durations import parse_duration
 from votesync_cli.errors import ComposeFileError, VotesyncError
 
@@ -353,7 +354,7 @@ def is_node(source: ComposeDocument, name: str, directory: Path, environment: Ma
     """Return whether a service runs the built-in node, or has ID and PEERS. Nothing else of it has to be valid."""
     if name not in source.data["services"]:
         return False
-    with contextlib.suppress(ComposeFileError):  # reported if the service is part of the project
+    with suppress_and_log(ComposeFileError):  # reported if the service is part of the project
         raw = source.merge_service(name, _ROLE_KEYS)
         fields = _Fields(source, name, ("services", name), raw)
         role = role_of_command(_read_command_words(fields))
@@ -404,6 +405,7 @@ def _read_command_words(fields: _Fields) -> tuple[str, ...]:
     try:
         return fields.get("command", _parse_command) or ()
     except ComposeFileError:  # reported later, if the service is one of the cluster's
+        log_suppressed_error()
         return tuple(re.findall(r"\w+", str(fields.raw["command"])))
 
 
@@ -444,7 +446,7 @@ def _find_users_role(
     if declared == "node" and has_nodes:
         return "node"
     variables = set(fields.pairs("environment"))
-    with contextlib.suppress(VotesyncError):  # reported later, if the service is a node
+    with suppress_and_log(VotesyncError):  # reported later, if the service is a node
         variables.update(_read_environment(fields, directory, environment))
     return "node" if {"ID", "PEERS"} <= variables else None
 
@@ -539,7 +541,7 @@ def _read_healthcheck(fields: _Fields) -> Healthcheck | None:
 def read_dependencies(source: ComposeDocument, name: str, environment: Mapping[str, str]) -> dict[str, str]:
     """Return the `depends_on` of a service of any role, with what Compose adds for the other keys that name a service."""
     conditions: dict[str, str] = {}
-    with contextlib.suppress(ComposeFileError):  # reported by whoever starts the service
+    with suppress_and_log(ComposeFileError):  # reported by whoever starts the service
         raw = source.merge_service(name, dict.fromkeys(("depends_on", "links", "volumes_from", *_NAMESPACE_KEYS), True))
         fields = _Fields(source, name, ("services", name), raw if isinstance(raw, dict) else {})
         conditions = _read_depends_on(fields, environment)

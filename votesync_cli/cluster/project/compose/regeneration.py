@@ -11,6 +11,7 @@ from node_runtime.file_system import is_same_path
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.spec import OPTIONS, STANDALONE_DEFAULTS, format_option
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import ComposeFileError
 
 _SETTINGS_SECTION = re.compile(r"^x-votesync:\n(?:  .*\n)+", re.MULTILINE)
@@ -45,6 +46,7 @@ def advise_on_invalid_line(path: Path, text: str) -> str:
     try:
         settings = ComposeDocument((path.name, section[0])).settings if section else {}
     except ComposeFileError:
+        log_suppressed_error()
         settings = {}
     command = format_generate_command("--force", settings, path.parent) if settings else ""
     return f"Fix that line, or recreate the file with {command}." if command else "Fix that line."

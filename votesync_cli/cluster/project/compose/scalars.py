@@ -6,6 +6,8 @@ import re
 from datetime import datetime
 from decimal import Decimal
 
+from votesync_cli.debug_log import log_suppressed_error
+
 Scalar = str | int | float | bool | None
 
 _KEYWORDS: dict[str, Scalar] = {
@@ -70,6 +72,7 @@ def _format_date(date: re.Match[str]) -> str | None:
         # The time zone is not converted.
         formatted = datetime.strptime(f"{day} {time or '0:0:0'}", "%Y-%m-%d %H:%M:%S").isoformat(" ")
     except ValueError:
+        log_suppressed_error()
         return None
     decimals = (fraction or "")[:10].rstrip("0").rstrip(".")
     offset = "+0000" if zone in {None, "Z", "-00:00"} else str(zone).replace(":", "")

@@ -18,6 +18,7 @@ from votesync_cli.cluster.project.compose.parser import collect_error, count_con
 from votesync_cli.cluster.project.compose.peer_names import is_unknown_host
 from votesync_cli.cluster.project.services import Service
 from votesync_cli.cluster.project.spec import CLIENT_VARIABLES
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import ComposeFileError
 
 # The variables that the services read, apart from those that a setting declares.
@@ -98,6 +99,7 @@ def _read_own_peers(node: Service) -> Mapping[int, Address]:
     try:
         return {} if node.has_assumed_role else parse_peers("PEERS", node.environment.get("PEERS", ""))
     except ConfigError:
+        log_suppressed_error()
         return {}
 
 

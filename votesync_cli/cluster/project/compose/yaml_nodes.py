@@ -13,6 +13,7 @@ from typing import Any
 import yaml
 
 from votesync_cli.cluster.project.compose.limits import MAX_DEPTH, MAX_VALUES, SIMPLIFY_HINT
+from votesync_cli.debug_log import log_suppressed_error
 
 UNQUOTED = "!unquoted"  # the tag of a scalar without quotes and without a tag of its own
 NO_BREAK_SPACE = "\xa0"  # text that was copied from a web page has them; YAML treats them as letters
@@ -46,6 +47,7 @@ def parse_documents(text: str) -> tuple[yaml.Node, ...]:
         # Released versions wrote an emoji as two escaped surrogates, which only PyYAML's own parser reads.
         if "Unicode character escape" not in str(error.problem):
             raise _syntax_error(error, text) from None
+        log_suppressed_error()
     try:
         return _TreeBuilder().build(yaml.parse(text, yaml.SafeLoader))
     except yaml.MarkedYAMLError as error:

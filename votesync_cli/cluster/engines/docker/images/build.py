@@ -23,6 +23,7 @@ from votesync_cli.cluster.engines.docker.images.registry_auth import without_log
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
 from votesync_cli.cluster.engines.docker.tool_output import CONTROL_CODES, ToolOutput, print_last_lines
 from votesync_cli.cluster.project.services import Build, ComposeProject
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.progress import Step, report_step
 
 
@@ -102,4 +103,5 @@ def _remove_partial_layers(api: APIClient, steps: Sequence[BuildStep]) -> None:
         try:
             api.remove_image(step.new_layer, noprune=True)
         except (DockerException, OSError):
+            log_suppressed_error()
             return  # the error of the build matters more

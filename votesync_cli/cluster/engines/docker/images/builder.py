@@ -49,6 +49,7 @@ from votesync_cli.cluster.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT
 from votesync_cli.cluster.project.node_source import DOCKERFILE, read_source
 from votesync_cli.cluster.project.old_images import was_built_under_name
 from votesync_cli.cluster.project.services import Build, ComposeProject
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.progress import Step, print_note, print_warning, report_step
 
@@ -251,6 +252,7 @@ def fetch_base(api: APIClient, record: ImageRecord, build: Build, names: Sequenc
         if is_ours or is_new_base or not all(find_image(api, name) for name in names):
             raise
         print_warning(f"{error.message} So {names[0]} is used as it is, without any edit since its last build.")
+        log_suppressed_error()
         return False
     return True
 

@@ -27,6 +27,7 @@ from votesync_cli.cluster.engines.docker.images.provision import pull_own_images
 from votesync_cli.cluster.engines.docker.images.record import RecordedTag, read_image_record, write_image_record
 from votesync_cli.cluster.engines.docker.images.tags import starting_from_base
 from votesync_cli.cluster.project.services import Build, ComposeProject
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import VotesyncError
 from votesync_cli.progress import Step, print_warning, report_activity, report_step
 
@@ -117,6 +118,7 @@ def _build_what_is_needed(
         optional = [each for each in targets if each.image not in declared and find_image(api, each.image)]
         if not optional:
             raise
+        log_suppressed_error()
     built = list(_build(api, project, compose, [each for each in targets if each not in optional]))
     for each in optional:  # one at a time, since one failure cancels the other builds
         try:
@@ -221,4 +223,5 @@ def _pull(api: APIClient, compose: ComposeTool, services: Mapping[str, str]) -> 
         if missing:
             raise
         print_warning(error.message)
+        log_suppressed_error()
     report_activity("")

@@ -14,6 +14,7 @@ import msgspec
 
 from node_runtime.state_paths import StatePaths
 from votesync_cli.cluster.project.project_files import make_directory, write_file
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.progress import print_note
 
 _FORMAT = 1
@@ -58,6 +59,7 @@ def read_image_record(state_dir: Path) -> ImageRecord:
     try:
         record = msgspec.json.decode(path.read_bytes(), type=ImageRecord)
     except (FileNotFoundError, NotADirectoryError):
+        log_suppressed_error()
         return ImageRecord()
     except (OSError, msgspec.DecodeError) as error:
         print_note(f"{path} cannot be read, so votesync does not know which images it has built: {error}")

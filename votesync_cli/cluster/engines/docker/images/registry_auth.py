@@ -14,7 +14,7 @@ from docker.auth import INDEX_NAME, AuthConfig
 from docker.credentials import StoreError
 from docker.errors import DockerException
 
-from votesync_cli.debug_log import TimedAction, is_debugging
+from votesync_cli.debug_log import TimedAction, is_debugging, log_suppressed_error
 from votesync_cli.progress import print_note
 
 # A helper may also print invalid JSON, or JSON of an unexpected shape.
@@ -50,6 +50,7 @@ class _Logins(AuthConfig):
                 warnings.filterwarnings("ignore", "docker-credential-")  # the note below says the same
                 yield
         except _HELPER_ERRORS:
+            log_suppressed_error()
             if str(helper) not in self._reported:
                 self._reported.add(str(helper))
                 print_note(

@@ -11,6 +11,7 @@ from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
 from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.project.compose.images import is_generated_name
 from votesync_cli.cluster.project.services import IMAGE_REPOSITORY, ComposeProject
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import VotesyncError
 
 _PARALLEL_REMOVALS = 10  # the connections that the SDK keeps
@@ -93,6 +94,7 @@ def _remove_image(api: APIClient, image_id: str) -> bool:
             return True
     except VotesyncError:  # the engine answers with 500 if another project removes the same image at that moment
         if find_image(api, image_id) is None:
+            log_suppressed_error()
             return True
         raise
     return False
