@@ -35,6 +35,7 @@ COMMAND_VARIABLES = {
         f"`{DEFAULT_BASE_IMAGE}`",
         "as `--base-image`. `sudo` drops it, so write it into the project's `.env`",
     ),
+    "VOTESYNC_DEBUG": ("`0`", "1 writes [a debug log](../guides/troubleshooting.md#reporting-a-bug) to stderr"),
     "VOTESYNC_PLAIN": ("`0`", "1 is `--plain`"),
     "VOTESYNC_SWARM_HEARTBEAT": (
         "the swarm's own",

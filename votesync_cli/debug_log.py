@@ -55,6 +55,8 @@ class TimedAction:
 
     def log_outcome(self, outcome: str) -> None:
         """Log what has become of the action, and the time since it began."""
+        if not is_debugging():
+            return
         milliseconds = (time.monotonic() - self._started) * 1000
         _get_logger().debug("%s: %s after %.0f ms (%s)", self._description, outcome, milliseconds, self._caller)
 

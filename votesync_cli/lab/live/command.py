@@ -28,7 +28,7 @@ from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands.options import ClusterOptions, RunOption
 from votesync_cli.commands.up import up
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.debug_log import TimedAction, log_suppressed_error, suppress_and_log
 from votesync_cli.errors import CommandFailed
 from votesync_cli.evidence.reading.display import RunReader
 from votesync_cli.evidence.reading.finders import open_run_evidence
@@ -126,7 +126,9 @@ def _announce(global_options: GlobalOptions, own_url: str, guest_url: str | None
     sys.stdout.flush()
     has_screen = sys.platform in ("win32", "darwin") or "DISPLAY" in os.environ or "WAYLAND_DISPLAY" in os.environ
     if open_browser and has_screen and not global_options.json:
-        webbrowser.open(own_url)
+        browser = TimedAction("program browser")
+        is_open = webbrowser.open(own_url)
+        browser.log_outcome("started" if is_open else "not found")
     print_progress("Press Ctrl-C to close the page. The cluster keeps running.")
 
 

@@ -10,7 +10,7 @@ from votesync_cli.commands.options import parse_timeout
 @pytest.mark.parametrize(
     ("words", "shown", "heavy"),
     [
-        ([], COMMANDS, {"rich", "yaml", "jinja2", "docker", "asyncio"}),
+        ([], COMMANDS, {"rich", "yaml", "jinja2", "docker", "asyncio", "logging"}),
         (["up"], ["Create and start"], {"pydantic", "docker", "urllib3"}),
     ],
 )
