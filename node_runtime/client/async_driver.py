@@ -83,12 +83,13 @@ class _Connection(asyncio.Protocol):
         host = None if tls is None else self._link.address.host
         try:
             transport, _ = await self._loop.create_connection(lambda: self, sock=sock, ssl=tls, server_hostname=host)
-        finally:
+        except (asyncio.CancelledError, GeneratorExit):
             # uvloop closes the descriptor itself. Up to 0.22.1, it does not tell the socket after a cancellation, so the socket
             # would later close another file that has got the same number.
             uvloop = sys.modules.get("uvloop")
             if uvloop is not None and isinstance(self._loop, uvloop.Loop):
                 sock.detach()
+            raise
         return transport
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
