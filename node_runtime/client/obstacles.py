@@ -51,6 +51,6 @@ class Obstacles:
 
     def choose_main(self, addresses: Iterable[Address]) -> Obstacle | None:
         """Return the most common obstacle at these addresses. Unlike the latest one, it does not change with each attempt."""
-        known = [self._by_address[address] for address in addresses if address in self._by_address]
+        known = list(filter(None, map(self._by_address.get, addresses)))  # one lookup each: `LogHandler` asks from any thread
         codes = [obstacle.code for obstacle in known]
         return self._shortage or max(known, key=lambda obstacle: codes.count(obstacle.code), default=None)

@@ -33,3 +33,18 @@ def test_a_lack_of_descriptors_comes_first_until_a_connection_is_opened():
     assert obstacles.choose_main(ADDRESSES).code == "shortage"
     obstacles.note_connection()
     assert obstacles.choose_main(ADDRESSES).code == "no_quorum"
+
+
+def test_the_reasons_may_be_forgotten_while_a_logging_thread_chooses_one():
+    obstacles = Obstacles()
+    lookups = itertools.count()
+
+    class InterruptedAddress:
+        def __hash__(self):
+            if next(lookups) == 2:  # after it was stored, and found once
+                obstacles.clear()
+            return 0
+
+    address = InterruptedAddress()
+    obstacles.note_rejection(address, "no_quorum", "")
+    assert obstacles.choose_main([address]).code == "no_quorum"
