@@ -311,7 +311,7 @@ def accept_request(listener):
         link.close()
 
 
-def test_invariant_121_the_relay_frees_what_has_ended(tmp_path):
+def test_invariant_121_the_relay_frees_what_has_ended(tmp_path, capfd):
     """The relay has no TLS, and always runs the event loop of asyncio."""
     entrance, absent, peer, client = (Address("127.0.0.1", port) for port in free_ports(4))
     settings = {
@@ -351,6 +351,7 @@ def test_invariant_121_the_relay_frees_what_has_ended(tmp_path):
         exchange(admin, b"", b"healthy")
         end_in_each_way(connect_admin, encode(op="status", node=0) + HALF_LINE, b"healthy")
         probe.wait_until_freed("Stream", "_Entrance")
+        assert "AttributeError" not in capfd.readouterr().err, "nothing uses a stream after it is detached"
         probe.wait_until_freed("StreamReader", remaining=1)
 
 

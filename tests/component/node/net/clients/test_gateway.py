@@ -491,3 +491,23 @@ async def test_five_of_the_assignments_clients_at_once():
         assert sorted(bodies) == sorted(wanted)
         assert len({m.session for m in node.file}) == 5
         await eventually(lambda: node.gateway.connections == 0)
+
+
+async def test_late_calls_do_nothing_once_a_connection_has_dropped_its_transport():
+    """Only `process_requests` leads to `start_read` and `limit_buffers`."""
+    async with FakeNode() as node:
+        node.is_deciding = False
+        _, writer = await connect(node)
+        writer.write(line(1) + b'{"op":"read"}')
+        await eventually(lambda: node.queue, "the message waits")
+        (connection,) = node.gateway._connections
+        connection.abort()
+        await eventually(lambda: connection.state is ConnectionState.CLOSED, "the connection is lost")
+        node.decide()
+        left_out = {"connection_made", "connection_lost", "get_buffer", "buffer_updated", "start_read", "limit_buffers"}
+        for name in sorted(name for name in vars(ClientConnection).keys() - left_out if not name.startswith("_")):
+            arguments = ["text"] if name in {"reply", "send", "refuse", "on_tls_failure"} else []
+            getattr(connection, name)(*arguments)
+            assert connection.state is ConnectionState.CLOSED
+        assert not node.gateway.readers.streams
+        writer.close()
