@@ -20,7 +20,7 @@ from votesync_cli.evidence.reading.custom import read_custom_run
 from votesync_cli.evidence.reading.display import RunReader
 from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, EvidenceOverrides, RunEvidence, name_runs
 from votesync_cli.evidence.reading.finders import open_run_evidence
-from votesync_cli.evidence.reading.locate import find_evidence_source
+from votesync_cli.evidence.reading.locate import find_evidence_source, find_report_directory
 from votesync_cli.evidence.reading.stall import describe_stall
 from votesync_cli.evidence.reading.voting import logs_votes
 from votesync_cli.evidence.runs import store
@@ -71,7 +71,8 @@ def report(
         model = compute_report(run_evidence)
     if html is None and markdown is None and not global_options.json:
         is_archive = run is not None and run.is_file()
-        directory = Path() if run_evidence.directory is None or is_archive else run_evidence.directory
+        has_own_votes = run is None and votes is not None
+        directory = Path() if is_archive or has_own_votes else find_report_directory(global_options, subject)
         html = directory / store.REPORT
     if html is not None:
         template = template_file("report.html.j2").read_text(encoding="utf-8")

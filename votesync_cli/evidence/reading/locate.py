@@ -87,12 +87,28 @@ def find_evidence_source(
         return StandaloneFile(project.name, usual_file, (f"No node's output was read. {problem.message}",))
     if (rollback := describe_rollback(project)) and not _has_nodes(global_options, project):
         print_note(rollback)
-    last = _find_last_run(project) if needs_votes else None
+    find_run = _find_covering_run if gives_verdict else _find_last_run
+    last = find_run(project) if needs_votes else None
     if last is None or _has_nodes(global_options, project) or (gives_verdict and not _has_same_files(last, project)):
         return project
     remark = "" if store.has_recorded(last, project.output) else f", whose {OUTPUT_FILE} differs from the current one"
     print_progress(f"The cluster no longer exists. Reading its recorded run {last.name}{remark}.")
     return relative_to_cwd(last.path)
+
+
+def find_report_directory(global_options: GlobalOptions, subject: EvidenceSource) -> Path:
+    """Return where a report on `subject` belongs: in its run if that has ended, and otherwise in the current directory."""
+    if isinstance(subject, Path):
+        return subject
+    if isinstance(subject, ComposeProject) and (run := _find_covering_run(subject)) and not _has_nodes(global_options, subject):
+        return relative_to_cwd(run.path)
+    return Path()
+
+
+def _find_covering_run(project: ComposeProject) -> store.Run | None:
+    """Return the last run if it has ended with all its logs, and has recorded all that the file has now."""
+    runs = store.runs_of_removed_cluster(project)
+    return runs[-1] if runs and store.has_recorded(runs[-1], project.output) else None
 
 
 def _find_last_run(project: ComposeProject) -> store.Run | None:

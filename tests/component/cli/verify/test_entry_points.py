@@ -4,6 +4,7 @@ import contextlib
 import gzip
 import json
 import tarfile
+from dataclasses import replace
 
 import pytest
 
@@ -14,6 +15,7 @@ from votesync_cli import Cluster
 from votesync_cli.cluster.engines.context import read_project
 from votesync_cli.commands.tail import tail
 from votesync_cli.evidence.reading.finders import find_project_evidence
+from votesync_cli.evidence.runs import store
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.lab.cluster import _TerminalBuffer
 from votesync_cli.operations.verification import check_run
@@ -115,3 +117,17 @@ def test_the_method_tail_returns_what_the_command_prints_on_a_terminal(tmp_path,
         tail(options, follow=False, last="3")
     assert "Message" in printed.getvalue()
     assert Cluster(directory=directory).tail(3) == printed.getvalue()
+
+
+@pytest.mark.parametrize("has_all_votes", [True, False])
+@pytest.mark.parametrize("damage", ["none", "lost end", "changed line"])
+def test_the_report_goes_into_the_last_run_if_that_covers_the_file(tmp_path, damage, has_all_votes):
+    directory = unpack_project(tmp_path, "defaults")
+    file = directory / "shared_data/output.txt"
+    file.write_bytes(DAMAGES[damage](file.read_bytes()))
+    run = store.latest_run(directory / ".votesync/runs")
+    if not has_all_votes:
+        store.write_run(replace(run, final=False))
+    votesync(directory, "report", "--engine", "local")
+    place = run.path if has_all_votes and damage != "changed line" else directory
+    assert list(directory.rglob("report.html")) == [place / "report.html"]
