@@ -39,6 +39,17 @@ class StatePaths:
         """Return the paths of the project whose compose file is in `directory`."""
         return cls(directory / STATE_DIR_NAME)
 
+    @classmethod
+    def around_run(cls, run: Path) -> StatePaths | None:
+        """Return the paths of the project that stores a run in this directory; None for a run elsewhere, as from an archive."""
+        paths = cls(run.parent.parent)
+        return paths if paths.runs == run.parent else None
+
+    @property
+    def project_directory(self) -> Path:
+        """The directory of the compose file."""
+        return self.root.absolute().parent
+
     def locate_engine_record(self, project: str) -> Path:
         """Return the file that names the engine on which a project has services."""
         return self.root / f"{_ENGINE_PREFIX}{project}"

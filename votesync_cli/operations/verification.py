@@ -27,10 +27,7 @@ from votesync_cli.evidence.reading.evidence import (
     EvidenceSource,
     RunEvidence,
 )
-from votesync_cli.evidence.reading.finders import (
-    find_newer_evidence,
-    open_run_evidence,
-)
+from votesync_cli.evidence.reading.finders import find_newer_evidence, open_run_evidence
 from votesync_cli.evidence.reading.missing_file import describe_other_files
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.verdicts import Row, RunVerdict, hash_checked_bytes, write_verdict
@@ -143,12 +140,8 @@ def _find_source_dir(run_evidence: RunEvidence) -> Path | None:
     """Return where the nodes' source would be. A run does not record it, so that of the project around the run is used."""
     if run_evidence.project is not None:
         return run_evidence.project.source_dir
-    run = run_evidence.run
-    return run.path.absolute().parent.parent.parent if run is not None and _is_in_project(run) else None
-
-
-def _is_in_project(run: store.Run) -> bool:
-    return run.path.parent == StatePaths(run.path.parent.parent).runs
+    paths = StatePaths.around_run(run_evidence.run.path) if run_evidence.run else None
+    return paths.project_directory if paths else None
 
 
 def record_verdict(
@@ -164,7 +157,7 @@ def record_verdict(
     stored = run_evidence.read_verdict()
     verdict = stored.with_check(command, rows, store.now(), hash_checked_bytes(run_evidence.file, run_evidence.size))
     is_wanted = options.saves == "always" or (options.saves == "if it differs" and stored.word not in ("", verdict.word))
-    if is_wanted and run is not None and run_evidence.overrides == NO_OVERRIDES and _is_in_project(run):
+    if is_wanted and run is not None and run_evidence.overrides == NO_OVERRIDES and StatePaths.around_run(run.path):
         with store.warn_on_failure("the verdict is not recorded"):
             write_verdict(run.path, verdict)
     return verdict

@@ -9,7 +9,6 @@ from itertools import chain, islice, takewhile
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from node_runtime.state_paths import StatePaths
 from votesync_cli.cluster.engines.base import Engine, LogLine
 from votesync_cli.cluster.engines.log_files import read_logs
 from votesync_cli.cluster.project.services import ComposeProject
@@ -178,8 +177,8 @@ class RunReader:
             return actions
         for run in runs:
             # While a run is open, its records of chaos are still in the project.
-            is_open = self.evidence.is_live and run is self.evidence.run
-            chaos = StatePaths(run.path.parent.parent).chaos if is_open else run.path / store.CHAOS
+            project = self.evidence.project if run is self.evidence.run else None
+            chaos = project.paths.chaos if project else run.path / store.CHAOS
             for name in run.chaos:
                 schedule, deeds = (
                     read_file_lines(*files_in(chaos / name / file)) for file in ("schedule.jsonl", "deeds.jsonl")
