@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import json
 import os
-import socket
 import stat
 import sys
-from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Annotated
 
@@ -16,15 +14,13 @@ import typer
 from node_runtime import platform
 from votesync_cli.advice import format_command, format_command_line
 from votesync_cli.cluster.engines import selection
-from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.engines.cluster_id import do_nodes_tell_id, read_cluster_id
 from votesync_cli.cluster.engines.context import in_current_directory, open_project, read_project
-from votesync_cli.cluster.project.project_files import translate_os_errors
-from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.state import Intent
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations.client_access import list_access_addresses, read_client_keys
 from votesync_cli.operations.survey import diagnose_project
 from votesync_cli.progress import print_progress
 from votesync_cli.result import CommandResult, FileContent
@@ -53,7 +49,7 @@ def access(global_options: GlobalOptions, host: HostOption = None, here: HereOpt
             project.require_protocol()
         is_open = bool(project.exposed_services) and not engine.capabilities.is_loopback_only and not here
         services = engine.observe(project)
-        nodes = dict(client_addresses(project, services, host, is_open=is_open))
+        nodes = dict(list_access_addresses(project, services, host, is_open=is_open))
         if not services:
             diagnosis = diagnose_project(engine, project, observed=services)
             hint = str(diagnosis) if diagnosis.prevents(Intent.WAIT) else f"Start one: {format_command_line('up')}"
@@ -84,13 +80,7 @@ def access(global_options: GlobalOptions, host: HostOption = None, here: HereOpt
         "read_token": None,
     }
     if project.is_secured:
-        from votesync_cli.cluster.project.certificates import authority_of
-
-        authority = authority_of(project)
-        with translate_os_errors(authority.ca_file.parent):
-            facts["authority"] = authority.ca_file.read_text("ascii")
-            facts["token"] = authority.token_file.read_text("ascii").strip()
-            facts["read_token"] = authority.read_token_file.read_text("ascii").strip()
+        facts |= read_client_keys(project)._asdict()
         _make_stdout_private()
     if here:
         facts |= {} if engine.capabilities.has_remote_files else {"output": str(project.output)}
@@ -117,37 +107,3 @@ def _make_stdout_private() -> None:
         status = os.fstat(sys.stdout.fileno())
         if stat.S_ISREG(status.st_mode) and not status.st_size and platform.IS_POSIX:
             os.fchmod(sys.stdout.fileno(), 0o600)
-
-
-def client_addresses(
-    project: ComposeProject, observed: Sequence[ServiceState], host: str | None, *, is_open: bool
-) -> Iterator[tuple[str, str]]:
-    """Yield the id and client address of each node. A stopped container has none, so its published port is used."""
-    services = {node.name: node for node in project.nodes}
-    for service in observed:
-        ports = services[service.service].ports if service.service in services else ()
-        published = next((f"127.0.0.1:{port.published}" for port in ports if port.published), None)
-        address = service.client_address or published
-        if service.role != "node" or address is None:
-            continue
-        public_hosts = [port.host for port in ports if not port.is_local]
-        name, _, port = address.rpartition(":")
-        if is_open and public_hosts and service.host is None:
-            if host:
-                name = host
-            elif public_hosts[0] in {"", "0.0.0.0", "[::]"}:
-                name = detect_host_address()
-            else:
-                name = public_hosts[0]
-        yield str(service.id), f"{name}:{port}"
-
-
-def detect_host_address() -> str:
-    """Return this machine's address in its network."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-        try:
-            probe.connect(("192.0.2.1", 9))  # sends nothing, but selects the outgoing interface
-        except OSError:
-            log_suppressed_error()
-            return "127.0.0.1"
-        return str(probe.getsockname()[0])

@@ -27,6 +27,7 @@ from types import TracebackType
 from typing import Any, Literal, Unpack
 
 from node_runtime import platform
+from node_runtime.errors import ConfigError
 from node_runtime.protocol.config import Address, LoadConfig, order_nodes_for_client
 from votesync_cli.advice import ProjectFlags, advise_for, format_command_line, quote_word
 from votesync_cli.chaos.inject import FaultDone
@@ -35,7 +36,7 @@ from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE
 from votesync_cli.cluster.project.project_files import HISTORY_DIR
 from votesync_cli.cluster.project.spec import project_name
 from votesync_cli.commands.options import ClusterOptions
-from votesync_cli.errors import CommandFailed, UsageError, VotesyncError
+from votesync_cli.errors import UsageError, VotesyncError
 from votesync_cli.evidence.reading.locate import find_evidence_source, open_vote_source
 from votesync_cli.evidence.votelog.stream import Selection
 from votesync_cli.global_options import GlobalOptions
@@ -276,14 +277,10 @@ class Cluster:
             The clients, which start when their `with` block is entered.
 
         Raises:
-            CommandFailed: No node has an address that this machine can reach.
+            ConfigError: No node has an address that this machine can reach.
         """
         peers = self.peers
         with _OperationScope(self) as options, open_project(options) as (engine, project):
-            if not peers:
-                raise CommandFailed(
-                    "No node has an address that clients can use.", "Start the nodes, or publish their ports with publish=5100."
-                )
             credentials = read_client_credentials(engine, project, project.nodes[0])
         settings: dict[str, Any] = {
             "messages": messages,
@@ -439,7 +436,10 @@ class Cluster:
     def peers(self) -> dict[int, Address]:
         """Like `addresses`, but as `Address` objects for votesync's own clients."""
         with _OperationScope(self) as options:
-            return find_client_addresses(list_services(options).services)
+            peers = find_client_addresses(list_services(options).services)
+        if not peers:
+            raise ConfigError("NODES", "", "at least one address; start the nodes, or publish their ports with publish=5100")
+        return peers
 
     def ps(self) -> list[ServiceRow]:
         """Ask the engine which services exist.

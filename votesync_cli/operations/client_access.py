@@ -1,17 +1,28 @@
-"""The addresses and credentials for clients in this process: those of `send`, and those of `Cluster.load`."""
+"""The addresses and credentials of a cluster, for `send`, `Cluster.load` and `access`."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import socket
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
 
 from node_runtime.client.credentials import NO_CREDENTIALS, Credentials
 from node_runtime.protocol.config import Address, parse_peers
 from node_runtime.tls import TlsError, client_context
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.base import Engine, ServiceState
+from votesync_cli.cluster.project.project_files import translate_os_errors
 from votesync_cli.cluster.project.services import ComposeProject, Service
-from votesync_cli.debug_log import suppress_and_log
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import EnvironmentFault
+
+
+class ClientKeys(NamedTuple):
+    """The certificate of a cluster's authority, and its tokens, under their names in an access file."""
+
+    authority: str
+    token: str
+    read_token: str
 
 
 def find_client_addresses(observed: Iterable[ServiceState]) -> dict[int, Address]:
@@ -20,14 +31,57 @@ def find_client_addresses(observed: Iterable[ServiceState]) -> dict[int, Address
     return {node.id: parse_peers("nodes", f"0={node.client_address}")[0] for node in sorted(nodes, key=lambda node: node.id)}
 
 
+def list_access_addresses(
+    project: ComposeProject, observed: Sequence[ServiceState], host: str | None, *, is_open: bool
+) -> Iterator[tuple[str, str]]:
+    """Yield the id and client address of each node. A stopped container has none, so its published port is used."""
+    services = {node.name: node for node in project.nodes}
+    for service in observed:
+        ports = services[service.service].ports if service.service in services else ()
+        published = next((f"127.0.0.1:{port.published}" for port in ports if port.published), None)
+        address = service.client_address or published
+        if service.role != "node" or address is None:
+            continue
+        public_hosts = [port.host for port in ports if not port.is_local]
+        name, _, port = address.rpartition(":")
+        if is_open and public_hosts and service.host is None:
+            if host:
+                name = host
+            elif public_hosts[0] in {"", "0.0.0.0", "[::]"}:
+                name = _detect_host_address()
+            else:
+                name = public_hosts[0]
+        yield str(service.id), f"{name}:{port}"
+
+
+def _detect_host_address() -> str:
+    """Return this machine's address in its network."""
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+        try:
+            probe.connect(("192.0.2.1", 9))  # sends nothing, but selects the outgoing interface
+        except OSError:
+            log_suppressed_error()
+            return "127.0.0.1"
+        return str(probe.getsockname()[0])
+
+
+def read_client_keys(project: ComposeProject) -> ClientKeys:
+    """Return what the project's authority gives to clients. No node has to run for that. Raises: EnvironmentFault."""
+    from votesync_cli.cluster.project.certificates import authority_of
+
+    authority = authority_of(project)
+    with translate_os_errors(authority.ca_file.parent):
+        token = authority.token_file.read_text("ascii").strip()
+        read_token = authority.read_token_file.read_text("ascii").strip()
+        return ClientKeys(authority.ca_file.read_text("ascii"), token, read_token)
+
+
 def read_client_credentials(engine: Engine, project: ComposeProject, node: Service) -> Credentials:
     """Return the TLS context and the token that a client of this node needs. Raises: EnvironmentFault, CommandFailed."""
     try:
         if engine.capabilities.has_remote_files:
-            from votesync_cli.cluster.project.certificates import authority_of
-
-            authority = authority_of(project)
-            return Credentials.from_env({"TLS_CA": str(authority.ca_file), "CLIENT_TOKEN_FILE": str(authority.token_file)})
+            keys = read_client_keys(project)
+            return Credentials(tls=client_context(keys.authority), token=keys.token)
         credentials = NO_CREDENTIALS
         if path := node.environment.get("TLS_CA"):
             credentials = credentials._replace(tls=client_context(_read_node_file(engine, project, node, path)))

@@ -7,6 +7,7 @@ import traceback
 import pytest
 
 import votesync
+from node_runtime.errors import ConfigError
 from tests.e2e.local.cluster import processes_of
 from tests.support.cli import python
 from tests.support.waiting import LIMIT, until
@@ -32,7 +33,7 @@ def test_a_cluster_is_loaded_broken_healed_and_verified(tmp_path):
         assert report.failed == ()
         assert report.blocks == 1 + load.acked + more.acked
     assert processes_of(tmp_path) == []
-    with pytest.raises(CommandFailed, match="No node has an address"):
+    with pytest.raises(ConfigError, match="start the nodes"):
         cluster.load()
     assert (tmp_path / "shared_data" / "output.txt").stat().st_size == report.size
     assert "  rate: 0.0\n" in (tmp_path / "compose.yml").read_text("utf-8"), "clients of a program need not be watched"

@@ -9,8 +9,9 @@ from tests.support.local_projects import node, project
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.engines.context import read_project
 from votesync_cli.cluster.project.services import Port
-from votesync_cli.commands.access import _make_stdout_private, client_addresses
+from votesync_cli.commands.access import _make_stdout_private
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations.client_access import list_access_addresses
 
 
 def test_a_stopped_container_is_listed_where_it_will_be_published(tmp_path):
@@ -20,13 +21,13 @@ def test_a_stopped_container_is_listed_where_it_will_be_published(tmp_path):
         ServiceState("cluster_sync_2", "node", 1, "exited"),
         ServiceState("client_1", "client", 0, "running"),
     ]
-    assert dict(client_addresses(made, observed, "lab", is_open=True)) == {"0": "lab:5900", "1": "lab:5901"}
+    assert dict(list_access_addresses(made, observed, "lab", is_open=True)) == {"0": "lab:5900", "1": "lab:5901"}
 
 
 def test_a_node_whose_port_the_engine_chooses_is_left_out_while_it_is_stopped(tmp_path):
     made = project(tmp_path, node(tmp_path, 0, ports=(Port(5000, 0),)), node(tmp_path, 1))
     observed = [ServiceState(f"cluster_sync_{each + 1}", "node", each, "exited") for each in range(2)]
-    assert dict(client_addresses(made, observed, None, is_open=True)) == {}
+    assert dict(list_access_addresses(made, observed, None, is_open=True)) == {}
 
 
 def test_the_file_that_gets_the_token_is_closed_to_others(tmp_path):
