@@ -499,10 +499,10 @@ async def test_late_calls_do_nothing_once_a_connection_has_dropped_its_transport
         node.is_deciding = False
         _, writer = await connect(node)
         writer.write(line(1) + b'{"op":"read"}')
-        await eventually(lambda: node.queue, "the message waits")
+        await eventually(lambda: node.queue)
         (connection,) = node.gateway._connections
         connection.abort()
-        await eventually(lambda: connection.state is ConnectionState.CLOSED, "the connection is lost")
+        await eventually(lambda: connection.state is ConnectionState.CLOSED)
         node.decide()
         left_out = {"connection_made", "connection_lost", "get_buffer", "buffer_updated", "start_read", "limit_buffers"}
         for name in sorted(name for name in vars(ClientConnection).keys() - left_out if not name.startswith("_")):
