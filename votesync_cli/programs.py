@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import subprocess
+import threading
 from collections.abc import Sequence
 from functools import cache
 from pathlib import Path
@@ -12,6 +13,7 @@ from typing import Any
 from votesync_cli.debug_log import TimedAction, is_debugging, log_suppressed_error, mask_unknown_words
 
 COMPOSE_COMMANDS = (("docker", "compose"), ("docker-compose",))
+_COMPOSE_LOCK = threading.Lock()  # a second thread waits for the answer of the first
 # What the debug log shows of a command. Any other word may be a secret, the value of a variable or the text of a message.
 _SAFE_WORDS = frozenset(
     {"docker", "docker-compose", "git", "python", "python3", "sh", "ssh", "node_runtime", "votesync_cli", "-c", "-m"}
@@ -78,12 +80,13 @@ def command_output(command: Sequence[str], timeout: float = 5.0, cwd: Path | Non
     except (OSError, subprocess.SubprocessError):
         log_suppressed_error()
         return ""
-    return process.stdout.decode(errors="replace").strip()
+    return str(process.stdout, "utf-8", "replace").strip()
 
 
 def find_compose() -> tuple[tuple[str, ...], str]:
     """Return the command of the installed Compose, the plugin before the separate program, and its version. Empty if none."""
-    return _ask_for_compose(os.environ.get("PATH"), os.environ.get("DOCKER_CONFIG"))
+    with _COMPOSE_LOCK:
+        return _ask_for_compose(os.environ.get("PATH"), os.environ.get("DOCKER_CONFIG"))
 
 
 @cache

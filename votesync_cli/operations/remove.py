@@ -6,6 +6,7 @@ import contextlib
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from votesync_cli.cluster.deploy.compose_choice import look_for_compose_early
 from votesync_cli.cluster.deploy.stopping import report_services, stop_cluster
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine
@@ -46,6 +47,7 @@ def remove_project(
     """
     if conflict := describe_other_cluster(project):
         raise CheckFailed(*conflict)
+    look_for_compose_early(project)
     lock = selection.project_lock(project, 10.0) if project.state_dir.is_dir() else contextlib.nullcontext()
     with lock, open_engine(global_options, project) as engine:
         if project.nodes:

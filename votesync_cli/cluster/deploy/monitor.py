@@ -109,7 +109,9 @@ class StartMonitor:
             nodes = [node for node in self.query_nodes() if node.service not in without]
             finished = [node for node in nodes if node.state in EXITED_STATES and may_finish(self.project, node.service)]
             unmet = unmet_conditions([node for node in nodes if node not in finished])
-            if not is_built_in or any(node.state in EXITED_STATES for node in nodes):
+            # The sockets of a node show that it is alive. One that was waited for or asked may have ended meanwhile.
+            are_seen_alive = all(node.ports and node.ports.sockets for node in nodes)
+            if not (is_built_in or are_seen_alive) or any(node.state in EXITED_STATES for node in nodes):
                 self.check_alive("node", without)
             _report_readiness(nodes, unmet)
             if not unmet or self._give_up_on_undeclared_ports(unmet, began):
@@ -158,10 +160,10 @@ class StartMonitor:
         if self.project.node_kind.is_built_in:
             return
         hidden = {}
-        for name in (node.service for node in nodes if node.state == "running"):
-            ports = self.engine.read_open_ports(self.project, self.project.service(name))
+        for node in (each for each in nodes if each.state == "running"):
+            ports = node.ports or self.engine.read_open_ports(self.project, self.project.service(node.service))
             if ports is not None and (addresses := list_hidden_addresses(ports)):
-                hidden[name] = addresses
+                hidden[node.service] = addresses
         if hidden:
             first, *others = hidden
             also = f" The same holds for {', '.join(others)}." if others else ""

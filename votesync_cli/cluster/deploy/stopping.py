@@ -21,7 +21,7 @@ def stop_cluster(engine: Engine, project: ComposeProject, services: Sequence[Ser
 
     Raises: VotesyncError.
     """
-    compose = choose_compose(engine, project)
+    compose = choose_compose(engine, project, services)
     if compose is None:
         stop_all(engine, project, services)
         return

@@ -113,7 +113,7 @@ class NodeStatus:
     """The status that a node reports, or why it reports none.
 
     `status` is the node's own answer, which `--json` passes on. Everything else reads `report`, which is empty without an
-    answer. `port_wait` is as in `StatusAnswer`.
+    answer. `port_wait` and `ports` are as in `StatusAnswer`.
     """
 
     service: str
@@ -123,6 +123,7 @@ class NodeStatus:
     problem: str = ""
     kind: NodeKind = BUILT_IN
     port_wait: PortWait = "required"
+    ports: OpenPorts | None = field(default=None, repr=False, compare=False)
     report: NodeReport = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from node_runtime.protocol.status import StatusProbe
 from node_runtime.protocol.text_lines import COMMITTED, SLEEP
-from votesync_cli.cluster.engines.open_ports import PortWait
+from votesync_cli.cluster.engines.open_ports import OpenPorts, PortWait
 from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.jsonlines import parse_json_object
 
@@ -24,12 +24,13 @@ class StatusAnswer(NamedTuple):
     """An answer to `status`, and what votesync has found out besides.
 
     `redirects` is True if the node sends its clients on to another one. `port_wait` says how `up` waits for a node that is
-    unhealthy because of its ports.
+    unhealthy because of its ports. `ports` are the sockets of a starting node that was only looked at.
     """
 
     status: dict[str, Any]
     redirects: bool = False
     port_wait: PortWait = "required"
+    ports: OpenPorts | None = None
 
 
 def probe_status(connect: Connect, timeout: float) -> StatusAnswer:

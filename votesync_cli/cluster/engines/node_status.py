@@ -91,7 +91,7 @@ def _ask_starting_node(engine: Engine, project: ComposeProject, name: str, timeo
     ports = engine.read_open_ports(project, node)
     if ports is None:
         time.sleep(_UNSEEN_START_SECONDS)
-    return _judge_by_ports(project, node, ports)
+    return _judge_by_ports(project, node, ports)._replace(ports=ports)
 
 
 def wait_for_client_ports(engine: Engine, project: ComposeProject) -> None:
@@ -163,7 +163,9 @@ def query_node_statuses(
 def _build_status(node: ServiceState, answer: StatusAnswer | None, error: VotesyncError | None, kind: NodeKind) -> NodeStatus:
     """Return the answer of a node that runs, or why there is none."""
     if node.state == "running" and answer is not None:
-        return NodeStatus(node.service, node.id, node.state, answer.status, kind=kind, port_wait=answer.port_wait)
+        return NodeStatus(
+            node.service, node.id, node.state, answer.status, kind=kind, port_wait=answer.port_wait, ports=answer.ports
+        )
     if node.state == "running" and error is not None:
         problem = error.message
     elif node.oom_killed:

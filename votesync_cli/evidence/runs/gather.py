@@ -82,7 +82,9 @@ class CopyBudget:
         return True
 
 
-def gather_evidence(engine: Engine, project: ComposeProject, run: Run, stage: Path, budget: CopyBudget) -> Run:
+def gather_evidence(
+    engine: Engine, project: ComposeProject, run: Run, stage: Path, budget: CopyBudget, *, observed: Sequence[ServiceState]
+) -> Run:
     """Copy all evidence to the directory `stage`. Return the run, updated with sizes, counts and what is missing.
 
     output.txt is measured first and copied last, so that it contains everything that the journals do.
@@ -103,7 +105,7 @@ def gather_evidence(engine: Engine, project: ComposeProject, run: Run, stage: Pa
     if history:
         _copy_files(history, "*.jsonl", stage, store.HISTORY, budget)
         _copy_files(history, recovery.RECOVERIES_FILE, stage, store.HISTORY, budget)
-    services = engine.observe(project)
+    services = observed or engine.observe(project)
     copy_logs(engine, project, services, stage, budget)
     for name in run.chaos:
         _copy_files(project.paths.chaos / name, "*", stage, f"{store.CHAOS}/{name}", budget)

@@ -13,7 +13,7 @@ import platform
 import shutil
 import tempfile
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
@@ -176,11 +176,16 @@ def save_final_log(engine: Engine, project: ComposeProject, start: RunStart, nam
 
 @contextlib.contextmanager
 def open_run_afterwards(
-    engine: Engine, project: ComposeProject, up_options: Mapping[str, Any], start: RunStart
+    engine: Engine,
+    project: ComposeProject,
+    up_options: Mapping[str, Any],
+    start: RunStart,
+    get_observed: Callable[[], Sequence[ServiceState]] = tuple,
 ) -> Iterator[None]:
     """Open a run after this block, which changes the cluster: for a new cluster, or for one without a run.
 
     A block that fails may leave nodes whose run has ended. What they write from then on belongs to a new run, too.
+    `get_observed` returns the services if the block has observed them after its last change.
     """
     is_done = False
     try:
@@ -190,12 +195,14 @@ def open_run_afterwards(
         if start.ended_run is not None or (is_done and (start.is_new_cluster or store.current_run(project) is None)):
             with store.warn_on_failure("this run is not recorded"):
                 if is_done or any(service.role == "node" for service in engine.observe(project)):
-                    _record_containers(engine, project, open_run(project, engine.name, up_options, start))
+                    _record_containers(engine, project, open_run(project, engine.name, up_options, start), get_observed())
 
 
-def _record_containers(engine: Engine, project: ComposeProject, run: store.Run) -> None:
+def _record_containers(engine: Engine, project: ComposeProject, run: store.Run, observed: Sequence[ServiceState]) -> None:
     """Record the nodes' containers, so that it shows if Compose replaces them. On other hosts, a log outlives its container."""
-    nodes = [] if engine.capabilities.has_remote_files else [each for each in engine.observe(project) if each.role == "node"]
+    if engine.capabilities.has_remote_files:
+        return
+    nodes = [each for each in observed or engine.observe(project) if each.role == "node"]
     if containers := {node.service: node.container for node in nodes if node.container}:
         store.write_run(replace(run, containers=containers))
 
@@ -258,7 +265,7 @@ def finish_run(engine: Engine, project: ComposeProject, observed: Sequence[Servi
         # that are not in the project's file. Mark these logs, so that `explain` does not show those rounds in a later run.
         observed = observed or engine.observe(project)
         unrelated = [service.service for service in observed if service.has_other_files]
-        run = record_run(engine, project, end=True)
+        run = record_run(engine, project, end=True, observed=observed)
         return store.write_run(replace(add_services(run, observed), cut_logs=(*run.cut_logs, *unrelated)))
     return None
 
@@ -271,14 +278,22 @@ def drop_run(project: ComposeProject, engine: str) -> None:
             store.write_run(replace(run, ended=store.now(), dropped=True))
 
 
-def record_run(engine: Engine, project: ComposeProject, *, end: bool = False, budget: CopyBudget | None = None) -> store.Run:
+def record_run(
+    engine: Engine,
+    project: ComposeProject,
+    *,
+    end: bool = False,
+    budget: CopyBudget | None = None,
+    observed: Sequence[ServiceState] = (),
+) -> store.Run:
     """Gather all evidence into the open run, or a new one if none is open; `end` ends the run.
 
-    Raises: VotesyncError, OSError.
+    The engine is asked for the services unless the caller has `observed` them. Raises: VotesyncError, OSError.
     """
     run = store.current_run(project) or open_run(project, engine.name, {}, RunStart(store.now()))
     if not project.nodes:
         project = _read_recorded_project(project, run)
+        observed = ()  # that file may name more services
     with project_files.hold_lock(run.path / store.LOCK, LOCK_WAIT, f"Run {run.name} is being recorded"):
         run = store.read_run(run.path) or run  # another program may have changed it
         for leftover in run.path.glob(f"{store.STAGING_PREFIX}*"):
@@ -286,7 +301,7 @@ def record_run(engine: Engine, project: ComposeProject, *, end: bool = False, bu
         stage = run.path / f"{store.STAGING_PREFIX}{os.getpid()}"
         stage.mkdir(exist_ok=True)
         try:
-            gathered = gather_evidence(engine, project, run, stage, budget if budget is not None else CopyBudget.default(stage))
+            gathered = gather_evidence(engine, project, run, stage, budget or CopyBudget.default(stage), observed=observed)
             _keep_longer_logs(run.path, stage)
             if earlier := _find_previous_recorded_run(project, run):
                 share_files(stage, earlier)

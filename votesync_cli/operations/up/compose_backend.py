@@ -58,6 +58,7 @@ class ComposeBackend(Backend):
     ) -> None:
         super().__init__(monitor, before, previous)
         self.compose = compose
+        self._after: Sequence[ServiceState] = ()  # once all steps are done, if there were any
         self._changes: Sequence[Operation] = ()
         self._left_to_compose = frozenset[str]()  # the services that it recreates without being told to
         self._stopped = frozenset[str]()
@@ -109,7 +110,7 @@ class ComposeBackend(Backend):
                 self.engine, self.project, leaving, is_new_cluster=not self.before, observed=self.before
             )
             report_activity("")
-        with recorder.open_run_afterwards(self.engine, self.project, options.to_record(), begun):
+        with recorder.open_run_afterwards(self.engine, self.project, options.to_record(), begun, lambda: self._after):
             yield
 
     def _stop(self, steps: Sequence[Operation]) -> None:
@@ -146,10 +147,10 @@ class ComposeBackend(Backend):
         self._run_compose(effective_operations(steps))
         if not effective_operations(self.steps) and not self._is_guess:
             return
-        after = self.engine.observe(self.project)
+        self._after = self.engine.observe(self.project)
         if self.monitor.wait:
-            check_services(self.engine, self.project, with_clients=True, observed=after)
-        self._changes = list_changes(self.steps, self.before, after)
+            check_services(self.engine, self.project, with_clients=True, observed=self._after)
+        self._changes = list_changes(self.steps, self.before, self._after)
 
     def _run_compose(self, steps: Sequence[Operation], unconfirmed: Sequence[str] = ()) -> None:
         """Execute these steps, and start the other services that they need."""

@@ -32,7 +32,7 @@ from votesync_cli.result import plural
 
 def choose_backend(monitor: StartMonitor, before: Sequence[ServiceState], previous: ComposeProject) -> Backend:
     """Return what creates the services of the monitor's project: Compose, or the engine by votesync's own plan."""
-    compose = choose_compose(monitor.engine, monitor.project)
+    compose = choose_compose(monitor.engine, monitor.project, before)
     return PlannedBackend(monitor, before, previous) if compose is None else ComposeBackend(monitor, before, previous, compose)
 
 

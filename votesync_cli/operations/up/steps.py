@@ -9,6 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from votesync_cli.cluster.deploy.compose_choice import look_for_compose_early
 from votesync_cli.cluster.deploy.monitor import StartMonitor
 from votesync_cli.cluster.deploy.plan import Operation
 from votesync_cli.cluster.engines import selection
@@ -67,6 +68,7 @@ def start_cluster(
     """
     up_options = UpOptions(options, timeout=timeout, wait=wait, rollback=rollback, fresh=fresh)
     draft = draft_compose_file(global_options, options, force=force, fresh=fresh)
+    look_for_compose_early(draft.project)
     with open_engine(global_options, draft.project) as engine, selection.project_lock(draft.project):
         engine.check_start(draft.project)
         if not fresh and engine.restore_records(draft.project):

@@ -48,7 +48,7 @@ class DockerInMemory(MemoryEngine):
     name = "docker"
     is_composed = False
 
-    def choose_compose(self, project):
+    def choose_compose(self, project, has_composed):
         return MemoryCompose(self, project) if self.is_composed else None
 
     def make_outdated(self):

@@ -1,7 +1,8 @@
 """Finds the containers of a project on a Docker Engine. Each is a summary, as `GET /containers/json` returns it.
 
 A list of containers costs the engine many times as much as the inspection of one. So each list passes the IDs on to the actions
-that follow it. Nothing else is kept: an action inspects its container, and asks for a new list if that one is gone.
+that follow it, with the labels, which never change. An action that needs its container's state inspects it, and each asks for a
+new list if its container is gone.
 """
 
 from __future__ import annotations
@@ -9,9 +10,9 @@ from __future__ import annotations
 import json
 import threading
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any
+from typing import Any, TypeVar
 
-from docker.errors import APIError
+from docker.errors import APIError, NotFound
 
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, no_such_service_error
 from votesync_cli.cluster.engines.docker import labels
@@ -19,11 +20,12 @@ from votesync_cli.cluster.engines.docker.images.identity import find_image
 from votesync_cli.cluster.engines.docker.sdk_errors import HAS_DEPENDENTS, translate_sdk_errors
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.progress import print_progress
 
 Summary = Mapping[str, Any]
+_Result = TypeVar("_Result")
 _RECORD_FORMAT = 1
 
 
@@ -34,6 +36,7 @@ class ContainerFinder:
         self._api = api
         self._image_labels: dict[str, Mapping[str, str]] = {}  # by the ID of the image
         self._ids: dict[str, dict[str, list[str]]] = {}  # from the latest list, by the names of the project and the service
+        self._identities: dict[str, Summary] = {}  # what says whose each container of the latest list is, by its ID
         self._first_list_lock = threading.Lock()
 
     def list_labelled(self, project: ComposeProject) -> list[Summary]:
@@ -43,6 +46,7 @@ class ContainerFinder:
         for summary in summaries:
             ids.setdefault(labels.labelled_service(summary), []).append(summary["Id"])
         self._ids[project.name] = ids
+        self._identities = {each["Id"]: {key: each.get(key) for key in ("Id", "Labels", "Command")} for each in summaries}
         return summaries
 
     def add_created(self, project: ComposeProject, name: str, container_id: str) -> None:
@@ -61,6 +65,19 @@ class ContainerFinder:
                 if ours := self.select_ours(project, summaries):
                     return ours
         return self.list_ours(project, [name])
+
+    def act_on(self, project: ComposeProject, name: str, action: Callable[[str], _Result]) -> _Result:
+        """Call an action of the SDK with the ID of a service's container. Raises: as `find`, and what the SDK raises."""
+        if container := self.get_listed_id(project, name):
+            with suppress_and_log(NotFound):  # removed or replaced meanwhile
+                return action(container)
+        return action(self.find(project, name)["Id"])
+
+    def get_listed_id(self, project: ComposeProject, name: str) -> str | None:
+        """Return the ID of a service's only container in the latest list, if it is ours. It may be gone by now."""
+        ids = self._ids.get(project.name, {}).get(name, [])
+        identity = self._identities.get(ids[0]) if len(ids) == 1 else None
+        return ids[0] if identity and self.select_ours(project, [identity]) else None
 
     def _list_for_service(self, project: ComposeProject, name: str) -> list[Summary]:
         summaries = self._request_list(project, f"{labels.SERVICE}={name}")

@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextvars import copy_context
+from functools import partial
 from itertools import chain
 from pathlib import Path
 from typing import Any
@@ -53,7 +54,7 @@ from votesync_cli.cluster.engines.docker.images.provision import (
 )
 from votesync_cli.cluster.engines.docker.images.removal import remove_project_tags, remove_replaced_images
 from votesync_cli.cluster.engines.docker.labels import labelled_service
-from votesync_cli.cluster.engines.docker.logs import ContainerLogs, LogSource, raw_log, read_log
+from votesync_cli.cluster.engines.docker.logs import ContainerLogs, LogSource, raw_log, read_log, request_log
 from votesync_cli.cluster.engines.docker.preflight import (
     check_mounts,
     describe_arp_shortage,
@@ -89,6 +90,11 @@ def _check_name_conflict(project: ComposeProject, containers: Sequence[Summary])
                 f"Another project named {project.name} is running from {other}.",
                 f"Give this one another name (-p NAME), or run {down} in that directory.",
             )
+
+
+def _has_composed(containers: Sequence[Summary]) -> bool:
+    """Return whether Compose has created one of these containers."""
+    return any(labels.HASH not in each["Labels"] for each in containers)
 
 
 class DockerEngine(Engine):
@@ -153,13 +159,14 @@ class DockerEngine(Engine):
             answer.result()
         if refusal is not None and project.start_obstacle is not None:
             raise blame_on_refusal(project.start_obstacle, refusal)
-        if self.choose_compose(project) is None:
+        ours = self._containers.select_ours(project, listing.result())
+        if self.choose_compose(project, has_composed=_has_composed(ours)) is None:
             if refusal is not None:
                 print_warning(f"{refusal.message} So votesync creates the containers, from the keys that it knows.")
             Engine.check_start(self, project)
         elif refusal is not None:
             raise refusal
-        elif any(labels.COMPOSE_HASH not in each["Labels"] for each in self._containers.select_ours(project, listing.result())):
+        elif any(labels.COMPOSE_HASH not in each["Labels"] for each in ours):
             print_warning(f"Compose cannot update another tool's containers. First run {format_command('down')}.")
         for warning in project.warnings:
             print_warning(warning)
@@ -167,22 +174,26 @@ class DockerEngine(Engine):
 
     def _ask_for_hashes(self, project: ComposeProject, list_containers: Callable[[], Sequence[Summary]]) -> None:
         """Ask for the hashes that `observe_with_hashes` will need, if Compose has created containers of a hand-written file."""
-        if project.node_kind.is_hand_written and any(labels.HASH not in each["Labels"] for each in list_containers()):
+        if project.node_kind.is_hand_written and _has_composed(list_containers()):
             next(self._find_compose_hashes(project, project.nodes[0].name), None)
 
-    def choose_compose(self, project: ComposeProject) -> ComposeTool | None:
-        """Return Compose if it starts this project: a hand-written one, unless only votesync's own containers would work."""
+    def choose_compose(self, project: ComposeProject, *, has_composed: bool = False) -> ComposeTool | None:
+        """Return Compose if it starts this project: a hand-written one, unless only votesync's own containers would work.
+
+        `has_composed` is True if the caller has just seen that Compose has created a container of the cluster.
+        """
         compose = self._find_compose_tool(project)
         if compose is None or project.start_obstacle is not None:
             return compose
         if compose not in self._is_starter:
-            has_composed = any(labels.HASH not in summary["Labels"] for summary in self._containers.list_ours(project))
-            is_refused = compose.refusal is not None
-            if is_refused and project.has_assumed_roles:  # the roles were read from a file that has a mistake
-                return compose
-            is_suited = has_composed or not (self.needs_own_containers(project) or is_refused)
+            has_composed = has_composed or _has_composed(self._containers.list_ours(project))
+            # `refusal` runs Compose, so it is read only if the answer depends on it.
+            is_suited = has_composed or (not self.needs_own_containers(project) and compose.refusal is None)
             self._is_starter[compose] = is_suited and not self._needs_takeover(project)
-        return compose if self._is_starter[compose] else None
+        if self._is_starter[compose]:
+            return compose
+        has_doubtful_roles = project.has_assumed_roles and compose.refusal is not None  # read from a file that has a mistake
+        return compose if has_doubtful_roles else None
 
     def _needs_takeover(self, project: ComposeProject) -> bool:
         """Return whether votesync knows all keys, and podman-compose has started the project, whose labels Compose misses."""
@@ -305,6 +316,9 @@ class DockerEngine(Engine):
         self._call_sdk("unpause", project, name)
 
     def remove(self, project: ComposeProject, name: str) -> None:
+        listed = self._containers.get_listed_id(project, name)
+        if listed and self._remove(project, listed, name):
+            return
         for summary in self._containers.find_replicas(project, name):
             self._remove(project, str(summary["Id"]), name)
 
@@ -414,22 +428,18 @@ class DockerEngine(Engine):
                 summaries = self._containers.find_replicas(project, names[0])
             else:
                 summaries = self._containers.list_ours(project, names)
-            return {
-                LogSource(labelled_service(summary), str(summary["Id"])): summary.get("State")
-                in {"running", "paused", "restarting"}
-                for summary in summaries
-            }
+            return {LogSource.of(each): each.get("State") in {"running", "paused", "restarting"} for each in summaries}
 
         logs = ContainerLogs(self._api, list_containers, self._find_kept_logs(project, names), line_filter)
         yield from logs.follow(since, on_caught_up) if follow else logs.history(since)
 
     def last_lines(self, project: ComposeProject, name: str, count: int) -> Sequence[str]:
-        return [line.line for line in read_log(self._api, LogSource(name, self._container_id(project, name)), tail=count)]
+        return [line.line for line in read_log(self._api, LogSource.of(self._containers.find(project, name)), tail=count)]
 
     def raw_log(self, project: ComposeProject, name: str) -> Iterator[bytes]:
         if kept := self._find_kept_logs(project, [name]):
             return read_log_file(kept[name])
-        return raw_log(self._api, LogSource(name, self._container_id(project, name)))
+        return raw_log(name, lambda: self._containers.act_on(project, name, partial(request_log, self._api)))
 
     def _find_kept_logs(self, project: ComposeProject, names: Sequence[str]) -> dict[str, Path]:
         """Return the files in which those of these services that print sentences keep their vote logs."""
@@ -459,7 +469,7 @@ class DockerEngine(Engine):
         if not self._shares_kernel:
             return None
         with translate_sdk_errors(f"inspect {node.name}"):
-            return read_container_ports(self._api.inspect_container(self._container_id(project, node.name)), node)
+            return read_container_ports(self._containers.inspect(self._containers.find(project, node.name)), node)
 
     def admin_request(
         self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0
@@ -489,7 +499,7 @@ class DockerEngine(Engine):
     def _call_sdk(self, method: str, project: ComposeProject, name: str, **options: object) -> None:
         """Call the SDK's method of this name for a service's container."""
         with translate_sdk_errors(f"{method} {name}"):
-            getattr(self._api, method)(self._container_id(project, name), **options)
+            self._containers.act_on(project, name, partial(getattr(self._api, method), **options))
 
     def _find_compose_hashes(self, project: ComposeProject, name: str) -> Iterator[str]:
         """Yield the hashes that the installed versions of Compose give a service."""
@@ -517,11 +527,13 @@ class DockerEngine(Engine):
             self._remove(project, container, service)
             raise
 
-    def _remove(self, project: ComposeProject, container: str, service: str) -> None:
-        """Remove a container. Its anonymous volumes go with it only if the compose file is known to be votesync's."""
+    def _remove(self, project: ComposeProject, container: str, service: str) -> bool:
+        """Remove a container, or return False if it is gone. Its anonymous volumes go only if the file is votesync's."""
         is_generated = bool(project.services) and not project.node_kind.is_hand_written
         with translate_sdk_errors(f"remove {service}", ignore=GONE_STATUSES):
             self._containers.remove(project, container, self.remove, with_volumes=is_generated)
+            return True
+        return False
 
     def _list_networks(self, project: ComposeProject, *, only_default: bool) -> Sequence[Mapping[str, Any]]:
         with translate_sdk_errors("list the networks"):

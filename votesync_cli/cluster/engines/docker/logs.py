@@ -28,6 +28,8 @@ from requests import HTTPError, Response
 from requests.exceptions import ChunkedEncodingError
 
 from votesync_cli.cluster.engines.base import LineFilter, LogLine
+from votesync_cli.cluster.engines.docker.containers import Summary
+from votesync_cli.cluster.engines.docker.labels import labelled_service
 from votesync_cli.cluster.engines.docker.sdk_errors import GONE_STATUSES, translate_sdk_errors
 from votesync_cli.cluster.engines.log_files import lines_from_chunks, read_logs
 from votesync_cli.cluster.project.project_files import file_error
@@ -44,10 +46,17 @@ _RECENT_LINES = 20_000  # how many lines of a stream are remembered to detect du
 
 
 class LogSource(NamedTuple):
-    """A container to read from."""
+    """A container to read from. `has_terminal` is None if it has not been inspected."""
 
     service: str
     container: str
+    has_terminal: bool | None = None
+
+    @classmethod
+    def of(cls, summary: Summary) -> LogSource:
+        """Return the source for a container that `ContainerFinder` has found."""
+        inspected = summary.get("Inspected")
+        return cls(labelled_service(summary), summary["Id"], bool(inspected["Config"].get("Tty")) if inspected else None)
 
 
 class LogPosition:
@@ -152,13 +161,15 @@ def read_log(
 
 
 def _open_frames(api: APIClient, source: LogSource, *, follow: bool, **options: Any) -> Any:
-    """Return a stream of the frames of a log. For a container with a terminal, the SDK would return single bytes."""
-    if not api.inspect_container(source.container)["Config"].get("Tty"):
-        return api.logs(source.container, stream=True, follow=follow, timestamps=True, **options)
-    params = {"stdout": 1, "stderr": 1, "timestamps": 1, "follow": int(follow), **options}
-    response = api.get(_format_log_url(api, source), params=params, stream=True, timeout=None if follow else api.timeout)
-    _check_status(response)
-    return CancellableStream(frames_from_terminal(_read_until_closed(response)), response)
+    """Return a stream of the frames of a log. The SDK's `logs` inspects the container again, and splits a terminal's lines."""
+    has_terminal = source.has_terminal
+    if has_terminal is None:
+        has_terminal = bool(api.inspect_container(source.container)["Config"].get("Tty"))
+    response = request_log(api, source.container, may_idle=follow and has_terminal, timestamps=1, follow=int(follow), **options)
+    if has_terminal:
+        return CancellableStream(frames_from_terminal(_read_until_closed(response)), response)
+    client: Any = api  # the SDK's reader of frames is not public. It switches the timeout off itself.
+    return CancellableStream(client._multiplexed_response_stream_helper(response), response)
 
 
 def _read_until_closed(response: Response) -> Iterator[bytes]:
@@ -167,20 +178,22 @@ def _read_until_closed(response: Response) -> Iterator[bytes]:
         yield from response.iter_content(_CHUNK_BYTES)
 
 
-def _format_log_url(api: APIClient, source: LogSource) -> str:
-    return f"{api.base_url}/v{api.api_version}/containers/{source.container}/logs"
+def request_log(api: APIClient, container: str, *, may_idle: bool = False, **options: Any) -> Response:
+    """Return the response with a container's log, unread. One that `may_idle` has no timeout. Raises: what the SDK raises."""
+    url = f"{api.base_url}/v{api.api_version}/containers/{container}/logs"
+    response = api.get(
+        url, params={"stdout": 1, "stderr": 1, **options}, stream=True, timeout=None if may_idle else api.timeout
+    )
+    _check_status(response)
+    return response
 
 
-def raw_log(api: APIClient, source: LogSource) -> Iterator[bytes]:
+def raw_log(service: str, request: Callable[[], Response]) -> Iterator[bytes]:
     """Yield a container's whole log without timestamps. The SDK's own reader returns single lines and is ten times slower.
 
     Raises: EnvironmentFault.
     """
-    url = _format_log_url(api, source)
-    params = {"stdout": 1, "stderr": 1}
-    action = f"read the log of {source.service}"
-    with translate_sdk_errors(action), api.get(url, params=params, stream=True, timeout=api.timeout) as response:
-        _check_status(response)
+    with translate_sdk_errors(f"read the log of {service}"), request() as response:
         yield from strip_frame_headers(response.iter_content(_CHUNK_BYTES))
 
 
