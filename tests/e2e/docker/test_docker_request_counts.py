@@ -1,12 +1,17 @@
-"""A list costs a Docker Engine far more than an inspection, so a larger cluster must not need more lists."""
+"""Bounds the requests of the commands. A list costs far more than an inspection, so a larger cluster must not need more."""
 
+import os
 import re
+import shutil
 from collections import Counter
 
 import pytest
 from docker.api.client import APIClient
 
+from tests.compose.real import require_compose
 from tests.e2e.docker.docker_cluster import docker
+from tests.support.assignment import copy_quick_assignment
+from tests.support.docker_assignment import UP, remove_images
 from tests.support.waiting import until
 from votesync_cli.errors import CommandFailed
 
@@ -14,37 +19,67 @@ LIST = re.compile(r"/(containers/json|images/json|networks)$")
 
 
 @pytest.fixture
-def count_lists(monkeypatch):
-    """Runs a command, and returns how many lists of each kind it has asked the engine for."""
-    lists = []
+def list_requests(monkeypatch):
+    """Runs a command, and returns the addresses of its requests to the engine."""
+    urls = []
     send_request = APIClient.request
 
     def record_request(api, method, url, **options):
-        lists.extend(LIST.findall(url))
+        urls.append(url)
         return send_request(api, method, url, **options)
 
-    def count(cluster, *words):
-        lists.clear()
+    def run(cluster, *words):
+        urls.clear()
         cluster.cli(*words)
-        return Counter(lists)
+        return list(urls)
 
     monkeypatch.setattr(APIClient, "request", record_request)
-    return count
+    return run
 
 
-def test_nine_nodes_need_no_more_lists_than_three(make_cluster, count_lists):
+def count_lists(urls):
+    return Counter(kind for url in urls for kind in LIST.findall(url))
+
+
+def test_an_unchanged_up_and_down_through_compose_need_few_requests(
+    make_cluster, list_requests, tmp_path, monkeypatch, request
+):
+    compose = require_compose()
+    if len(compose) == 1:  # not the plugin, which would be found anyway
+        (tmp_path / "docker-compose").symlink_to(shutil.which(compose[0]))
+        monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    cluster = make_cluster("requests")
+    copy_quick_assignment(cluster.directory)
+    request.addfinalizer(lambda: remove_images(cluster))
+    cluster.cli("up", *UP)
+    assert cluster.project.paths.locate_container_record(cluster.name).exists(), "Compose has created the containers"
+
+    unchanged = list_requests(cluster, "up", *UP)
+    removal = list_requests(cluster, "down")
+    assert len(unchanged) <= 90
+    assert (
+        len([url for url in unchanged if "/images/" not in url]) <= 40
+    )  # the others depend on the builder and the image store
+    assert count_lists(unchanged)["containers/json"] <= 5
+    assert len(removal) <= 55
+    assert count_lists(removal)["containers/json"] <= 3
+
+
+def test_nine_nodes_need_no_more_lists_than_three(make_cluster, list_requests):
     def count_for_each_command(nodes):
         cluster = make_cluster(f"lists{nodes}")
         options = "--engine", "docker", "--nodes", str(nodes), "--clients", "1", "--messages", "1", "--logs", "text"
         # While a node is silent, each poll observes the cluster, and the number of polls depends on the machine.
-        counts = {"the first up": count_lists(cluster, "up", "--no-wait", *options)}
+        counts = {"the first up": count_lists(list_requests(cluster, "up", "--no-wait", *options))}
         cluster.cli("wait", "--timeout", "180")
         until(lambda: all(row.get("healthy") for row in cluster.rows("status")), "all nodes answer")
-        return counts | {command: count_lists(cluster, command) for command in ("ps", "verify", "up", "down")}
+        urls = {command: list_requests(cluster, command) for command in ("ps", "verify", "up", "down")}
+        assert len(urls["down"]) <= 20 + 6 * (nodes + 1)
+        return counts | {command: count_lists(urls[command]) for command in urls}
 
     counts = count_for_each_command(3)
     assert counts["ps"]["containers/json"] == 1
-    assert 1 <= counts["down"]["containers/json"] <= 5
+    assert 1 <= counts["down"]["containers/json"] <= 4
     assert count_for_each_command(9) == counts
 
 
@@ -62,6 +97,9 @@ def test_an_action_finds_the_container_that_has_replaced_the_observed_one(make_c
     replacement = cluster.inspect(observed.service)
     assert replacement["State"]["Status"] == "exited"
 
+    engine.observe(project)
     docker("rm", replacement["Id"])
+    cluster.cli("up", "--no-wait")
+    engine.remove(project, observed.service)
     with pytest.raises(CommandFailed, match="does not exist"):
         engine.start(project, observed.service)
