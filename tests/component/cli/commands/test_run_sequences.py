@@ -1,0 +1,124 @@
+"""The laws of `tests/support/run_sequences.py`, for a project without our conventions whose services are in memory."""
+
+import time
+from dataclasses import replace
+
+import pytest
+
+from tests.support.long import mostly_long
+from tests.support.memory_engine import MemoryEngine
+from tests.support.run_sequences import PlainSequence, generate_steps
+from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.base import LogLine
+from votesync_cli.errors import CommandFailed
+
+
+class PlainEngine(MemoryEngine):
+    """Does at once what the programs of `PlainSequence` do."""
+
+    name = "docker"
+
+    def __init__(self):
+        super().__init__()
+        self.printed = {}
+        self.clock = time.time_ns() // 1000
+
+    def create(self, project, service):
+        super().create(project, service)
+        self.clock += 1
+        self.services[service.name] = replace(self.services[service.name], container=str(self.clock))
+        self.printed[service.name] = []
+        self.start(project, service.name)
+
+    def start(self, project, name):
+        with project.output.open(project.service(name).environment.get("MODO", "a"), encoding="utf-8") as file:
+            super().start(project, name)
+            if name == "client0":
+                for number in range(3):
+                    self.clock += 1
+                    text = f"client 0 time: {self.clock} - message: {number}"
+                    file.write(f"Container 0 \nMensagem: {text}\n{'#' * 56}\n")
+                    self.printed["node0"].append(LogLine("node0", f"wrote {text}", time.time()))
+                self.stop(project, name)
+
+    def logs(self, project, names, **_):
+        return (line for name in names if name in self.services for line in self.printed[name])
+
+
+class InMemory(PlainSequence):
+    def up(self, *words):
+        return super().up("--no-wait", *words)
+
+    def settle(self, step):
+        pass
+
+
+@pytest.fixture
+def engine(monkeypatch):
+    engine = PlainEngine()
+    monkeypatch.setattr(selection, "select", lambda *_: engine)
+    return engine
+
+
+@pytest.fixture
+def sequence(tmp_path, engine):
+    return InMemory(tmp_path, "docker")
+
+
+@pytest.mark.parametrize("mode", ["a", "w"])
+@pytest.mark.parametrize("seed", mostly_long(range(12), 1))
+def test_every_display_agrees_with_who_wrote_what(sequence, seed, mode):
+    sequence.mode = mode
+    sequence.play(generate_steps(seed, 10))
+
+
+@pytest.mark.parametrize("mode", ["a", "w"])
+def test_so_it_does_after_each_kind_of_step(sequence, mode):
+    sequence.mode = mode
+    sequence.play("up edit send resize kill up resize send down edit-file up restart fresh")
+
+
+def test_the_suggested_command_tests_the_new_code(sequence):
+    sequence.play("up edit")
+    command = sequence.cli("verify").partition("To test the current code, run `votesync ")[2].partition("`")[0]
+    sequence.cli(*command.split())
+    said = sequence.cli("verify")
+    assert "session-order PASS" in said
+    assert "none of the file" not in said
+
+
+def test_a_number_that_only_the_second_run_lacks_is_missing(sequence):
+    sequence.play("up down up")
+    lines = sequence.file.read_bytes().splitlines(keepends=True)
+    sequence.file.write_bytes(b"".join(lines[:12] + lines[15:]))
+    assert "The run that begins at line 10 lacks 1 message of client 0 (1)." in sequence.cli("verify")
+
+
+def test_messages_that_a_second_run_writes_again_are_repetitions(sequence):
+    sequence.play("up edit")
+    sequence.file.write_bytes(2 * sequence.file.read_bytes())
+    assert "is in the file twice, at lines 1 and 10" in sequence.cli("verify")
+
+
+def test_an_up_that_fails_says_where_the_old_file_is(sequence, engine):
+    sequence.mode = "w"
+    sequence.play("up stop")
+    old = sequence.file.read_bytes()
+    engine.faults["start node0"] = CommandFailed("It has crashed.", "Fix it.")
+    said = sequence.cli("up", code=None)
+    assert "It has crashed." in said
+    assert [content for path, content in sequence.read_copies().items() if path.name in said] == [old]
+
+
+def test_a_file_that_is_emptied_after_up_has_ended_is_kept_too(sequence):
+    sequence.play("up stop up")
+    old = sequence.file.read_bytes()
+    sequence.file.write_bytes(b"")
+    for command in ("verify", "down"):
+        path = sequence.cli(command, code=None).partition("The old file is in ")[2].split()[0].removesuffix(".")
+        assert (sequence.directory / path).read_bytes() == old
+
+
+def test_down_removes_a_copy_that_was_not_needed(sequence):
+    sequence.play("up stop up send down")
+    assert not list((sequence.directory / ".votesync" / "kept").iterdir())
