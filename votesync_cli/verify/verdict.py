@@ -392,7 +392,9 @@ def _describe_reservations(report: Report) -> str:
     problems = [*dict.fromkeys(report.problems)]
     if report.repairs:
         file = "a copy of the file" if any(verdict.rule == "copies" for verdict in report.verdicts) else "the file"
-        problems.append(f"{file} was changed and then repaired")
+        # Only bytes that a node has replaced prove a change. Those that it has added may have been missing since a crash.
+        damage = "changed" if any(repair.kept for repair in report.repairs) else "incomplete"
+        problems.append(f"{file} was {damage} and then repaired")
     if report.failed or not problems:
         return report.caveat
     return f"But {', and '.join(problems)} (see above). {report.caveat}".rstrip()

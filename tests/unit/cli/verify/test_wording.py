@@ -145,7 +145,9 @@ def test_a_terminal_says_messages_where_a_pipe_says_blocks(tmp_path, data, in_pi
 def test_a_terminal_names_the_lines_of_a_repair_if_the_file_has_them(tmp_path, start, end, part):
     result = with_events(tmp_path, repaired(2e9, start, end))
     assert below_table(replace(result, is_brief=True))[-2].endswith(f"and repaired {part}.")
-    assert replace(result, is_brief=True).page[-1] == "But the file was changed and then repaired (see above)."
+    assert replace(result, is_brief=True).page[-1] == "But the file was incomplete and then repaired (see above)."
+    overwritten = replace(result, is_brief=True, repairs=(replace(result.repairs[0], kept="output-kept.txt"),))
+    assert overwritten.page[-1] == "But the file was changed and then repaired (see above)."
     assert result.page[-1] == result.sentence
 
 
