@@ -361,6 +361,18 @@ def test_a_job_is_built_like_a_node_named_after_an_edit_and_removed_by_down(proj
 
 
 @on_docker
+def test_a_job_is_built_after_the_image_of_the_nodes_from_which_it_starts(project):
+    write_listeners(project)
+    (project.directory / "Dockerfile.job").write_text("FROM lab-a\nCMD test -e /app/new\n", "utf-8")
+    node = {**NODE, "depends_on": {"job": {"condition": "service_completed_successfully"}}}
+    services = {"a": node, "b": node, "job": {"build": {"context": ".", "dockerfile": "Dockerfile.job"}}}
+    (project.directory / "compose.yml").write_text(json.dumps({"services": services}), "utf-8")
+    project.compose("build", "a")
+    project.edit("Dockerfile", COPY_NODE, f"{COPY_NODE}RUN touch /app/new\n")
+    project.cli(*UP)
+
+
+@on_docker
 def test_only_commands_that_compare_settings_ask_compose(project, tmp_path, monkeypatch):
     write_project(project, "nothing special")
     project.cli(*UP)

@@ -62,7 +62,11 @@ def ensure_composed_images(
     targets = _list_targets(api, project, compose, names)
     images = EqualImages(api, project, {each.image: each.build for each in targets}, containers, names)
     with images.hold():
-        built = _build_what_is_needed(api, project, compose, targets)
+        built = [
+            each
+            for stage in _split_into_stages(project, targets)
+            for each in _build_what_is_needed(api, project, compose, stage)
+        ]
         _record_images(project, built, images.inspect_results())
         images.restore()
     for title in dict.fromkeys(each.title for each in built):
@@ -99,6 +103,13 @@ def _list_targets(api: APIClient, project: ComposeProject, compose: ComposeTool,
         title = f"{first} and {len(rest)} more" if rest else first
         targets.append(_Target(image, builders[image], _read_build(section, project.directory), title))
     return targets
+
+
+def _split_into_stages(project: ComposeProject, targets: Sequence[_Target]) -> list[list[_Target]]:
+    """Return the builds of the cluster, and then the others, whose Dockerfiles may start from an image of the cluster."""
+    images = {service.image for service in project.services}
+    titles = {target.title for target in targets if target.image in images}
+    return [[each for each in targets if each.title in titles], [each for each in targets if each.title not in titles]]
 
 
 def _read_build(section: Mapping[str, Any], directory: Path) -> Build | None:
@@ -151,7 +162,8 @@ def _build(api: APIClient, project: ComposeProject, compose: ComposeTool, target
     groups = builder.group_by_recipe()
     for _, names in groups:  # a job may have the build of a node
         names.extend(each.image for each in targets if each.image not in readable and sources.get(each.title) in names)
-    builder.build_without_buildkit(groups, failure)
+    if sources:
+        builder.build_without_buildkit(groups, failure)
     _build_with_compose(api, project, compose, rest)
     return rest
 
