@@ -339,9 +339,19 @@ class ComposeProject:
 
     @property
     def repeatable_clients(self) -> tuple[Service, ...]:
-        """The clients, without the jobs that have to complete before a node starts. Such a job may empty the file."""
-        jobs = self.dependencies.find_jobs({node.name for node in self.nodes} - self.checkers)
+        """The clients, without the jobs that have to complete before a node starts. Such a job may empty the file.
+
+        It is only a guess that a node is one of the `checkers`, so that frees only clients that cannot write the file.
+        """
+        nodes = {node.name for node in self.nodes}
+        awaited = self.dependencies.find_jobs(nodes)
+        jobs = self.dependencies.find_jobs(nodes - self.checkers)
+        jobs |= {client.name for client in self.clients if client.name in awaited and self._can_write_file(client)}
         return tuple(client for client in self.clients if client.name not in jobs)
+
+    def _can_write_file(self, service: Service) -> bool:
+        sources = [mount.source.resolve() for mount in service.volumes if not mount.read_only]
+        return any(file.resolve().is_relative_to(source) for file in self.outputs.values() for source in sources)
 
     @property
     def checkers(self) -> set[str]:

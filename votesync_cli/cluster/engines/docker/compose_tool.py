@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from votesync_cli.advice import format_compose_command
 from votesync_cli.cluster.engines.docker.compose_refusal import describe_refusal
 from votesync_cli.cluster.engines.docker.containers import ContainerFinder, Summary, get_container_name
-from votesync_cli.cluster.engines.docker.labels import AWAITED_JOBS, is_oneoff, labelled_service
+from votesync_cli.cluster.engines.docker.labels import find_completed_services, is_oneoff, labelled_service
 from votesync_cli.cluster.engines.docker.sdk_errors import known_error
 from votesync_cli.cluster.engines.docker.tool_output import ToolOutput, print_last_lines, run_docker_tool
 from votesync_cli.cluster.project.compose_reading import (
@@ -215,15 +215,9 @@ class ComposeTool:
         return any(section[name].get("required", True) for section in sections if name in section)
 
     def find_finished_jobs(self, nodes: Collection[str]) -> set[str]:
-        """Return the jobs that these running nodes await, except those that were added since `up` has started the nodes."""
+        """Return the jobs that these running nodes await, and that are known to have completed."""
         jobs = self._project.dependencies.find_jobs(nodes)
-        finished = set[str]()
-        for summary in self._list_containers({*jobs, *nodes}) if jobs else ():
-            if labelled_service(summary) in nodes:
-                finished.update(summary["Labels"][AWAITED_JOBS].split() if AWAITED_JOBS in summary["Labels"] else jobs)
-            elif summary["Status"].startswith("Exited (0)"):
-                finished.add(labelled_service(summary))
-        return jobs & finished
+        return jobs & find_completed_services(self._containers.list_labelled(self._project)) if jobs else set()
 
     def map_exits(self, names: Collection[str]) -> dict[str, tuple[int, str]]:
         """Return the last exit code of each of these services that has a container, and the time of that exit."""

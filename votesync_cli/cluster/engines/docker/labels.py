@@ -7,11 +7,13 @@ is left alone.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+import re
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from node_runtime.file_system import is_same_path
+from votesync_cli.cluster.engines.base import ACTIVE_STATES
 from votesync_cli.cluster.project.node_kinds import names_runtime
 from votesync_cli.cluster.project.path_text import decode_path, encode_path
 from votesync_cli.cluster.project.services import ComposeProject, Service
@@ -34,6 +36,8 @@ HASH = "io.votesync.config-hash"
 # These two exist only in the record of the containers that Compose has started for `up`.
 JOB = "io.votesync.job"
 AWAITED_JOBS = "io.votesync.awaited-jobs"  # as the file had them at that start
+
+_ANONYMOUS_VOLUME = re.compile("[0-9a-f]{64}")  # the name that Docker and Podman make up
 
 # The compose version whose labels these are; neither v1 nor v2 compares it with anything.
 _COMPOSE = "2.0.0"
@@ -112,10 +116,38 @@ def is_ours(project: ComposeProject, summary: Mapping[str, Any]) -> bool:
 
 
 def is_started_job(project: ComposeProject, summary: Mapping[str, Any]) -> bool:
-    """Return whether `up` has started a container as a job, or as a node or client that now counts as one."""
+    """Return whether `up` has started a container, it is still a job, and it has ended.
+
+    One with an anonymous volume is kept, because the next container would get an empty volume.
+    """
     labels = summary.get("Labels") or {}
-    is_job = JOB in labels or (ROLE in labels and labels.get(SERVICE) in project.other_jobs)
-    return is_job and other_directory(project, labels) is None
+    if labels.get(SERVICE) in project.all_service_names:
+        is_job = labels[SERVICE] in project.other_jobs and (JOB in labels or ROLE in labels)
+    else:
+        is_job = JOB in labels
+    has_data = any(_ANONYMOUS_VOLUME.fullmatch(mount.get("Name") or "") for mount in summary.get("Mounts") or ())
+    return is_job and not has_data and summary.get("State") not in ACTIVE_STATES and other_directory(project, labels) is None
+
+
+def find_completed_services(summaries: Sequence[Mapping[str, Any]]) -> set[str]:
+    """Return the services that have completed, if they are jobs, as far as the containers of a project show that.
+
+    A job's container may have been removed. Those that have waited for it still name it, in the record or in Compose's label.
+    `--no-deps` shortens that label, so the stopped containers count too.
+    """
+    existing = {labelled_service(summary) for summary in summaries}
+    completed = set()
+    for summary in summaries:
+        labels = summary["Labels"]
+        awaited = {item.partition(":")[0] for item in labels.get(DEPENDS_ON, "").split(",") if item}
+        awaited.update(labels.get(AWAITED_JOBS, "").split())
+        if summary["Status"].startswith("Exited (0)"):
+            completed.add(labelled_service(summary))
+        if summary["State"] in ACTIVE_STATES:
+            completed |= awaited
+        elif summary["State"] == "exited":
+            completed |= awaited - existing
+    return completed
 
 
 def is_orphan(project: ComposeProject, summary: Mapping[str, Any]) -> bool:

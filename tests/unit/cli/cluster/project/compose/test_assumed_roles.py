@@ -179,6 +179,39 @@ def test_the_container_of_a_job_that_was_once_taken_for_a_node_is_left_alone_unt
     assert not labels.is_started_job(project, {"Labels": {labels.SERVICE: "init"}})
 
 
+@pytest.mark.parametrize(
+    ("service", "facts", "is_removed"),
+    [
+        ("init", {"Mounts": [{"Type": "bind"}, {"Name": "lab_cache"}]}, True),
+        ("no longer in the file", {}, True),
+        ("database", {}, False),
+        ("init", {"State": "running"}, False),
+        ("init", {"Mounts": [{"Name": "0f" * 32}]}, False),
+    ],
+)
+def test_down_removes_a_recorded_job_only_if_nothing_is_lost_with_it(tmp_path, service, facts, is_removed):
+    project = read(tmp_path, {"init": WRITER, "database": {"image": "db"}, "b": after("init"), "a": after("init")})
+    summary = {"Labels": {labels.SERVICE: service, labels.JOB: service}, "State": "exited", **facts}
+    assert labels.is_started_job(project, summary) is is_removed
+
+
+@pytest.mark.parametrize("state", ["running", "exited", "created"])
+@pytest.mark.parametrize(
+    "trace", [{}, {labels.AWAITED_JOBS: "init"}, {labels.DEPENDS_ON: "init:service_completed_successfully"}]
+)
+def test_a_job_without_a_container_is_new_unless_a_started_container_names_it(state, trace):
+    node = {"Labels": {labels.SERVICE: "a", **trace}, "State": state, "Status": ""}
+    assert labels.find_completed_services([node]) == ({"init"} if trace and state != "created" else set())
+
+
+@pytest.mark.parametrize("depends_on", [[], ["a"]])
+@pytest.mark.parametrize("mount", ["./shared_data:/s", ".:/app", "./shared_data/output.txt:/file", "./shared_data:/s:ro"])
+def test_an_awaited_client_that_could_empty_the_file_is_repeated_only_for_a_declared_checker(tmp_path, mount, depends_on):
+    services = {**NODES, "c": declare("client", {"image": "app", "volumes": [mount], "depends_on": depends_on})}
+    assert bool(read(tmp_path, services | {"last": after("c")}).repeatable_clients) == mount.endswith(":ro")
+    assert len(read(tmp_path, services | {"last": declare("client", after("c"))}).repeatable_clients) == 2
+
+
 def test_nodes_are_no_jobs_because_a_check_of_their_file_waits_for_them(tmp_path):
     project = read(tmp_path, {"init": WRITER, "b": after("init"), "a": after("init"), "check": after("a", "b")})
     assert [node.name for node in project.nodes] == ["b", "a", "check"]
