@@ -164,9 +164,9 @@ class UpRun:
             change_in_parallel([partial(backend.execute_step, step) for step in group], _try_undo, self._engine.parallel_limit)
         if not _has_replaced(done):
             _try_undo(self._restore_files)
+        backend.finish_rollback()  # stops the jobs, so that they can be removed
         if not backend.before:
             _try_undo(partial(self._engine.teardown, self._project))
-        backend.finish_rollback()
 
     def _restore_files(self) -> None:
         """Undo `write_files`. The data that `--fresh` has moved stays aside if the nodes have written any, or are elsewhere."""

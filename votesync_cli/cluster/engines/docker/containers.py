@@ -107,13 +107,13 @@ class ContainerFinder:
         recorded = _read_recorded_labels(project)
         started = {name: {labels.JOB: name} for name in project.other_jobs.intersection(names)}
         for service in (each for each in project.services if each.name in names):
-            jobs = " ".join(sorted(project.dependencies.find_jobs([service.name])))
+            jobs = " ".join(sorted(project.dependencies.find_jobs([service.name], through=project.other_services)))
             started[service.name] = {labels.ROLE: service.role, labels.ID: str(service.id), labels.AWAITED_JOBS: jobs}
         kept: dict[str, Mapping[str, str]] = {}
         for summary in self.list_labelled(project):
             if (name := labels.labelled_service(summary)) in started and not labels.is_oneoff(summary):
                 kept[summary["Id"]] = started[name]
-            elif summary["Id"] in recorded:
+            elif summary["Id"] in recorded and name not in names:
                 kept[summary["Id"]] = recorded[summary["Id"]]
         write_file(
             project.paths.locate_container_record(project.name),
