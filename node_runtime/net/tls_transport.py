@@ -80,6 +80,8 @@ class TlsTransport(asyncio.BaseProtocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._inner.connection_lost(exc)
+        self._has_ended = True
+        self._transport = asyncio.Transport()  # after a cancelled connect, the real one of uvloop still refers to this object
 
     def pause_writing(self) -> None:
         self._inner.pause_writing()

@@ -299,7 +299,11 @@ class PeerLink:
         protocol: asyncio.BaseProtocol = connection
         if self.context.tls is not None:
             protocol = TlsTransport(connection, self.context.tls, connection.refuse, is_server=False)
-        await asyncio.get_running_loop().create_connection(lambda: protocol, host, port)
+        try:
+            await asyncio.get_running_loop().create_connection(lambda: protocol, host, port)
+        except asyncio.CancelledError:
+            protocol.connection_lost(None)  # uvloop closes the socket without this call. asyncio repeats it, which is harmless
+            raise
         self._unanswered_dial = None
         return connection
 

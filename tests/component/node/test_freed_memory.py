@@ -1,5 +1,6 @@
 """What has ended costs no memory, although the garbage collector is off: in a node, the relay and the supervisor."""
 
+import asyncio
 import contextlib
 import itertools
 import json
@@ -273,6 +274,26 @@ async def test_a_dial_that_times_out_is_freed(tmp_path, monkeypatch):
         with listen(addresses[1].port), forbid_cycles():
             await eventually(lambda: peer.transport.links()[1].dials > 2)
             assert "TimeoutError" in peer.transport.links()[1].error
+
+
+@each_loop
+@pytest.mark.parametrize("has_tls", [False, True])
+@pytest.mark.parametrize("is_listening", [False, True])
+async def test_a_dial_that_is_interrupted_at_any_moment_is_freed(tmp_path, has_tls, is_listening):
+    addresses = free_addresses(2)
+    peer = Peer(0, addresses, tls=open_authority(tmp_path, "bench").node_certificate(0) if has_tls else None)
+    loop = asyncio.get_running_loop()
+
+    async def dial_for(iterations):
+        task = loop.create_task(peer.transport._links[1]._dial())
+        for _ in range(iterations):
+            await asyncio.sleep(0)
+        task.cancel()
+        await asyncio.wait([task])
+
+    with listen(addresses[1].port) if is_listening else contextlib.nullcontext(), forbid_cycles():
+        for iterations in range(20):
+            await dial_for(iterations)
 
 
 @contextlib.contextmanager
