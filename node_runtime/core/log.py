@@ -10,13 +10,15 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Sequence
 
 from node_runtime.core.sessions import SessionTable
-from node_runtime.protocol.budget import LOG_CACHE
+from node_runtime.protocol.budget import LOG_CACHE, UNWRITTEN
 from node_runtime.protocol.checkpoint import Checkpoint
 from node_runtime.protocol.messages import GENESIS, Member, Policy, Round, SessionSpans
 
 ReadRounds = Callable[[int, int], Sequence[Round]]  # (first round, max_bytes) -> rounds from the journal
 
 KEPT_BYTES = LOG_CACHE
+RECENT_ROUNDS = 20  # more than twice as many as a busy leader has under way by default
+RECENT_FACTOR = UNWRITTEN // LOG_CACHE  # these rounds may take so many times `kept_bytes`
 BYTES_PER_SESSION = 256  # the approximate memory use of an active session
 
 
@@ -26,7 +28,7 @@ ORIGIN = Round(0, 0, GENESIS, Policy.TURNS, 0, 0, 0, 0, SessionSpans(), _EMPTY, 
 
 
 class Log:
-    """The rounds from `base` to `last`. About the newest `kept_bytes` of them are in memory.
+    """The rounds from `base` to `last`. The newest of them are in memory; see `trim`.
 
     Older rounds come from one of two functions. `read` ends the process if the journal is damaged. `read_if_intact` returns
     nothing in that case and starts a repair, so it is used wherever the caller can wait or give up.
@@ -131,13 +133,20 @@ class Log:
         self.decided = index
 
     def trim(self, keep_from: int) -> None:
-        """Drop decided rounds before `keep_from` from memory, oldest first, until at most `kept_bytes` remain."""
+        """Drop decided rounds before `keep_from` from memory, oldest first, until at most `kept_bytes` remain.
+
+        The newest `RECENT_ROUNDS` may fill the larger budget of unwritten rounds. Under load, the unwritten rounds alone exceed
+        `kept_bytes`, and the next checkpoint and the slower followers still need those just before them. Their number is
+        limited because a small round takes several times its encoded size in memory.
+        """
         keep_from = min(keep_from, self.decided + 1)
         self.sessions.final_round = max(self.sessions.final_round, keep_from - 1)
         dropped = 0
         while self._bytes > self._kept_bytes and dropped < len(self._rounds) - 1:  # the last round always stays
             oldest = self._rounds[dropped]
             if oldest.index >= keep_from:
+                break
+            if oldest.index > self.last.index - RECENT_ROUNDS and self._bytes <= RECENT_FACTOR * self._kept_bytes:
                 break
             self._bytes -= len(oldest.encoded)
             dropped += 1

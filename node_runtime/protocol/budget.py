@@ -25,7 +25,7 @@ PENDING_MESSAGES = (
 )  # pending messages of the whole cluster; the leader collects them all, so each node gets an equal share
 SEARCH_MESSAGES = 4 * MIB  # old messages that clients have sent again, while the log is searched for them
 SEARCH_INDEX = 8 * MIB  # the summaries of the log that these searches cache
-UNWRITTEN = 16 * MIB  # rounds that are not decided, or not yet in the file
+UNWRITTEN = 16 * MIB  # rounds that are not decided, or not yet in the file; the newest written ones use what is left
 LOG_CACHE = 4 * MIB  # recent rounds that are decided and in the file
 CHECKPOINTS = 24 * MIB  # a range of the file that is being fetched, and the sessions that the next checkpoint adds
 LINK = 4 * MIB  # frames waiting to be sent on one connection; there are two connections to each peer

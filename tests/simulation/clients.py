@@ -69,6 +69,7 @@ class SimClient:
     """
 
     patience = 1500 * MILLI
+    clock_errors: tuple[int, ...] = (0, 0, 0, -20_000)  # one of these is added to the time of each message
 
     def __init__(self, world: World, session: str, home: int) -> None:
         self.world = world
@@ -151,7 +152,7 @@ class SimClient:
         self._thinking = False
         new_seqs = []
         while self.next <= self.message_limit and len(self.unanswered) < plan.window and not self._asking:
-            time = max(0, world.now + self.skew + rng.choice((0, 0, 0, -20_000)) + 6_000_000)
+            time = max(0, world.now + self.skew + rng.choice(self.clock_errors) + 6_000_000)
             self.unanswered[self.next] = (time, self._draw_text())
             world.texts[self.session, self.next] = self.unanswered[self.next]
             world.invoked[self.session, self.next] = world.now

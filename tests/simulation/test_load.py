@@ -1,8 +1,11 @@
 """Load is not a fault (invariants 62, 63 and 69): on narrow links a cluster keeps its leader and serves its clients, and a node
 that was away catches up while the load goes on."""
 
+from functools import partial
+
 import pytest
 
+from node_runtime.protocol.budget import LOG_CACHE, UNWRITTEN
 from tests.simulation.clients import ENDLESS, SimClient
 from tests.simulation.plan import MILLI, SECOND, Plan
 from tests.simulation.process import SimNode
@@ -21,10 +24,16 @@ class Sender(SimClient):
         return "x" * 16_000
 
 
-def loaded(nodes: int, clients: int, window: int, *, mbit: float = 0, latency_ms: int = 0) -> World:
+class SteadySender(Sender):
+    """Its clock never steps back, so its messages fill whole rounds."""
+
+    clock_errors = (0,)
+
+
+def loaded(nodes: int, clients: int, window: int, *, mbit: float = 0, latency_ms: int = 0, client=Sender) -> World:
     """A cluster whose clients, one a node, keep so many messages under way each."""
     plan = Plan.calm(7, nodes=nodes, clients=clients, messages=ENDLESS, window=window, round_window_ms=10, round_messages=4096)
-    world = World(plan, client=Sender)
+    world = World(plan, client=client)
     narrow(world, mbit, latency_ms)
     world.start()
     return world
@@ -78,6 +87,27 @@ def test_invariant_62_a_returning_node_catches_up_at_seventy_percent_of_the_link
     world.run_until(lambda: leader(world).state.log.last.end - absent.state.log.last.end < rate / 10)
     assert (absent.state.log.last.end - from_) * SECOND / (world.now - began) > 0.7 * rate
     assert terms(world) == {term}
+
+
+@pytest.mark.parametrize("has_dead_follower", [False, True])
+def test_busy_nodes_read_no_round_back_from_their_journals(has_dead_follower):
+    world = loaded(3, 3, 256, latency_ms=5, client=SteadySender)
+    world.run_until(lambda: world.totals.acked > 0)
+    reads: list[int] = []
+    for node in world.nodes:
+        log = node.state.log
+        log._read = log._read_if_intact = partial(record_read, reads, log._read)
+    if has_dead_follower:
+        next(node for node in world.nodes if not node.state.is_ready_leader).kill()
+    world.run_until(lambda: len(world.truth.file) > UNWRITTEN + 2 * LOG_CACHE)
+    assert reads == []
+    assert leader(world).state.compaction.checkpoints
+    assert leader(world).state.log._bytes <= UNWRITTEN + LOG_CACHE
+
+
+def record_read(reads, read, first, max_bytes):
+    reads.append(first)
+    return read(first, max_bytes)
 
 
 def leader(world: World) -> SimNode:

@@ -89,6 +89,14 @@ def test_memory_is_bounded_and_old_rounds_come_from_the_journal():
     assert sum(len(round_.encoded) for round_ in log._rounds) <= log_module.KEPT_BYTES
 
 
+@pytest.mark.parametrize(("rounds_in_cache", "kept"), [(0, 1), (4, 16), (8, 20), (30, 30)])
+def test_only_a_few_large_rounds_may_exceed_the_cache(rounds_in_cache, kept):
+    rounds = numbered(50, BIG)
+    log = Log(lambda first, most: [], kept_bytes=rounds_in_cache * len(rounds[-1].encoded))
+    log.replay_frame(0, rounds, 50)
+    assert sum(log.is_in_memory(round_.index) for round_ in rounds) == kept
+
+
 def test_undecided_and_needed_rounds_stay_in_memory():
     rounds = numbered(400, BIG)
     log = make_log(rounds)
