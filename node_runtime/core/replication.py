@@ -232,9 +232,10 @@ def send_ballots(core: CoreState, leader: Leader) -> None:
 def _check_blocked(core: CoreState, progress: PeerProgress, is_heartbeat_due: bool) -> bool:
     """Return True if a peer needs a round that is damaged in this journal, and has to wait for the repair (invariant 102).
 
-    For a peer that is already blocked, the journal is read again only with each heartbeat.
+    For a peer that is already blocked, the journal is read again only with each heartbeat. While rounds are being sent to a
+    peer, nothing is read here, because reading the next ones reveals the damage too.
     """
-    if core.log.is_in_memory(progress.next_index - 1):
+    if progress.previous_round is not None or core.log.is_in_memory(progress.next_index - 1):
         return False
     if progress.blocked_since is not None and not is_heartbeat_due:
         return True
@@ -282,7 +283,10 @@ def _can_send(core: CoreState, progress: PeerProgress) -> bool:
 def _rounds_to_send(core: CoreState, progress: PeerProgress, is_heartbeat_due: bool) -> Sequence[Round] | None:
     """Return the rounds for a peer's next ballot, which may be empty, or None if no ballot is to be sent."""
     if _can_send(core, progress):
-        return core.log.batch_if_intact(progress.next_index, MAX_BALLOT_BYTES)
+        rounds = core.log.batch_if_intact(progress.next_index, MAX_BALLOT_BYTES)
+        if not rounds:
+            progress.last_sent = None  # the next round is damaged, so `_check_blocked` has to look at the journal from now on
+        return rounds or None
     if progress.probing and not progress.probe_sent:
         rounds = core.log.batch_if_intact(progress.next_index, MAX_PROBE_BYTES)
         size = sum([len(round_.encoded) for round_ in rounds])
@@ -301,12 +305,14 @@ def _send_ballot(
     progress = leader.peers[peer]
     key = (progress.next_index, len(rounds))
     if key not in cache:
-        cache[key] = _build_ballot(core, leader, core.log.round(progress.next_index - 1), rounds)
+        previous = progress.previous_round or core.log.round(progress.next_index - 1)
+        cache[key] = _build_ballot(core, leader, previous, rounds)
     core.out.bulk.append((peer, cache[key]))
     progress.probe_sent = True
     if rounds and not progress.probing:
         size = sum([len(round_.encoded) for round_ in rounds])
         progress.record_sent(rounds[-1].index, size)
+        progress.last_sent = rounds[-1]
 
 
 def _build_ballot(core: CoreState, leader: Leader, previous: Round, rounds: Sequence[Round]) -> Ballot:

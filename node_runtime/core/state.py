@@ -84,6 +84,7 @@ class PeerProgress:
     answered_request: int = 0  # the highest `Ballot.request` that the peer has answered in this term
     in_flight: deque[tuple[int, int]] = field(default_factory=deque)  # (last round, bytes) of each unconfirmed ballot
     in_flight_bytes: int = 0
+    last_sent: Round | None = None  # the next ballot refers to it, and would otherwise have to read it from the journal
     is_voter: bool = True  # False for a learner
     journal: bytes = ANY_JOURNAL  # the id of the peer's journal; votes from any other journal are ignored (invariant 76)
     caught_up_since: int | None = None  # since when a learner has kept up with the log
@@ -98,12 +99,19 @@ class PeerProgress:
         self.probe_sent = False
         self.in_flight.clear()
         self.in_flight_bytes = 0
+        self.last_sent = None
 
     def record_sent(self, last: int, size: int) -> None:
         """Record that a ballot of `size` bytes, with the rounds up to `last`, is in flight."""
         self.next_index = last + 1
         self.in_flight.append((last, size))
         self.in_flight_bytes += size
+
+    @property
+    def previous_round(self) -> Round | None:
+        """The round before `next_index`, if it is the one that was sent last. A leader never replaces a round of its log."""
+        is_previous = self.last_sent is not None and self.last_sent.index == self.next_index - 1
+        return self.last_sent if is_previous else None
 
     def record_match(self, index: int) -> None:
         """Record that the peer has the leader's log up to round `index` on disk. End the probe if that answers it."""

@@ -44,6 +44,45 @@ def test_a_new_leader_sends_a_returning_node_only_the_missing_rounds():
     assert group.peers[2].state.log.last == group.peers[1].state.log.last
 
 
+def catch_up_from_journal(damaged: set[int]) -> tuple[Group, list[int]]:
+    """Let node 2 return after 12 rounds that are only in the leader's journal. Return the group and its reads."""
+    group = Group(3)
+    leader = group.elect(0)
+    log = leader.state.log
+    log._kept_bytes = 0
+    group.drop = lambda sender, receiver, message: receiver == 2
+    for seq in range(1, 13):
+        group.submit(0, make_message(seq=seq))
+        group.advance(15)
+    reads: list[int] = []
+
+    def read(first, _max_bytes):
+        reads.append(first)
+        return [] if first in damaged else [leader.journal[first - 1]]
+
+    log._read = log._read_if_intact = read
+    group.drop = lambda sender, receiver, message: False
+    leader.feed(LinkChanged(2, False), LinkChanged(2, True))
+    group.advance(200)
+    return group, reads
+
+
+def test_after_the_probe_each_missing_round_is_read_once():
+    group, reads = catch_up_from_journal(set())
+    assert group.peers[2].state.log.last.index == 13
+    assert [index for index in reads if index > 3] == list(range(4, 13))
+
+
+def test_a_node_that_catches_up_waits_at_a_damaged_round_until_it_is_repaired():
+    damaged = {8}
+    group, _ = catch_up_from_journal(damaged)
+    assert group.peers[2].state.log.last.index == 7
+    assert group.peers[0].leader_state.peers[2].blocked_since is not None
+    damaged.clear()
+    group.advance(200)
+    assert group.peers[2].state.log.last.index == 13
+
+
 def test_after_a_short_link_failure_a_node_gets_the_unconfirmed_rounds():
     group = Group(3)
     leader = group.elect(0)
