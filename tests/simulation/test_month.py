@@ -5,6 +5,7 @@ Heartbeats are 100 s apart, for those of a real month would take the simulator h
 
 import pytest
 
+from node_runtime.core.log import RECENT_FACTOR
 from node_runtime.core.members import rejection_reason
 from node_runtime.core.steps import AddMember, RemoveMember
 from tests.simulation.long_lived import CheckpointingWorld, files
@@ -35,7 +36,7 @@ class Month(CheckpointingWorld):
 
 @pytest.mark.parametrize("days", [2, pytest.param(31, marks=pytest.mark.long)])
 def test_journals_and_memory_stay_flat(days):
-    world = Month(heartbeat_ms=100_000, clients=3, messages=0, checkpoint_bytes=4096, kept_bytes=2000)
+    world = Month(heartbeat_ms=100_000, clients=3, messages=0, checkpoint_bytes=4096, kept_bytes=2000 // RECENT_FACTOR)
     for day in range(days):
         node = world.nodes[day % 3]
         world.work(6)
