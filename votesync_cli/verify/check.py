@@ -26,7 +26,13 @@ from votesync_cli.verify.rules_copies import check_copies
 from votesync_cli.verify.rules_file import RESTART_HINT, STOP_HINT, FramingChecker, RoundOrderChecker, SessionOrderChecker
 from votesync_cli.verify.rules_history import HistoryChecker
 from votesync_cli.verify.rules_journal import FileFacts, JournalChecker
-from votesync_cli.verify.rules_sections import check_sections, choose_result, describe_extra_sections, withdraw_overlaps
+from votesync_cli.verify.rules_sections import (
+    EXEMPTION_WITHOUT_PEERS,
+    check_sections,
+    choose_result,
+    describe_extra_sections,
+    withdraw_overlaps,
+)
 from votesync_cli.verify.rules_votes import VotesChecker
 from votesync_cli.verify.verdict import MAX_SHOWN, Counterexample, FileRepair, Place, Report, Status, Verdict, add_notes
 from votesync_cli.verify.vote_evidence import VoteIndex
@@ -275,8 +281,9 @@ class _Checker:
             by_sections, note = check_sections(
                 printed, self._framing, self._evidence.histories, is_mixed=self._has_mixed_blocks
             )
-            if by_sections.findings.count and self._evidence.node_kind.has_assumed_roles:
-                by_sections, note = withdraw_overlaps(by_sections)
+            exemption = EXEMPTION_WITHOUT_PEERS if self._evidence.node_kind.has_assumed_roles else printed.exemption
+            if by_sections.findings.count and exemption:
+                by_sections, note = withdraw_overlaps(by_sections, exemption)
             if note and (printed.sections or self._votes is None):  # nodes that log their votes need not print any
                 self._notes.insert(0, note)
             results["one-writer"] = choose_result(results.get("one-writer"), by_sections)

@@ -221,7 +221,7 @@ def record_starts(project: ComposeProject, starts: Sequence[Start], *, has_empti
     """Add starts of services to the open run. If they have emptied the file, the run no longer continues another."""
     if run := store.current_run(project):
         if has_emptied_file:
-            run = replace(run, continues="", begins_at=0)
+            run = replace(run, continues="")
         with store.warn_on_failure("this start is not recorded"):
             store.write_run(replace(run, starts=(*run.starts, *starts)))
 

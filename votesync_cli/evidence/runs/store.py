@@ -100,7 +100,7 @@ class Run:
     missing: tuple[str, ...] = ()  # what was not recorded, and why
     chaos: tuple[str, ...] = ()  # names of records under `.votesync/chaos/`
     continues: str = ""  # the run whose file this one continued
-    begins_at: int = 0  # the offset from which it continued that file
+    begins_at: int = 0  # the offset from which it continued that file, unless its programs emptied the file
     final: bool = False  # the evidence was gathered right before the cluster was removed
     dropped: bool = False  # `down` removed the cluster without gathering anything
     cut_logs: tuple[str, ...] = ()  # the services whose logs are incomplete, or are about other files

@@ -7,7 +7,9 @@ import pytest
 
 from tests.support.long import mostly_long
 from tests.support.memory_engine import MemoryEngine
+from tests.support.printing_nodes import COMPOSE
 from tests.support.run_sequences import PlainSequence, generate_steps
+from tests.support.verify_builders import file_of, good_rounds
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.errors import CommandFailed
@@ -122,3 +124,20 @@ def test_a_file_that_is_emptied_after_up_has_ended_is_kept_too(sequence):
 def test_down_removes_a_copy_that_was_not_needed(sequence):
     sequence.play("up stop up send down")
     assert not list((sequence.directory / ".votesync" / "kept").iterdir())
+
+
+@pytest.mark.parametrize(("old_rounds", "code"), [(3, 0), (1, 1)])
+def test_an_overlap_in_a_run_that_emptied_the_file_fails_only_where_it_did_in_0_13(sequence, engine, old_rounds, code):
+    (sequence.directory / "compose.yml").write_text(COMPOSE.replace("ID:", "MODO: w, ID:"), "utf-8")
+    for rounds in (old_rounds, 2):
+        sequence.cli("up", "--no-wait")
+        sequence.file.write_bytes(file_of(good_rounds(rounds, sessions=2)))
+        now = time.time()
+        for name in engine.printed:
+            now += 0.01
+            engine.printed[name] = [LogLine(name, f"ENTER {now:.6f}", now), LogLine(name, f"LEAVE {now + 1:.6f}", now + 1)]
+        sequence.cli("down")
+    said = sequence.cli("verify", code=code)
+    assert "entered the critical section while" in said
+    if not code:
+        sequence.cli(*said.partition("only in `votesync ")[2].partition("`")[0].split(), code=1)
