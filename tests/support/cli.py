@@ -18,14 +18,16 @@ from votesync_cli.commands.app import main
 ROOT = Path(__file__).resolve().parents[2]
 
 
-def votesync(directory, *words, code=0, quotes_errors=False, **environment):
+def votesync(directory, *words, code=0, quotes_errors=False, is_terminal=False, **environment):
     """Run a command in a directory and check its exit code. Its output goes to files, so it is formatted as for a pipe.
 
     With `quotes_errors`, it may show a traceback after the name of a service, but still none of its own.
+    With `is_terminal`, its stdout claims to be a terminal.
     """
     kept = {name: value for name, value in os.environ.items() if not name.startswith("COMPOSE_") and name != "NO_COLOR"}
     with contextlib.ExitStack() as stack:
         out, err = (stack.enter_context(tempfile.TemporaryFile("w+", encoding="utf-8")) for _ in range(2))
+        out.isatty = lambda: is_terminal
         with (
             contextlib.chdir(directory),
             mock.patch.dict(os.environ, kept | environment, clear=True),

@@ -56,8 +56,8 @@ class Nodes(MemoryEngine):
         recorder.finish_run(self, self.project, observed)
         self.services.clear()
 
-    def run(self, *words, code=0):
-        done = votesync(self.project.directory, *words, code=code, quotes_errors=True)
+    def run(self, *words, code=0, is_terminal=False):
+        done = votesync(self.project.directory, *words, code=code, quotes_errors=True, is_terminal=is_terminal)
         return " ".join((done.stdout + done.stderr).split())
 
 
