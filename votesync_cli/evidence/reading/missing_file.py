@@ -8,7 +8,7 @@ from pathlib import Path
 
 from node_runtime.file_system import file_size
 from votesync_cli.advice import format_command, format_command_line, quote_word
-from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.project.services import DECLARE_CLIENT_HINT, ComposeProject, describe_other_services
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.evidence.runs import store
 from votesync_cli.result import shorten_path
@@ -32,6 +32,9 @@ def advise_on_missing_output(project: ComposeProject, *, is_running: bool) -> st
             return f"It appears with the first message: {format_command_line('send hello')}"
         return f"It appears with the first message: run {format_command('up')}, and then {format_command('send hello')}."
     hint = f"If the nodes say that they have written, {advise_on_writing(project)}"
+    if project.leaves_clients_to_compose:
+        others = describe_other_services(project.other_services)
+        hint = f"{format_command('up')} starts no client here. {others} {DECLARE_CLIENT_HINT}\n{hint}"
     return hint if is_running else f"If the nodes do not run, {format_command('up')} starts them. {hint}"
 
 

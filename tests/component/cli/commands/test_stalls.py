@@ -175,3 +175,15 @@ def test_the_failures_of_a_health_check_are_neither_blamed_nor_denied(lab):
     said = lab.run("verify", code=3)
     assert "Health checks count too." in said
     assert "failing" not in said
+
+
+def test_a_timeout_while_nodes_may_still_write_is_no_failure(lab):
+    change(lab, "client0", state="exited", exit_code=0, ended_at=time.time())
+    lab.run("wait", "--timeout", "0.01", code=0)
+
+
+def test_a_missing_file_is_first_put_down_to_clients_that_up_does_not_start(lab):
+    lab.project.file.write_text(COMPOSE.replace(", x-votesync: {role: client}", ""), "utf-8")
+    del lab.services["client0"]
+    said = lab.run("verify", code=3)
+    assert "`votesync up` starts no client here. Left to Compose, as neither node nor client: client0. To include" in said
