@@ -1,9 +1,11 @@
-"""Finds a service that is like the nodes in all but its mount, and was therefore taken as a client."""
+"""Finds a service that is like the nodes in all but its mount. Such a mistake may make it count as a client."""
 
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 
 from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli.cluster.project.compose.missing_nodes import describe_mounts
@@ -11,7 +13,7 @@ from votesync_cli.cluster.project.services import Service
 
 
 def describe_differing_mounts(services: Sequence[Service]) -> Iterator[str]:
-    """Yield a note for each assumed client that seems to be meant as a node.
+    """Yield a note for each assumed client that seems to be meant as a node, and for a node with another mount target.
 
     One program may play both roles. So such a client has to write to something else where the nodes have the shared
     directory, or the real clients have to run another program.
@@ -21,6 +23,7 @@ def describe_differing_mounts(services: Sequence[Service]) -> Iterator[str]:
     shared_dir = nodes[0].shared_dir if nodes else None
     if shared_dir is None or shared_dir.name != SHARED_DIR_NAME:
         return
+    yield from _describe_differing_targets(nodes, shared_dir)
     target = nodes[0].shared_path
     has_client_program = any(not _runs_same_program(client, nodes[0]) for client in clients)
     for client in clients:
@@ -33,6 +36,19 @@ def describe_differing_mounts(services: Sequence[Service]) -> Iterator[str]:
                 f"{client.name} has the build and the command of the nodes, but counts as a client: they mount"
                 f" ./{SHARED_DIR_NAME}, and it has {describe_mounts(client, shared_dir.parent)}."
             )
+
+
+def _describe_differing_targets(nodes: Sequence[Service], shared_dir: Path) -> Iterator[str]:
+    """Yield a note if all nodes but one have the directory at one path, and nothing tells that one of its own path."""
+    paths = {node.name: node.find_path_of(shared_dir) for node in nodes}
+    match Counter(paths.values()).most_common():
+        case [(usual, count), (path, 1)] if count > 1 and usual and path:
+            node = next(each for each in nodes if paths[each.name] == path)
+            others = [each for each in nodes if each is not node]
+            is_told = any(path in text for text in (*node.command, *node.environment.values()))
+            has_same_image = node.build or all(each.image == node.image for each in others)
+            if has_same_image and _is_like(node, others) and not is_told:
+                yield f"{node.name} has ./{SHARED_DIR_NAME} at {path}, but the other nodes have it at {usual}."
 
 
 def _runs_same_program(service: Service, other: Service) -> bool:

@@ -35,3 +35,21 @@ def test_the_mount_of_a_client_that_is_like_the_nodes_is_named(tmp_path, service
     assert project.service("c").role == "client"
     mounts = [note.partition("and it has ")[2] for note in project.notes if "counts as a client" in note]
     assert mounts == ([f"{named}."] if named else [])
+
+
+@pytest.mark.parametrize(
+    ("targets", "keys", "is_named"),
+    [
+        ("/date /data /data", {}, True),
+        ("/data/ /data /data", {}, False),
+        ("/data0 /data1 /data2", {}, False),
+        ("/date /data /data", {"build": "other"}, False),
+        ("/date /data /data", {"environment": {"FILE": "/date/output.txt"}}, False),
+    ],
+)
+def test_the_one_node_that_has_the_directory_elsewhere_is_named(tmp_path, targets, keys, is_named):
+    services = {f"n{number}": make_server(number, f"./shared_data:{target}") for number, target in enumerate(targets.split())}
+    services["n0"] |= keys
+    (tmp_path / "compose.yml").write_text(yaml.safe_dump({"services": services}), "utf-8")
+    notes = [note for note in load(find_sources(tmp_path / "compose.yml", {})).notes if "the other nodes" in note]
+    assert notes == ["n0 has ./shared_data at /date, but the other nodes have it at /data."] * is_named
