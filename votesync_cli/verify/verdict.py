@@ -204,6 +204,12 @@ class FileRepair:
     end: int
     kept: str = ""
     lines: tuple[int, int] | None = None  # the first and the last of them in the checked file, if they are known
+    was_written: bool = False  # a node has logged that it wrote the first of them
+
+    @property
+    def proves_change(self) -> bool:
+        """Whether the file is known to have been changed. Otherwise, the bytes may have been missing since all nodes died."""
+        return bool(self.kept) or self.was_written
 
 
 @dataclass(frozen=True, slots=True)
@@ -392,8 +398,7 @@ def _describe_reservations(report: Report) -> str:
     problems = [*dict.fromkeys(report.problems)]
     if report.repairs:
         file = "a copy of the file" if any(verdict.rule == "copies" for verdict in report.verdicts) else "the file"
-        # Only bytes that a node has replaced prove a change. Those that it has added may have been missing since a crash.
-        damage = "changed" if any(repair.kept for repair in report.repairs) else "incomplete"
+        damage = "changed" if any(repair.proves_change for repair in report.repairs) else "incomplete"
         problems.append(f"{file} was {damage} and then repaired")
     if report.failed or not problems:
         return report.caveat
@@ -497,6 +502,7 @@ def _describe_repairs(report: Report) -> Iterator[str]:
         if report.is_brief and repair.lines:
             first, last = repair.lines
             part = f"line {first}" if first == last else f"lines {first} to {last}"
-        yield f"Node {repair.node} found {file} damaged at {time}, and repaired {part}."
+        state = "damaged" if repair.proves_change else "incomplete"
+        yield f"Node {repair.node} found {file} {state} at {time}, and repaired {part}."
         if repair.kept:
             yield f"  What it replaced is in {repair.kept}."

@@ -7,9 +7,9 @@ or the absence of lines is left to `log_order`. Memory: one to two kilobytes per
 from __future__ import annotations
 
 from array import array
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import chain
 from math import inf
@@ -260,7 +260,16 @@ class VoteIndex:
             else:
                 repairs.append(part)
             previous = part
-        return tuple(sorted(repairs, key=lambda repair: repair.ts))
+        written = self._select_written(sorted(repair.start for repair in repairs)) if repairs else ()
+        repairs.sort(key=lambda repair: repair.ts)
+        return tuple(replace(repair, was_written=repair.start in written) for repair in repairs)
+
+    def _select_written(self, offsets: Sequence[int]) -> set[int]:
+        """Return those of these sorted offsets that are in a turn which a node has written."""
+        written: set[int] = set()
+        for turn in self.written_turns():
+            written.update(offsets[bisect_left(offsets, turn.start) : bisect_left(offsets, turn.end)])
+        return written
 
     def count_votes(self) -> Counter[int]:
         """Return for each round the largest number of nodes that voted for the same content."""

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import pairwise
+from itertools import accumulate, pairwise
+from operator import itemgetter
 from typing import NamedTuple
 
 from votesync_cli.evidence.votelog.downtimes import MemberList, find_voters, list_members
@@ -51,14 +52,15 @@ def find_outages(
     stats: VoteStats, acks: Sequence[_Ack], incidents: Sequence[Incident], events: Sequence[Event], end: int
 ) -> list[Outage]:
     """Return the outages up to `end`, in the order of time."""
-    progress = _list_progress(stats, acks)
+    writes = _list_writes(stats, acks)
+    progress = [end for _, end in writes]
     member_lists = list_members(events)
     timeouts = [event for event in events if isinstance(event, Election) and event.forced]
     losses = list(find_majority_losses(incidents, member_lists, end))
     successions = _list_successions(stats.leaderships, end)
     blocked = [(loss.start, loss.end) for loss in losses]
     blocked += [(period.end, next_start) for period, next_start in successions]
-    blocked += _list_long_waits(stats, acks, progress)
+    blocked += _list_long_waits(stats, acks, writes)
     outages = []
     for since, until in _split_at_progress(_merge(blocked, end), progress):
         deposed, next_start = next((pair for pair in successions if _has_ended_in(*pair, since, until, end)), (None, end))
@@ -91,13 +93,14 @@ def _list_successions(leaderships: Sequence[LeadershipPeriod], end: int) -> list
     return [(period, start) for period, start in zip(leaderships, next_starts, strict=False) if period.why != RUN_ENDED]
 
 
-def _list_progress(stats: VoteStats, acks: Sequence[_Ack]) -> list[int]:
-    """Return when messages were written, in order. Acknowledgements stand in for rounds that the vote logs lack.
+def _list_writes(stats: VoteStats, acks: Sequence[_Ack]) -> list[_Period]:
+    """Return the rounds that wrote messages, sorted by their ends. Acknowledgements stand in for those that the logs lack.
 
     If there are vote logs, a late acknowledgement does not count, since its message may have been written long before.
     """
-    written = [round_.end for round_ in stats.rounds if round_.is_write_logged and round_.messages]
-    return sorted([*written, *(ack for ack, wait in acks if wait < MIN_OUTAGE_US or not written)])
+    written = [(round_.start, round_.end) for round_ in stats.rounds if round_.is_write_logged and round_.messages]
+    acknowledged = [(ack - wait, ack) for ack, wait in acks if wait < MIN_OUTAGE_US or not written]
+    return sorted([*written, *acknowledged], key=itemgetter(1))
 
 
 def _has_ended_in(period: LeadershipPeriod, next_start: int, since: int, until: int, run_end: int) -> bool:
@@ -105,12 +108,15 @@ def _has_ended_in(period: LeadershipPeriod, next_start: int, since: int, until: 
     return period.end <= until and period.end < run_end and next_start > since
 
 
-def _list_long_waits(stats: VoteStats, acks: Sequence[_Ack], progress: Sequence[int]) -> Iterator[_Period]:
-    """Yield the times in which a round or a message waited. One that waited while others were written does not count."""
+def _list_long_waits(stats: VoteStats, acks: Sequence[_Ack], writes: Sequence[_Period]) -> Iterator[_Period]:
+    """Yield the times in which a round or a message waited. One that waited while later ones were written does not count."""
     waits = [(round_.start, round_.end) for round_ in stats.rounds if round_.duration_us >= MIN_OUTAGE_US]
     waits += [(ack - wait, ack) for ack, wait in acks if wait >= MIN_OUTAGE_US]
+    latest_starts = list(accumulate((start for start, _ in writes), max))
     for since, until in waits:
-        if bisect_right(progress, since + MIN_OUTAGE_US) >= bisect_left(progress, until - MIN_OUTAGE_US):
+        first = bisect_right(writes, since + MIN_OUTAGE_US, key=itemgetter(1))
+        last = bisect_left(writes, until - MIN_OUTAGE_US, key=itemgetter(1)) - 1
+        if last < first or latest_starts[last] <= since:
             yield since, until
 
 

@@ -16,6 +16,7 @@ class RepairPeriod(NamedTuple):
     start: int
     end: int
     nodes: tuple[int, ...]
+    has_only_added: bool = False  # no byte of the file was replaced, as after all nodes have died within a round
 
 
 def find_repairs(events: Iterable[Event]) -> list[RepairPeriod]:
@@ -26,7 +27,9 @@ def find_repairs(events: Iterable[Event]) -> list[RepairPeriod]:
             by_part[event.part].append(event)
         elif isinstance(event, Kept):
             by_part["file"].append(event)
-    return [
-        RepairPeriod(part, logged[0].t, logged[-1].t, tuple(sorted({event.node for event in logged})))
-        for part, logged in by_part.items()
-    ]
+    periods = []
+    for part, logged in by_part.items():
+        nodes = tuple(sorted({event.node for event in logged}))
+        has_only_added = part == "file" and not any(isinstance(event, Kept) for event in logged)
+        periods.append(RepairPeriod(part, logged[0].t, logged[-1].t, nodes, has_only_added))
+    return periods

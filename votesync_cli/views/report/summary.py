@@ -113,7 +113,8 @@ def _describe_period(start: int, end: int, origin: int) -> str:
 def _describe_repair(repair: RepairPeriod, origin: int) -> _Statement:
     when = _describe_period(repair.start, repair.end, origin)
     part = _DAMAGED_PARTS.get(repair.part, "stored data")
-    return _Statement(repair.start, f"{part} was damaged, and {format_nodes(repair.nodes)} repaired it {when}")
+    state = "incomplete" if repair.has_only_added else "damaged"
+    return _Statement(repair.start, f"{part} was {state}, and {format_nodes(repair.nodes)} repaired it {when}")
 
 
 # --- outages ---

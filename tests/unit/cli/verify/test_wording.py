@@ -145,11 +145,15 @@ def test_a_terminal_says_messages_where_a_pipe_says_blocks(tmp_path, data, in_pi
 def test_a_terminal_names_the_lines_of_a_repair_if_the_file_has_them(tmp_path, start, end, part):
     result = with_events(tmp_path, repaired(2e9, start, end))
     assert below_table(replace(result, is_brief=True))[-2].endswith(f"and repaired {part}.")
-    assert replace(result, is_brief=True).page[-1] == "But the file was incomplete and then repaired (see above)."
-    overwritten = replace(result, is_brief=True, repairs=(replace(result.repairs[0], kept="output-kept.txt"),))
-    assert overwritten.page[-1] == "But the file was changed and then repaired (see above)."
+    assert replace(result, is_brief=True).page[-1] == "But the file was changed and then repaired (see above)."
     assert result.page[-1] == result.sentence
 
 
 def test_a_terminal_counts_the_lines_that_the_evidence_covers(tmp_path):
     assert replace(report(tmp_path, GOOD), unchecked_bytes=9, is_brief=True).page[-1].startswith("The first 110 lines of")
+
+
+def test_bytes_that_no_node_had_written_were_missing_but_not_damaged(tmp_path):
+    result = with_events(tmp_path, repaired(2e9, len(GOOD), len(GOOD) + 100))
+    assert "found the file incomplete" in below_table(result)[-1]
+    assert replace(result, is_brief=True).page[-1] == "But the file was incomplete and then repaired (see above)."

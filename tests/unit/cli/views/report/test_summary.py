@@ -1,6 +1,7 @@
 """The first sentences of a report: which outages and faults they name, and which of them they blame for an election."""
 
 from itertools import permutations
+from types import SimpleNamespace
 
 import pytest
 
@@ -9,7 +10,7 @@ from tests.support.run_builders import FakeCluster
 from votesync_cli.evidence.votelog.downtimes import Downtime, MemberList
 from votesync_cli.evidence.votelog.fault_intervals import FaultPeriod
 from votesync_cli.evidence.votelog.incidents import find_majority_losses, list_incidents
-from votesync_cli.evidence.votelog.outages import Outage
+from votesync_cli.evidence.votelog.outages import Outage, find_outages
 from votesync_cli.evidence.votelog.recording import ChaosFault
 from votesync_cli.evidence.votelog.vote_stats import LeadershipPeriod, NodeStats, VoteStats
 from votesync_cli.views.report import tables
@@ -163,6 +164,12 @@ def test_a_message_that_waits_while_others_are_written_is_no_outage(tmp_path):
     assert maker.report(tmp_path).outages == []
 
 
+def test_a_message_that_waits_behind_an_older_one_is_an_outage():
+    rounds = [SimpleNamespace(start=0, end=3 * SECOND, duration_us=3 * SECOND, is_write_logged=True, messages=1)]
+    outages = find_outages(VoteStats(rounds, [], []), [(8 * SECOND, 7 * SECOND)], [], [], 9 * SECOND)
+    assert [(each.start, each.end) for each in outages] == [(0, 3 * SECOND), (3 * SECOND, 8 * SECOND)]
+
+
 def test_an_outage_without_a_known_cause_says_so(tmp_path):
     maker = FakeCluster(3)
     maker.round(0)
@@ -280,7 +287,7 @@ def test_what_the_user_did_comes_before_outages_without_a_known_cause(tmp_path):
     maker.log_event(1, "repaired", part="file", start=0, end=100)
     assert maker.report(tmp_path).story[1:] == (
         "Node 0 went down at 24 s, and node 1 led 0 s later.",
-        "The file was damaged, and node 1 repaired it at 31 s.",
+        "The file was incomplete, and node 1 repaired it at 31 s.",
         "No progress for 4 s, from 7 s on. No fault was active, and no node was down. It ended at 11 s.",
         "3 shorter outages without a known cause took 7 s in all.",
         "Nothing was lost.",
