@@ -166,11 +166,12 @@ class Read:
                     continue
             elif refusal is not None:
                 raise self._refusal_error(refusal)
-            yield from self._pause(failures)
+            yield from self._pause(failures, self._explain(failures, location.access))
 
     def _note_progress(self) -> None:
         self._progress_at = self._clock()
         self._failed_passes = 0
+        self._causes: dict[Address, FailureCause] = {}  # of each node's latest failure
         self._patience = NODE_TIMEOUT_S
         self._has_warned = False
 
@@ -193,6 +194,7 @@ class Read:
                 if self._progress_at != progress_at:
                     failures.clear()  # those before this node served are out of date
                 failures.append(NodeFailed(failure.cause, f"{address}: {failure}"))
+                self._causes[address] = failure.cause
                 if failure.cause is FailureCause.DAMAGED:
                     self._damage = failures[-1]
             else:
@@ -356,12 +358,20 @@ class Read:
             return self._cursor.mismatch_error(str(refusal))
         return ReadDenied(f"Cannot read from {refusal}.")
 
-    def _pause(self, failures: list[NodeFailed]) -> Steps[None]:
+    def _explain(self, failures: list[NodeFailed], access: Access) -> str:
+        """Return why no node serves the read. A node without a majority may be silent for longer than the timeout."""
+        if answer := self._damage or next((failure for failure in failures if failure.cause in _PASSING), None):
+            return str(answer)
+        absent = sum(self._causes.get(address) is FailureCause.UNREACHABLE for _, address in access.nodes)
+        if absent < len(access.nodes) <= 2 * absent:
+            return f"{failures[0]}; {absent} of {len(access.nodes)} nodes cannot be reached, and a read needs a majority"
+        return str(failures[0])
+
+    def _pause(self, failures: list[NodeFailed], reason: str) -> Steps[None]:
         """Wait before the nodes are tried again. A reader that follows never gives up, but warns.
 
         Raises: TimeoutError.
         """
-        reason = self._damage or next((failure for failure in failures if failure.cause in _PASSING), failures[0])
         if self._seconds_without_progress() >= self._time_limit():
             raise Timeout(f"No node served the read within {self._timeout:g} s ({reason}).")
         if self._follow and not self._has_warned and self._seconds_without_progress() >= min(NODE_TIMEOUT_S, self._timeout):

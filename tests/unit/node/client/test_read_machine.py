@@ -316,3 +316,10 @@ def test_entries_do_not_depend_on_chunks_or_interruptions(texts, steps):
         assert cursor.start == 0 or log[cursor.start - 1] == ord("\n")
     assert [entry.text for entry in entries] == texts
     assert [entry.offset for entry in entries] == [len(log_of(*texts[:index])) for index in range(len(texts))]
+
+
+@pytest.mark.parametrize("nodes", [(HANGS, DOWN, DOWN), (DOWN, DOWN, HANGS), (DOWN, HANGS, HANGS), (DOWN, DOWN, DOWN)])
+def test_a_timeout_names_the_missing_majority_behind_a_silent_node(nodes):
+    with pytest.raises(TimeoutError) as caught:
+        World(*nodes).read(timeout=3)
+    assert ("a read needs a majority" in str(caught.value)) == (nodes.count(DOWN) == 2)
