@@ -96,12 +96,12 @@ class Pause(NamedTuple):
     is_past: bool = False
 
 
-def make_run_note(sentence: str, quote: Iterable[tuple[str, str]] = (), *, is_detail: bool = True, problem: str = "") -> Note:
+def make_run_note(sentence: str, *, is_detail: bool = True, problem: str = "") -> Note:
     """Return a note about a run.
 
     Programs that read the output of `verify` know the sentences on messages and on failed nodes. Any other one `is_detail`.
     """
-    return Note(sentence, Weight.DETAIL if is_detail else Weight.FACT, tuple(quote), problem, is_about_run=True)
+    return Note(sentence, Weight.DETAIL if is_detail else Weight.FACT, problem=problem, is_about_run=True)
 
 
 def describe_run(
