@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 STARTED = "service_started"
 HEALTHY = "service_healthy"
 COMPLETED = "service_completed_successfully"
+JOINED = "joined"  # like STARTED, for a service whose volumes or namespace another one uses
 
 
 @dataclass(frozen=True, slots=True)
@@ -15,6 +16,13 @@ class DependencyGraph:
     """`conditions` has, for each service of any role, the condition of each service that it depends on directly."""
 
     conditions: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+
+    def drop_condition(self, condition: str) -> DependencyGraph:
+        """Return the graph without the dependencies under a condition."""
+        kept = {}
+        for name, section in self.conditions.items():
+            kept[name] = {other: each for other, each in section.items() if each != condition}
+        return DependencyGraph(kept)
 
     def list_needed(self, names: Collection[str], among: Collection[str] | None = None) -> list[str]:
         """Return the other services that these depend on, directly or not. Only the services `among` count, by default all."""

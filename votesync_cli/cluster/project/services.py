@@ -345,7 +345,8 @@ class ComposeProject:
         """
         nodes = {node.name for node in self.nodes}
         awaited = self.dependencies.find_jobs(nodes)
-        jobs = self.dependencies.find_jobs(nodes - self.checkers)
+        declared = {client.name for client in self.clients if not client.has_assumed_role}
+        jobs = self.dependencies.find_jobs(nodes - self._find_checkers(declared))
         jobs |= {client.name for client in self.clients if client.name in awaited and self._can_write_file(client)}
         return tuple(client for client in self.clients if client.name not in jobs)
 
@@ -355,23 +356,22 @@ class ComposeProject:
 
     @property
     def checkers(self) -> set[str]:
-        """The services that count as nodes only for their mounts, and await the end of what the other nodes do without them.
+        """The services that count as nodes only for their mounts, and await the end of a node or of what depends on one."""
+        return self._find_checkers(set())
 
-        They await a node, a service that depends on one, or a declared client. A service with a PORT serves clients, so a
-        client that it awaits is taken for its job.
-        """
+    def _find_checkers(self, senders: set[str]) -> set[str]:
+        """Return the `checkers`, and such services that await one of the `senders`, unless they serve clients at a PORT."""
         graph = self.dependencies
         nodes = {node.name for node in self.nodes}
         guessed = {node.name for node in self.nodes if node.has_assumed_role and not node.has_declared_role}
         without_port = guessed - {node.name for node in self.nodes if "PORT" in node.environment}
-        declared_clients = {client.name for client in self.clients if not client.has_assumed_role}
         checkers = set()
         for job in graph.find_jobs(guessed):
             waiting = {name for name in nodes if job in graph.find_jobs([name])}
             rest = nodes - waiting
             leaves_cluster = waiting <= guessed and (len(rest) >= 2 or not rest <= guessed)
             follows_nodes = not rest.isdisjoint([job, *graph.list_needed([job])])
-            if leaves_cluster and (follows_nodes or (job in declared_clients and waiting <= without_port)):
+            if leaves_cluster and (follows_nodes or (job in senders and waiting <= without_port)):
                 checkers |= waiting
         return checkers
 

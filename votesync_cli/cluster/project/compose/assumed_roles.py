@@ -15,7 +15,7 @@ from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.parser import count_containers, is_id, read_as_client, read_declared_role
 from votesync_cli.cluster.project.compose.sources import ComposeSources
-from votesync_cli.cluster.project.dependencies import DependencyGraph
+from votesync_cli.cluster.project.dependencies import JOINED, DependencyGraph
 from votesync_cli.cluster.project.services import Service
 from votesync_cli.errors import ComposeFileError
 
@@ -57,7 +57,7 @@ def assume_roles(
         node.name: replace(node, role="node", id=number, has_declared_role=node.name not in writers)
         for node, number in zip(nodes, _number(nodes), strict=True)
     }
-    needed = graph.list_needed(assumed, among=names)
+    needed = graph.drop_condition(JOINED).list_needed(assumed, among=names)
     if not sources.is_composed:
         assumed |= {name: services[name] for name in writers if name not in assumed}
     for service in undeclared:

@@ -155,7 +155,7 @@ def test_chaos_and_the_group_of_clients_repeat_no_job_that_the_nodes_await_even_
 )
 def test_a_declared_client_stays_in_its_group_if_only_a_checker_awaits_it(tmp_path, client, waiting, is_checker):
     project = read(tmp_path, {**NODES, "c": declare("client", BUILT | client), "last": after("c", service=waiting)})
-    assert project.checkers == ({"last"} if is_checker else set())
+    assert project.checkers == ({"last"} if client else set()), "otherwise it may be a node, and starts before the clients"
     assert project.repeatable_clients == (project.clients if is_checker else ())
 
 
@@ -210,6 +210,12 @@ def test_an_awaited_client_that_could_empty_the_file_is_repeated_only_for_a_decl
     services = {**NODES, "c": declare("client", {"image": "app", "volumes": [mount], "depends_on": depends_on})}
     assert bool(read(tmp_path, services | {"last": after("c")}).repeatable_clients) == mount.endswith(":ro")
     assert len(read(tmp_path, services | {"last": declare("client", after("c"))}).repeatable_clients) == 2
+
+
+@pytest.mark.parametrize("keys", [{"volumes_from": ["c"]}, {"network_mode": "service:c"}])
+def test_a_built_service_that_a_node_only_joins_is_a_client_that_starts_first(tmp_path, keys):
+    project = read(tmp_path, {"c": BUILT, "a": WRITER | keys, "b": WRITER})
+    assert [client.name for client in project.clients] == order_start(project).list_needed(["a"]) == ["c"]
 
 
 def test_nodes_are_no_jobs_because_a_check_of_their_file_waits_for_them(tmp_path):
