@@ -350,13 +350,13 @@ def test_a_job_is_built_like_a_node_named_after_an_edit_and_removed_by_down(proj
     project.edit("Dockerfile", COPY_NODE, "COPY . /app/\n")
     project.edit("Dockerfile.dockerignore", "**/*.env", "compose.yml")
     node = {**NODE, "depends_on": {"job": {"condition": "service_completed_successfully"}}}
-    services = {"a": node, "b": node, "job": {**NODE, "command": "test ! -e /app/.votesync"}}
+    services = {"a": node, "b": node, "job": {**NODE, "command": "test ! -e /app/.votesync", "container_name": "once"}}
     (project.directory / "compose.yml").write_text(json.dumps({"services": services}), "utf-8")
     project.cli(*UP)
     assert "Everything is up to date" in project.cli(*UP).stdout
     project.edit("compose.yml", "test ! -e", "test -e")
     assert "The job job was edited" in project.cli(*UP).stdout
-    project.cli("down")
+    assert "Left to Compose" not in project.cli("down").stderr
     assert containers("lab") == networks("lab") == []
 
 

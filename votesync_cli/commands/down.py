@@ -44,7 +44,7 @@ def down(
         print_note(roles)
     with show_steps(global_options):
         result = remove_project(global_options, project, record=keep, volumes=volumes)
-    if left := [name for name in project.other_services if name not in map(project.to_service_name, result.others)]:
+    if left := [name for name in project.other_services if name not in project.other_jobs]:
         print_note(describe_other_services(left))
     keeps_data = volumes and not project.services and any(project.paths.data.glob("*/*"))
     removed = result.services

@@ -8,6 +8,7 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from typing import Any
 
+from votesync_cli.advice import format_command
 from votesync_cli.cluster.deploy.client_groups import announce_client_group
 from votesync_cli.cluster.deploy.monitor import StartMonitor
 from votesync_cli.cluster.deploy.plan import Operation, order_start
@@ -16,6 +17,7 @@ from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, ServiceState
 from votesync_cli.cluster.engines.cluster_id import record_cluster_id
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.progress import print_note
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,7 +109,20 @@ class Backend(ABC):
         steps = self.list_client_steps()
         starting = [step.service for step in steps if step.kind in {"create", "recreate", "start"}]
         announce_client_group(self.engine, self.project, starting)
+        self._name_finished_senders(starting)
         self._run_clients(steps)
+
+    def _name_finished_senders(self, starting: Sequence[str]) -> None:
+        """Say why the nodes may never end, if one of the `starting` services waits for that."""
+        awaited = self.project.dependencies.find_jobs(starting)
+        senders = {client.name for client in self.project.repeatable_clients}
+        finished = [step.service for step in self.steps if step.state == "finished" and step.service in senders]
+        if finished and any(node.name in awaited for node in self.project.nodes):
+            command = format_command(f"start {' '.join(finished)}")
+            print_note(
+                "A service waits for the nodes to end, but `up` does not repeat clients that have finished."
+                f" If the nodes need their messages, run {command} in another terminal."
+            )
 
     @abstractmethod
     def report_changes(self) -> Sequence[Operation]:

@@ -195,13 +195,13 @@ class ComposeBackend(Backend):
 
     def _find_running_jobs(self, jobs: set[str]) -> set[str]:
         running = jobs.intersection(self.compose.list_running_services()) if jobs else set()
-        self._check_dependencies([name for name in jobs - running if self.compose.is_required(name)])
+        self._check_dependencies(jobs - running)
         return running
 
     def _check_dependencies(self, names: Iterable[str]) -> None:
-        """Raise ServiceExited, with its last lines, if one of these other services was started and has failed."""
+        """Raise ServiceExited, with its last lines, if one of these other services is required, was started and has failed."""
         for name, (code, time_of_exit) in self.compose.map_exits(self._old_exits.keys() & names).items():
-            if code and (code, time_of_exit) != self._old_exits[name]:
+            if code and (code, time_of_exit) != self._old_exits[name] and self.compose.is_required(name):
                 quote = format_quote((name, line) for line in self.compose.read_lines(name, QUOTED_LINES))
                 raise ServiceExited(
                     f"{name} exited with exit code {code}. Its last lines:{quote or ' (none)'}",

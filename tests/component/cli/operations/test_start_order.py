@@ -13,10 +13,11 @@ import pytest
 
 from tests.support.memory_engine import MemoryEngine
 from votesync_cli.cluster.deploy.monitor import StartMonitor
-from votesync_cli.cluster.deploy.plan import plan
+from votesync_cli.cluster.deploy.plan import Operation, plan
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.project.compose.file import load
 from votesync_cli.cluster.project.compose.sources import find_sources
+from votesync_cli.errors import CommandFailed
 from votesync_cli.operations.up.compose_backend import ComposeBackend
 from votesync_cli.operations.up.planned_backend import PlannedBackend
 
@@ -146,3 +147,49 @@ def test_each_service_waits_for_its_own_dependencies_and_for_no_others(tmp_path,
         assert not world.list_unstarted(), seed
         group = {client.name for client in project.repeatable_clients}
         assert group == {client.name for client in project.clients if not client.name.startswith("init")}, seed
+
+
+def create_backend(directory, services, tool=Compose):
+    file = {name: {"depends_on": {}} | service for name, service in services.items()}
+    sources = replace(find_sources(directory / "compose.yml", {}), is_composed=True)
+    project = load(sources, text=json.dumps({"services": file}))
+    world = World(project, file, random.Random(0))
+    backend = ComposeBackend(Monitor(world, project, math.inf), [], project, tool(world))
+    backend.steps = plan(project, [])
+    return backend
+
+
+def await_all(*names):
+    return WRITER | {"depends_on": {name: {"condition": COMPLETED} for name in names}}
+
+
+def test_a_finished_client_is_named_before_up_waits_for_the_end_of_the_nodes(tmp_path, capsys):
+    backend = create_backend(tmp_path, {"node0": WRITER, "node1": WRITER, "send": CLIENT, "check": await_all("node0", "node1")})
+    backend.steps = [*backend.steps[:3], Operation("nothing", "send", "client", state="finished")]
+    backend.engine.run("send")
+    backend.start_nodes()
+    backend.start_clients()
+    assert "`votesync start send`" in capsys.readouterr().err
+
+
+def test_an_optional_job_is_not_blamed_for_a_failed_start(tmp_path):
+    class FailingCompose(Compose):
+        code = 0
+
+        def up(self, *_):
+            self.code = 1
+            raise CommandFailed("A dependency has failed.", "")
+
+        def map_exits(self, names):
+            return dict.fromkeys(sorted(names), (self.code, ""))
+
+        def is_required(self, name):
+            return name == "init"
+
+        def read_lines(self, *_):
+            return []
+
+    node = await_all("extra", "init")
+    backend = create_backend(tmp_path, {"extra": WRITER, "init": WRITER, "node0": node, "node1": node}, FailingCompose)
+    with pytest.raises(CommandFailed, match="init exited"):
+        backend.start_nodes()

@@ -340,6 +340,8 @@ class DockerEngine(Engine):
         removed = [get_container_name(summary) for summary in ours]
         for summary in ours:
             self._remove(project, str(summary["Id"]), labelled_service(summary))
+        if jobs := project.other_jobs.intersection(labelled_service(each) for each in containers if each not in ours):
+            print_note(f"The containers of these jobs were kept, since they may hold data: {', '.join(sorted(jobs))}.")
         removal.delete_data(project, project.paths.locate_container_record(project.name))
         with ThreadPoolExecutor(1) as pool:
             images = pool.submit(copy_context().run, self._remove_images, project)
