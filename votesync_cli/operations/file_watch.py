@@ -73,7 +73,10 @@ class FileWatch:
                 self._beginning = _cut_after_last_round(_read_beginning(project.output))
             if size and self._may_empty_file(names):
                 self._copy = keep_file(project)
-                self._starts[-1] = replace(self._starts[-1], old_file=self._copy.relative_to(project.paths.root).as_posix())
+                self._record_copy(self._copy)
+
+    def _record_copy(self, copy: Path) -> None:
+        self._starts[-1] = replace(self._starts[-1], old_file=copy.relative_to(self._project.paths.root).as_posix())
 
     def _add_services(self, start: Start, names: Collection[str], new: Collection[str]) -> Start:
         project = self._project
@@ -106,6 +109,8 @@ class FileWatch:
                 self._beginning = b""
                 self._starts = [replace(start, size=0, digest="", old_file="") for start in self._starts]
                 self._old_files.append(self._copy and keep_for_good(self._project, self._copy))
+                if copy := self._old_files[-1]:
+                    self._record_copy(copy)
 
     def _report_new_file(self, *, is_done: bool) -> None:
         project = self._project

@@ -48,14 +48,15 @@ def _find_last_line(verdict: Verdict) -> int:
 
 
 def describe_lost_beginning(run_evidence: RunEvidence) -> list[str]:
-    """Return where the old file is, if the user's programs may have emptied it after their start had ended. Raises: OSError."""
+    """Return where the old file is, if it was emptied after the last start, or is still empty. Raises: OSError."""
     project = run_evidence.project
     runs = run_evidence.file_history.runs
     if project is None or project.node_kind.is_built_in or not runs or not runs[-1].starts:
         return []
     start = runs[-1].starts[-1]
     copy = project.paths.root / start.old_file
-    return [describe_old_file(run_evidence.file, copy)] if copy.is_file() and not start.is_in(run_evidence.file) else []
+    is_lost = copy.is_file() and not (run_evidence.size and start.is_in(run_evidence.file))
+    return [describe_old_file(run_evidence.file, copy)] if is_lost else []
 
 
 def describe_idle_nodes(report: Report, run_evidence: RunEvidence, *, can_advise: bool) -> str:

@@ -6,6 +6,7 @@ For all of them, `explain_pause` says why the user's nodes write nothing.
 
 from __future__ import annotations
 
+import math
 import shutil
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -41,6 +42,7 @@ from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.reading.missing_file import advise_on_writing, has_no_messages
 from votesync_cli.evidence.reading.networks import read_networks
 from votesync_cli.evidence.runs.extent import files_in
+from votesync_cli.evidence.runs.starts import advise_on_sending
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.evidence.votelog.text import format_duration
 from votesync_cli.notes import Note, Weight
@@ -274,9 +276,18 @@ def explain_pause(pause: Pause) -> list[Note]:
     if _is_stalled(pause):
         notes = _describe_stalled_services(pause)
     elif project and not pause.has_failures and has_finished_unwritten(project, pause.services):
-        fact = f"The clients have finished, but the nodes have put nothing into {pause.file.name}"
-        notes = [make_run_note(f"{fact}: {advise_on_writing(project)}")]
+        notes = [make_run_note(_explain_empty_file(pause, project))]
     return [replace(note, explains_pause=True) for note in notes]
+
+
+def _explain_empty_file(pause: Pause, project: ComposeProject) -> str:
+    """Return what to do if all clients have finished. The file says nothing about a node that was started after them."""
+    name = pause.file.name
+    finished_at = max(each.ended_at or math.inf for each in pause.services if has_finished(each))
+    if any(each.role == "node" and (each.started_at or 0) > finished_at for each in pause.services):
+        advice = f"run {format_command('up')}" if pause.is_past else advise_on_sending(project)
+        return f"{name} has no messages, and no client has run since the last start of a node. To send them again, {advice}."
+    return f"The clients have finished, but the nodes have put nothing into {name}: {advise_on_writing(project)}"
 
 
 def _is_stalled(pause: Pause) -> bool:

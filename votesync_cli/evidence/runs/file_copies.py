@@ -55,7 +55,8 @@ def keep_for_good(project: ComposeProject, copy: Path) -> Path:
 
 def describe_old_file(file: Path, copy: Path) -> str:
     """Return the sentences for a file that has lost some of its `copy` at an unknown time."""
-    return f"{file.name} no longer has all that it had before the last start. The old file is in {relative_to_cwd(copy)}."
+    loss = f"{file.name} no longer has all that it had before votesync last started a service"
+    return f"{loss}. The old file is in {relative_to_cwd(copy)}."
 
 
 def _is_same(copy: Path, file: Path) -> bool:

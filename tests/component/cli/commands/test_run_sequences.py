@@ -141,3 +141,21 @@ def test_an_overlap_in_a_run_that_emptied_the_file_fails_only_where_it_did_in_0_
     assert "entered the critical section while" in said
     if not code:
         sequence.cli(*said.partition("only in `votesync ")[2].partition("`")[0].split(), code=1)
+
+
+def test_verify_says_where_the_old_file_is_while_the_new_one_is_empty(sequence):
+    sequence.mode = "w"
+    sequence.play("up")
+    old = sequence.file.read_bytes()
+    sequence.cli("restart", "node0")
+    path = sequence.cli("verify", code=3).partition("The old file is in ")[2].split()[0].removesuffix(".")
+    assert (sequence.directory / path).read_bytes() == old
+    sequence.cli("start", "clients")
+    assert "old file" not in sequence.cli("verify")
+
+
+def test_verify_names_no_run_of_which_nothing_is_left(sequence):
+    sequence.play("up edit")
+    assert "Logs of earlier rounds" in sequence.cli("verify")
+    sequence.file.write_bytes(file_of(good_rounds(3, sessions=2)))
+    assert "earlier rounds" not in sequence.cli("verify")

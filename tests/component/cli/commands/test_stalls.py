@@ -187,3 +187,13 @@ def test_a_missing_file_is_first_put_down_to_clients_that_up_does_not_start(lab)
     del lab.services["client0"]
     said = lab.run("verify", code=3)
     assert "`votesync up` starts no client here. Left to Compose, as neither node nor client: client0. To include" in said
+
+
+@EACH_COMMAND
+def test_a_node_that_was_started_after_the_clients_is_not_blamed_for_an_empty_file(lab, command):
+    change(lab, "client0", state="exited", exit_code=0, ended_at=time.time() - 500)
+    change(lab, "node1", started_at=time.time() - 100)
+    lab.project.output.touch()
+    said = lab.run(*command.split(), code=3 if command == "verify" else 0)
+    assert "To send them again, run `votesync start clients`." in said
+    assert "flush" not in said
