@@ -276,14 +276,16 @@ def _describe_start(incident: Incident, origin: int, down_until: float = -inf) -
         return f"{_name_fault(incident, 'a')} began at {when}"
     downtime = incident.downtimes[0]
     down = tuple(sorted(each.node for each in incident.downtimes if each.end >= down_until)) or span.nodes
+    starts = sorted(each.start for each in incident.downtimes if each.node in down)
+    period = _describe_period(starts[0], starts[-1], origin) if starts[-1] > span.start + COMMAND_DELAY_US else f"at {when}"
     if downtime.verb == "down":
-        return f"{format_nodes(down)} went down at {'' if downtime.is_dated else 'some time after '}{when}"
+        return f"{format_nodes(down)} went down {period if downtime.is_dated else f'at some time after {when}'}"
     nodes = span.title.removesuffix(f" {downtime.verb}")
     if nodes == format_nodes(span.nodes) or down != span.nodes:
         nodes = format_nodes(down)
     else:  # the name of a service must not be capitalized at the start of a sentence
         nodes = f"{'service' if len(span.nodes) == 1 else 'services'} {nodes}"
-    return f"{nodes} {'was' if len(down) == 1 else 'were'} {downtime.verb} at {when}"
+    return f"{nodes} {'was' if len(down) == 1 else 'were'} {downtime.verb} {period}"
 
 
 def _describe_end(incident: Incident, origin: int) -> str:

@@ -343,3 +343,7 @@ def test_a_node_is_silent_only_while_it_is_a_voter_and_its_addition_is_shown(tmp
     assert "Node 3 was added at 5 s." in model.story
     assert [(node, round(start / SECOND), round(end / SECOND)) for node, start, end in model.additions] == [(3, 5, 10)]
     assert ">node 3 added</text>" in draw_report_plots(model)["rate"].wide
+
+
+def test_nodes_that_went_down_one_after_the_other_get_both_times():
+    assert "Nodes 1 and 2 were paused between 5 s and 6.4 s." in tell([fault("paused", 1, 5, 9), fault("paused", 2, 6.4, 9)])
