@@ -228,7 +228,7 @@ def _run_chaos(
         logs_votes(run_evidence.node_kind, run_evidence.logs.lines_by_node()),
     )
     _save_verdict(run_evidence, result)
-    return result
+    return replace(result, report=replace(report, is_brief=True).page) if sys.stdout.isatty() else result
 
 
 def _reports_health(engine: Engine, project: ComposeProject) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -77,11 +78,12 @@ def report(
     if html is not None:
         template = template_file("report.html.j2").read_text(encoding="utf-8")
         style = template_file("report.css").read_text(encoding="utf-8")
-        save_page(html, [render_html(model, template, style, draw_report_plots(model))])
+        save_page(html, [render_html(model.reword_for_people(), template, style, draw_report_plots(model))])
     if markdown is not None:
         save_page(markdown, [render_markdown(model)])
+    shown = model.reword_for_people() if sys.stdout.isatty() else model
     # The exit code says that the report was written, whatever the verdict is.
-    return CommandResult((*model.story, *build_headline(model)[1:]), list(model.to_json()))
+    return CommandResult((*shown.story, *build_headline(shown)[1:]), list(model.to_json()))
 
 
 def compute_report(run_evidence: RunEvidence) -> RunReport:

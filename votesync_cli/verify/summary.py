@@ -26,18 +26,18 @@ class Summary(NamedTuple):
 
 
 class TerminalFacts(NamedTuple):
-    """What the sentence needs on a terminal, where it speaks of messages and lines. Scripts read blocks and bytes."""
+    """What the sentence needs on a terminal or a page, where it speaks of messages and lines. Scripts read blocks and bytes."""
 
-    lines: int
-    has_empty_rounds: bool
+    lines: int | None = None  # stored rows do not have their number
+    has_empty_rounds: bool = False
 
 
-def summarize(rows: Sequence[Row]) -> Summary | None:
+def summarize(rows: Sequence[Row], terminal: TerminalFacts | None = None) -> Summary | None:
     """Return the verdict in the rows of `verify --json`, or None if they have none."""
     total = next((row for row in rows if "verdict" in row), None)
     if total is None:
         return None
-    text = describe_report(rows, "the file")
+    text = describe_report(rows, "the file", terminal)
     return Summary(str(total["verdict"]), text[0].upper() + text[1:])
 
 
@@ -59,7 +59,7 @@ def _describe_rules(rules: Sequence[Row], total: Row, file: str, terminal: Termi
     if failed:
         return f"{_describe_failure(failed, file)} ({counts})"
     unchecked_bytes = total.get("unchecked_bytes", 0)
-    if unchecked_bytes and terminal:
+    if unchecked_bytes and terminal and terminal.lines is not None:
         start = f"The first {terminal.lines:,} lines of {file} pass {_describe_passed(rules)} ({counts})"
         return f"{start}; the evidence does not cover the lines after them"
     if unchecked_bytes:

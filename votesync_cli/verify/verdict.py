@@ -309,14 +309,25 @@ class Report:
     @property
     def sentence(self) -> str:
         """The result in one sentence that names the file."""
-        return describe_report(list(self.to_json()), self.file)
+        return describe_report(self._list_shown_rows(), self.file, self._terminal_facts)
 
     @property
     def summary(self) -> Summary:
         """The result without the name of the file."""
-        summary = summarize(list(self.to_json()))
+        summary = summarize(self._list_shown_rows(), self._terminal_facts)
         assert summary is not None
         return summary
+
+    @property
+    def _terminal_facts(self) -> TerminalFacts | None:
+        return TerminalFacts(self.whole_lines, self.last_round > self.rounds) if self.is_brief else None
+
+    @property
+    def _shown_verdicts(self) -> tuple[Verdict, ...]:
+        return tuple(map(_reword_for_terminal, self.verdicts)) if self.is_brief else self.verdicts
+
+    def _list_shown_rows(self) -> list[Mapping[str, Any]]:
+        return list(replace(self, verdicts=self._shown_verdicts).to_json())
 
     @property
     def page(self) -> tuple[PagePart, ...]:
@@ -324,8 +335,7 @@ class Report:
         stall = (*self.stall, *_show_services(self.findings))
         if self.is_empty:
             return (*stall, self.sentence)
-        verdicts = tuple(map(_reword_for_terminal, self.verdicts)) if self.is_brief else self.verdicts
-        rows = [_make_row(verdict) for verdict in verdicts]
+        rows = [_make_row(verdict) for verdict in self._shown_verdicts]
         is_brief = self.is_brief and not self.failed
         if self.failed:
             parts = [*describe_failure(rows), *_describe_causes(self)]
@@ -338,8 +348,7 @@ class Report:
         parts.extend(stall)
         if self.exit_code == 3:
             parts.append(STRICT_HINT)
-        terminal = TerminalFacts(self.whole_lines, self.last_round > self.rounds) if self.is_brief else None
-        parts.append(describe_report(list(replace(self, verdicts=verdicts).to_json()), self.file, terminal))
+        parts.append(self.sentence)
         if self.is_brief and (last_line := _describe_reservations(self)):
             parts.append(last_line)
         return tuple(parts)

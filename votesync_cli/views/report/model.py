@@ -138,6 +138,14 @@ class RunReport:
         span = self.busy[1] - self.busy[0]
         return self.messages / span * 1e6 if span > 0 and self.messages else None
 
+    def reword_for_people(self) -> RunReport:
+        """Return it with the verdict in the words of `verify` on a terminal. Scripts read blocks and bytes."""
+        if self.verdict is None:
+            return self
+        verdict = replace(self.verdict, is_brief=True)
+        reworded = {self.verdict.summary.text: verdict.summary.text}
+        return replace(self, verdict=verdict, story=tuple(reworded.get(sentence, sentence) for sentence in self.story))
+
     def to_json(self) -> Iterator[dict[str, Any]]:
         """Yield the report as one JSON object, without the diagrams."""
         values = _to_json_value(replace(self, verdict=None))

@@ -18,7 +18,7 @@ from votesync_cli.evidence.votelog.blocks import FileRound
 from votesync_cli.evidence.votelog.events import Ballot, Decided, Kept, Repaired
 from votesync_cli.evidence.votelog.timing import RoundSpan
 from votesync_cli.jsonlines import parse_json_object
-from votesync_cli.verify.summary import summarize
+from votesync_cli.verify.summary import TerminalFacts, summarize
 from votesync_cli.views.timeline.diagram import ARROW_KINDS, Arrow, Bar, DiagramPoint, Timeline
 from votesync_cli.views.timeline.modules import join_modules
 
@@ -150,7 +150,7 @@ def _flatten_bars(bars: Iterable[Bar], start: int) -> list[int]:
 def describe_verdict(rows: Sequence[Mapping[str, Any]]) -> dict[str, Any] | None:
     """Convert the rows of `verify --json` for the page: a sentence, and a line per rule. Return None if there is no verdict."""
     rules = [(row["status"], row["rule"], row.get("needs") or row["detail"]) for row in rows if "rule" in row]
-    summary = summarize(rows)
+    summary = summarize(rows, TerminalFacts())
     if summary is None:
         return None
     if any(row.get("is_outdated") for row in rows):

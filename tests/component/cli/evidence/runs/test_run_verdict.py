@@ -109,5 +109,5 @@ def test_the_page_shows_a_verdict_on_a_shorter_file_as_outdated_unless_it_failed
     add_check(run, "verify", rule, {"verdict": word, "size": 10, "blocks": 1, "rounds": 1})
     on_page = describe_verdict(RunReader(find_recorded_evidence(run)).read_saved_verdict())
     assert on_page["verdict"] == shown
-    assert ("has grown" in on_page["text"]) == ("1 block in 1 round" in on_page.get("before", "")) == (word != "FAIL")
+    assert ("has grown" in on_page["text"]) == ("1 message in 1 round" in on_page.get("before", "")) == (word != "FAIL")
     assert collect_verdicts(run) == {"PASS"}, "after a check of the whole file"

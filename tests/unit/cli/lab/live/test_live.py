@@ -113,7 +113,7 @@ def test_no_text_can_end_the_script_and_nothing_else_may_run():
 
 def test_a_verdict_is_quoted_as_verify_words_it():
     passed = [{"rule": "no-loss", "status": "PASS", "detail": "3"}, {"verdict": "PASS", "blocks": 1204, "rounds": 2}]
-    text = "The file passes 1 rule (1,204 blocks in 2 rounds)."
+    text = "The file passes 1 rule (1,204 messages in 2 rounds)."
     assert describe_verdict(passed) == {"verdict": "PASS", "text": text, "rules": [("PASS", "no-loss", "3")], "quotes": []}
     broken = {"rule": "order", "status": "FAIL", "detail": "", "counterexample": {"what": "its time is less"}}
     assert describe_verdict([broken, {"verdict": "FAIL"}])["text"].startswith("The file violates order")
