@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
+from itertools import islice
 from pathlib import Path
 from typing import Annotated
 
@@ -55,20 +56,33 @@ def explain(
     with open_run_evidence(global_options, subject, overrides) as run_evidence:
         reader = RunReader(run_evidence)
         line = asked_line = int(target["line"] or 0)
+        asked_file = explained_file = run_evidence.file
         if line and run is None and isinstance(subject, Path):  # the user has counted in the project's file, not in the copy
-            file = read_project(global_options).output
-            line = find_original_line(line, read_file_lines(file), run_evidence.file_lines())
+            asked_file = read_project(global_options).output
+            line = find_original_line(line, read_file_lines(asked_file), run_evidence.file_lines()) or line
         explanation = _explain_target(target, line, reader)
-        moved = [f"Line {asked_line} of the edited file was written as line {line}."] if line != asked_line else []
         origin = []
         found = explanation.file_round
         if found is not None:
             first_line = found.block.line if found.block else found.first_line
-            # What nodes without vote logs have printed is read for one run only.
-            if not run_evidence.node_kind.is_built_in and (writer := reader.turn_to_line(first_line)) is not reader:
-                explanation = _explain_target(target, line, writer)
             origin = reader.describe_origin(first_line)
-    return replace(explanation, why=(*moved, *explanation.why, *origin))
+            if not run_evidence.node_kind.is_built_in:  # what nodes without vote logs have printed is read for one run only
+                if (writer := reader.turn_to_line(first_line)) is not reader:
+                    explanation = _explain_target(target, line, writer)
+            elif line and (unedited := reader.turn_to_unedited_file(line)):
+                original_line = find_original_line(line, run_evidence.file_lines(), unedited.evidence.file_lines())
+                if original_line is not None:
+                    line = original_line
+                    explained_file = unedited.evidence.file
+                    explanation = _explain_target(target, line, unedited)
+        edits = [f"Line {asked_line} of the edited file was written as line {line}."] if line != asked_line else []
+        if asked_file != explained_file and _read_line(asked_file, asked_line) != _read_line(explained_file, line):
+            edits.append(f"Line {asked_line} has been changed since. This is what the nodes wrote.")
+    return replace(explanation, why=(*edits, *explanation.why, *origin))
+
+
+def _read_line(file: Path, number: int) -> bytes:
+    return next(islice(read_file_lines(file), number - 1, None), b"").rstrip(b"\r\n")
 
 
 def _explain_target(target: re.Match[str], line: int, reader: RunReader) -> Explanation:

@@ -60,6 +60,15 @@ class RunReader:
             return self
         return RunReader(_take_logs_of(part.run, self.evidence))
 
+    def turn_to_unedited_file(self, line: int) -> RunReader | None:
+        """Return a reader of the earlier run that wrote a line, with its copy, if an edit has moved the logged offsets."""
+        history = self.evidence.file_history
+        part = history.part_at_line(line) if history.is_edited else None
+        if part is None or part.run is None or part.run not in self.earlier_runs:
+            return None
+        recorded = find_recorded_evidence(part.run.path)
+        return RunReader(recorded) if recorded.file.is_file() else None
+
     # --- which part of the file the run has written ---
 
     @cached_property
@@ -112,6 +121,10 @@ class RunReader:
         return f"Line {lines[0]:,} of {history.file.name} was" if lines else ""
 
     # --- its logs ---
+
+    def list_earlier_nodes(self) -> set[int]:
+        """Return the nodes of the runs that this one continues, including those that were removed since."""
+        return {node for part in self.continued_parts for node in LogFiles(list(part.line_counts)).node_ids()}
 
     def read_removed_lines(self, since: float | None) -> Iterator[LogLine]:
         """Return the lines of the nodes that were removed or replaced while the others kept running, in the order of time."""

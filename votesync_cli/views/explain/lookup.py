@@ -31,11 +31,11 @@ def explain_line(
     return build_explanation(question, recording, _find_trace(recording, file_round), file_round, message)
 
 
-def find_original_line(line: int, edited: Iterable[bytes], original: Iterable[bytes]) -> int:
-    """Return which number a line of a file had before it was edited; the same one if its message is not recognized."""
+def find_original_line(line: int, edited: Iterable[bytes], original: Iterable[bytes]) -> int | None:
+    """Return which number a line of a file had before it was edited; None if its message is not recognized."""
     found = find_round(edited, RoundQuery(line=line))
     if found is None or not found.blocks:
-        return line
+        return None
     wanted = found.block or found.blocks[-1]
     candidates = []
     for round_ in parse_file_rounds(original):
@@ -45,7 +45,7 @@ def find_original_line(line: int, edited: Iterable[bytes], original: Iterable[by
                 if (block.body, number) == (wanted.body, line):
                     return line
                 candidates.append((block.body != wanted.body, abs(number - line), number))
-    return min(candidates)[-1] if candidates else line
+    return min(candidates)[-1] if candidates else None
 
 
 def explain_round(question: str, number: int, votes: VoteLogIndex, file: Iterable[bytes]) -> Explanation:

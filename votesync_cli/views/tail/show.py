@@ -67,7 +67,7 @@ def show_votes(
     """
     events = display.selection.events
     if isinstance(source, ExistingCluster):
-        selected = frozenset(source.project.find_node(name).id for name in node_names)
+        selected = frozenset(_find_cluster_node(name, *source) for name in node_names)
         return _show_cluster(*source, replace(display, selection=Selection(selected, events, find_since(time.time()))))
     assert isinstance(source.logs, LogFiles)
     if source.project is not None:
@@ -79,10 +79,11 @@ def show_votes(
     printing = {} if shows_events else _find_printing_nodes(source.logs)
     if not (printing or node_ids):
         raise Inconclusive(f"Run {source.title} has no vote logs.", source.advise_on_missing_file())
-    selected = frozenset(_find_recorded_node(name, sorted(printing.values()) or node_ids, source.run) for name in node_names)
+    reader = RunReader(source)
+    known = sorted(printing.values() or {*node_ids, *reader.list_earlier_nodes()})
+    selected = frozenset(_find_recorded_node(name, known, source.run) for name in node_names)
     end = source.run.kept.timestamp() if source.run and source.run.kept else time.time()
     display = replace(display, selection=Selection(selected, events, find_since(end)), keep=display.last_lines, follow=False)
-    reader = RunReader(source)
     _note_other_runs(reader, display)
     if printing:
         return _show_recorded_lines(source, printing, display)
@@ -102,6 +103,18 @@ def _note_other_runs(reader: RunReader | None, display: DisplayOptions) -> None:
 def _find_printing_nodes(logs: LogFiles) -> dict[str, int]:
     """Return the ids of a run's nodes by service."""
     return {path.stem: node for path in logs.paths if (node := parse_node_service_name(path.stem)) is not None}
+
+
+def _find_cluster_node(text: str, engine: Engine, project: ComposeProject) -> int:
+    """Find a node of the project, or one that was removed while the others kept running. Raises: UsageError."""
+    try:
+        return project.find_node(text).id
+    except UsageError:
+        reader = open_earlier_logs(engine, project, None) if project.node_kind.is_built_in else None
+        if reader is None or not reader.continued_parts:
+            raise
+        known = sorted({*reader.list_earlier_nodes(), *(node.id for node in project.nodes)})
+        return _find_recorded_node(text, known, reader.continued_parts[0].run)
 
 
 def _find_recorded_node(text: str, nodes: Sequence[int], run: Run | None) -> int:

@@ -134,3 +134,26 @@ def test_the_sections_of_a_second_run_belong_to_its_own_rounds(course):
     rows = votesync(course.project.directory, "timeline", "--run", "latest", "--json").stdout.splitlines()
     assert [row["round"] for row in map(json.loads, rows) if "holds" in row.values()] == [2]
     assert "entered the critical section" in course.ask("explain", "1", "--run", "latest")
+
+
+def test_explain_finds_the_votes_although_a_later_run_has_recorded_the_edit(course):
+    course.record(course.write_with_a_pause())
+    course.maker.file = EDITS["longer"](course.maker.file)
+    course.size = len(course.maker.file)
+    for node in range(3):
+        course.maker.start(node)
+    course.record()
+    said = course.ask("explain", "8")
+    assert "Round 4 was proposed by node 0" in said
+    assert "changed" not in said
+    assert "Line 2 has been changed since." in course.ask("explain", "2")
+
+
+def test_the_report_says_messages_except_in_a_pipe(course):
+    course.record(course.write_with_a_pause())
+    course.project.output.write_bytes(EDITS["longer"](course.maker.file))
+    assert "(3 blocks in 3 rounds)" in course.ask("report", "--html", "report.html")
+    terminal = votesync(course.project.directory, "report", "--engine", "local", is_terminal=True).stdout
+    for text in " ".join(terminal.split()), (course.project.directory / "report.html").read_text("utf-8"):
+        assert "(3 messages in 3 rounds" in text
+        assert "(3 blocks" not in text

@@ -188,3 +188,9 @@ def test_tail_has_the_events_of_removed_nodes_once(tmp_path):
     rows = list(map(json.loads, votesync(tmp_path, "tail", "--run", str(last.path), "--json").stdout.splitlines()))
     assert sorted(row["node"] for row in rows if row["event"] == "start") == [0, 1, 2, 3, 3]
     assert [row["node"] for row in rows if row["event"] == "stop"] == [3, 3]
+
+
+def test_tail_can_select_a_removed_node(tmp_path):
+    words = ("tail", "--run", str(give_lecture(tmp_path).path), "--json", "--event", "stop", "--node")
+    assert [json.loads(line)["node"] for line in votesync(tmp_path, *words, "3").stdout.splitlines()] == [3, 3]
+    assert "Its nodes are 0, 1, 2, 3." in votesync(tmp_path, *words, "4", code=2).stderr
