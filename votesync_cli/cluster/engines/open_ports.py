@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 from typing import Literal, NamedTuple
 
 from votesync_cli.cluster.project.services import ComposeProject, Service
+from votesync_cli.cluster.project.spec import CLIENT_PORT
 
 EXPECTED_PORT_SECONDS = 30.0  # how long after its start a node without PORT is expected to listen
 _POSSIBLE_PORT_SECONDS = 2.0  # how long `up` lets a node that has one port take to open a second one
@@ -127,7 +128,11 @@ def find_client_port(ports: OpenPorts) -> int | None:
 
 def choose_port_to_show(node: Service, ports: OpenPorts) -> int | None:
     """Return the port of a node's address. If its role is assumed, its PORT may be another service's and has to be in use."""
-    return find_client_port(replace(ports, is_declared=declares_port(node)))
+    port = find_client_port(replace(ports, is_declared=declares_port(node)))
+    if port is None and node.has_assumed_role and ports.scope == "container":
+        # votesync has chosen its number, so the usual port of node 0 fits it as well as that node.
+        return find_client_port(replace(ports, is_declared=False, usual_port=CLIENT_PORT))
+    return port
 
 
 def choose_port_to_connect(project: ComposeProject, ports: OpenPorts) -> int | None:

@@ -295,3 +295,9 @@ def test_a_port_that_is_neither_seen_nor_published_is_only_assumed(tmp_path, por
     inspected = {"Id": "1", "Config": {"Labels": {labels.SERVICE: "a"}}, "State": {"Status": "running"}}
     state = parse_container_state(project, inspected, ContainerFacts(), reachable=True, compose_hashes=())
     assert state.is_address_assumed == is_assumed
+
+
+def test_nodes_that_listen_alike_are_shown_alike(tmp_path):
+    sockets = frozenset(OpenSocket("tcp", "0.0.0.0", port) for port in (5000, 6000))
+    for node in read(tmp_path, {"a": WRITER, "b": WRITER}).nodes:
+        assert choose_port_to_show(node, OpenPorts(sockets, int(node.client_port), False, "container")) == 5000
