@@ -57,7 +57,7 @@ def summarize_start(started: StartResult) -> Said:
     )
     edit_advice = _advise_on_edits(started)
     if not started.changes:
-        may_be_outdated = started.outdated_jobs or (edit_advice and started.engine == "local")
+        may_be_outdated = started.outdated_jobs or started.edit_note or (edit_advice and started.engine == "local")
         headline += " Nothing was restarted." if may_be_outdated else " Everything is up to date."
     lines = [headline, *edit_advice, *_advise_on_ended_clients(started)]
     lines += map(describe_outdated_job, started.outdated_jobs)
@@ -103,7 +103,7 @@ def _advise_on_edits(started: StartResult) -> list[str]:
     if project.settings.get("node"):
         return [f"Nodes that were running keep their old program. To run an edit of it: {format_command('restart all')}."]
     if started.engine != "local":
-        return []
+        return [started.edit_note] if started.edit_note else []
     # The user's clients need not survive a restart of their nodes. `down` forgets the engine.
     commands = f"{format_command('down')}, then {format_command('up --engine local')}"
     return [f"Processes that were running keep their old code. To run an edit: {commands}."]

@@ -52,6 +52,7 @@ class ContainerFacts:
     sees_all_mounts: bool = False
     is_from_compose: bool = False
     is_python_buffered: bool = False  # it runs Python, which holds back what is printed without a flush
+    scripts: tuple[str, ...] = ()  # the paths of those that its command names
 
     @property
     def is_cut_off(self) -> bool:

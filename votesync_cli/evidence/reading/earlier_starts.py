@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from datetime import datetime
 
 from votesync_cli.advice import format_command
+from votesync_cli.cluster.deploy.edited_scripts import describe_edited_script
 from votesync_cli.cluster.engines.base import ACTIVE_STATES
 from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.runs.file_copies import describe_old_file
@@ -67,6 +68,8 @@ def describe_idle_nodes(report: Report, run_evidence: RunEvidence, *, can_advise
     may_be_edited = not run_evidence.node_kind.is_built_in or (project is not None and project.source_dir is not None)
     if report.unchecked_bytes or (report.failed and not may_be_edited):
         return ""
+    if project and can_advise and (edit_note := describe_edited_script(project, run_evidence.services)):
+        return edit_note
     if any(not start.keeps_nodes for start in starts):
         nodes = "The nodes that run now" if run_evidence.is_growing else "The nodes that were started last"
         sentence = f"{nodes} have written none of the file."

@@ -364,7 +364,8 @@ def _advise_without_obstacle(pause: Pause, networks: Sequence[ServiceNetwork], l
     has_no_new_failures = all(each.counters and not each.growth.failed for each in running)
     if has_no_new_failures and any(each.counters and each.counters.tried for each in running):
         yield "No attempt to connect is failing now."
-    if pause.has_waiting_messages or not _has_written(pause):  # otherwise, the clients may just be done
+    do_clients_wait = pause.has_waiting_messages or all(each.is_waiting for each in running if each.service.role == "client")
+    if do_clients_wait or not _has_written(pause):  # otherwise, the clients may just be done
         yield "If the nodes wait for each other (a deadlock), what they print last shows where."
     silent = [each.service for each in running if each.service.service not in last_lines]
     if pause.has_waiting_messages:  # the histories already show what the clients do
@@ -373,7 +374,6 @@ def _advise_without_obstacle(pause: Pause, networks: Sequence[ServiceNetwork], l
     if buffered:
         yield f"There is no output from {', '.join(buffered)}. {advise_on_buffering(silent)}"
     # A write that misses the file keeps no client waiting.
-    do_clients_wait = pause.has_waiting_messages or all(each.is_waiting for each in running if each.service.role == "client")
     if pause.project and not do_clients_wait and has_no_messages(pause.project):
         yield f"If the nodes say that they have written, {advise_on_writing(pause.project)}"
 

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from votesync_cli.cluster.deploy.compose_choice import look_for_compose_early
+from votesync_cli.cluster.deploy.edited_scripts import describe_edited_script
 from votesync_cli.cluster.deploy.monitor import StartMonitor
 from votesync_cli.cluster.deploy.plan import Operation
 from votesync_cli.cluster.engines import selection
@@ -48,6 +49,7 @@ class StartResult(NamedTuple):
     continues_file: bool = False
     dependencies: Sequence[str] = ()
     outdated_jobs: Sequence[str] = ()
+    edit_note: str = ""  # on a node that was left running although its script has changed
 
 
 def start_cluster(
@@ -87,16 +89,19 @@ def start_cluster(
 
 def _report_result(backend: Backend, nodes: Sequence[NodeStatus] | None, *, continues_file: bool) -> StartResult:
     """Print the warnings of a start that has succeeded, and return its result."""
+    changes = backend.report_changes()
+    changed = {step.service for step in changes}
     return StartResult(
         project=backend.project,
         engine=backend.engine.name,
-        changes=backend.report_changes(),
+        changes=changes,
         nodes=nodes,
         is_new=not backend.before,
         ended=[step.service for step in backend.steps if step.state == "finished"],
         continues_file=continues_file and backend.project.node_kind.is_hand_written,
         dependencies=backend.list_dependencies(),
         outdated_jobs=backend.outdated_jobs,
+        edit_note=describe_edited_script(backend.project, (each for each in backend.before if each.service not in changed)),
     )
 
 

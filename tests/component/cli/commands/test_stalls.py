@@ -11,6 +11,7 @@ from tests.support.printing_nodes import NODE, ROUNDS, open_nodes
 from tests.support.verify_builders import file_of
 from votesync_cli.cluster.deploy.exits import save_output
 from votesync_cli.cluster.engines.base import ContainerFacts
+from votesync_cli.cluster.engines.docker.container_facts import list_scripts
 from votesync_cli.cluster.engines.open_ports import NetworkCounters, OpenPorts, OpenSocket
 from votesync_cli.evidence.reading import networks
 from votesync_cli.evidence.reading.finders import find_project_evidence
@@ -197,3 +198,24 @@ def test_a_node_that_was_started_after_the_clients_is_not_blamed_for_an_empty_fi
     said = lab.run(*command.split(), code=3 if command == "verify" else 0)
     assert "To send them again, run `votesync start clients`." in said
     assert "flush" not in said
+
+
+@pytest.mark.parametrize("kind", ["connection", "tcp"])
+def test_after_some_messages_a_deadlock_is_named_if_the_clients_hold_silent_connections(lab, kind):
+    ports = OpenPorts(frozenset([OpenSocket(kind, "::", 80)]), 0, False, "container", counters=NetworkCounters(1, 0, 1))
+    lab.read_open_ports = lambda *_: ports
+    lab.project.output.write_bytes(file_of(ROUNDS))
+    os.utime(lab.project.output, (time.time() - 100,) * 2)
+    assert ("(a deadlock)" in lab.run("verify")) == (kind == "connection")
+
+
+@pytest.mark.parametrize(("age", "is_named"), [(10, True), (2000, False)])
+def test_verify_names_a_mounted_script_that_is_newer_than_its_node(lab, tmp_path, age, is_named):
+    lab.project.file.write_text(COMPOSE.replace(":/shared", ":/shared, .:/app"), "utf-8")
+    lab.project.output.write_bytes(file_of(ROUNDS))
+    for name in ("server.py", "server.py.log"):
+        (tmp_path / name).touch()
+    os.utime(tmp_path / "server.py", (time.time() - age,) * 2)
+    scripts = list_scripts({"WorkingDir": "/app", "Cmd": ["sh", "-c", "python3 ./server.py > server.py.log"]})
+    change(lab, "node1", container_facts=ContainerFacts(scripts=scripts))
+    assert ("was changed after node1 had started" in lab.run("verify")) == is_named

@@ -62,7 +62,16 @@ def read_container_facts(
         sees_all_mounts=bool(seen) and all(seen.values()),
         is_from_compose=is_from_compose,
         is_python_buffered=_is_python_buffered(inspected["Config"]),
+        scripts=list_scripts(inspected["Config"]),
     )
+
+
+def list_scripts(config: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return the paths in the container of the scripts that its command names. Any other file may be one that it writes."""
+    command = " ".join([*(config.get("Entrypoint") or ()), *(config.get("Cmd") or ())])
+    words = re.findall(r"[\w./-]+", command)
+    scripts = (word for word in words if word.endswith((".py", ".js", ".mjs", ".ts", ".sh", ".rb", ".go", ".java", ".jar")))
+    return tuple(posixpath.join(config.get("WorkingDir") or "/", script) for script in scripts)
 
 
 def _is_python_buffered(config: Mapping[str, Any]) -> bool:

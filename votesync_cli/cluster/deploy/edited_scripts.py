@@ -1,0 +1,25 @@
+"""Finds a mounted script that was edited after its node had started. Neither Compose nor `up` restarts a node for that."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from votesync_cli.advice import format_command
+from votesync_cli.cluster.engines.base import ServiceState
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import suppress_and_log
+from votesync_cli.result import shorten_path
+
+
+def describe_edited_script(project: ComposeProject, observed: Iterable[ServiceState]) -> str:
+    """Return sentences on the first script that a running node's command names and that is newer than it, or ""."""
+    nodes = {node.name: node for node in project.nodes}
+    for state in observed:
+        if state.service not in nodes or state.state != "running" or not state.started_at:
+            continue
+        for path in filter(None, map(nodes[state.service].host_path, state.container_facts.scripts)):
+            with suppress_and_log(OSError):  # the command may change its directory first
+                if path.stat().st_mtime > state.started_at:
+                    fact = f"{shorten_path(path)} was changed after {state.service} had started"
+                    return f"{fact}. To run the current code, use {format_command('restart all')}."
+    return ""
