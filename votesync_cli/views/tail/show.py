@@ -113,6 +113,7 @@ def _find_cluster_node(text: str, engine: Engine, project: ComposeProject) -> in
         reader = open_earlier_logs(engine, project, None) if project.node_kind.is_built_in else None
         if reader is None or not reader.continued_parts:
             raise
+        log_suppressed_error()
         known = sorted({*reader.list_earlier_nodes(), *(node.id for node in project.nodes)})
         return _find_recorded_node(text, known, reader.continued_parts[0].run)
 
