@@ -111,6 +111,8 @@ class FramingChecker:
             what = f"the last round starts at line {end.open_round_line} and has no separator at its end"
             if not self.rounds:
                 what = f"the file has {plural(self.blocks, 'message')}, but no separator: a line of 56 # has to end each round"
+            if hint != RESTART_HINT and last.text.rstrip().endswith("#" * 56):
+                hint = "The 56 # need a line of their own: write a newline after each message."
             findings.add(what, last, hint=hint)
         else:
             detail = "the last round is complete"

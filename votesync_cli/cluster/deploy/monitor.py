@@ -150,7 +150,7 @@ class StartMonitor:
         if self._port_patience.is_worth_waiting(waits, now, age) and time.monotonic() + _LONGEST_PAUSE < self.deadline:
             return False
         if expected := [name for name, wait in waits.items() if wait == "expected"]:
-            hint = WRITING_CLIENT_HINT if self.project.has_assumed_roles else "If a node has a port for them, set its PORT."
+            hint = advise_on_missing_ports(self.project, expected)
             print_note(f"Nothing listens for clients in {', '.join(expected)}. {hint}")
         self.deadline += waited
         return True
@@ -259,3 +259,12 @@ def _report_readiness(nodes: Sequence[NodeStatus], unmet: Sequence[UnmetConditio
             report_step(Step("node", node.service, "started", "busy", role, node.node))
         else:
             report_step(Step("node", node.service, "ready", "done", role, node.node))
+
+
+def advise_on_missing_ports(project: ComposeProject, names: Sequence[str]) -> str:
+    """Return what to check if these nodes do not listen for clients."""
+    if not project.has_assumed_roles:
+        return "If a node has a port for them, set its PORT."
+    if project.clients and len(names) == len(project.nodes):
+        return "If the clients connect to them, check that the nodes get as far as opening that port."
+    return WRITING_CLIENT_HINT

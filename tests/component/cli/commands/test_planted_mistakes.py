@@ -184,3 +184,10 @@ def test_another_file_is_named_for_as_long_as_the_right_one_is_empty(lab, name):
     assert sentence not in lab.run("tail", "--no-follow"), "these nodes have not written it"
     output.write_bytes(rounds(0).encode())
     assert sentence not in lab.run("verify")
+
+
+def test_a_separator_in_the_line_of_a_message_needs_a_newline(lab):
+    lab.project.output.write_bytes(rounds(0, 1, 2).replace("\n" + END, END).encode())
+    said = lab.run("verify", code=1)
+    assert "The 56 # need a line of their own" in said
+    assert "never ends" not in said

@@ -206,7 +206,8 @@ def test_after_some_messages_a_deadlock_is_named_if_the_clients_hold_silent_conn
     lab.read_open_ports = lambda *_: ports
     lab.project.output.write_bytes(file_of(ROUNDS))
     os.utime(lab.project.output, (time.time() - 100,) * 2)
-    assert ("(a deadlock)" in lab.run("verify")) == (kind == "connection")
+    said = lab.run("verify")
+    assert ("(a deadlock)" in said) == ("waits for an answer" in said) == (kind == "connection")
 
 
 @pytest.mark.parametrize(("age", "is_named"), [(10, True), (2000, False)])

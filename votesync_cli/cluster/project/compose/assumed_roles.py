@@ -7,7 +7,7 @@ service's `x-votesync` takes precedence.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -93,6 +93,19 @@ def describe_assumed_roles(services: Sequence[Service]) -> str:
     clients = ", ".join(service.name for service in services if service.role == "client")
     rest = f"Taken as the clients: {clients}." if clients else f"No client was found. {WRITING_CLIENT_HINT}"
     return f"Taken as the nodes: {nodes}. {rest}"
+
+
+def describe_repeated_ids(services: Sequence[Service]) -> Iterator[str]:
+    """Yield a note for each ID that several nodes have. Without any client, some of those may be clients."""
+    if not any(service.role == "client" for service in services):
+        return
+    names_by_id: dict[str, list[str]] = {}
+    for service in services:
+        if service.role == "node" and is_id(text := service.environment.get("ID", "")):
+            names_by_id.setdefault(text, []).append(service.name)
+    for text, names in names_by_id.items():
+        if len(names) > 1:
+            yield f"{' and '.join(names)} have the same ID, {text}."
 
 
 def _number(nodes: Sequence[Service]) -> Sequence[int]:

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import cache
 from pathlib import Path
 
-from votesync_cli.cluster.project.compose.assumed_roles import describe_assumed_roles
+from votesync_cli.cluster.project.compose.assumed_roles import describe_assumed_roles, describe_repeated_ids
 from votesync_cli.cluster.project.compose.differing_mounts import describe_differing_mounts
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.ignored_keys import notes_on_service
@@ -39,7 +39,8 @@ def list_notes(
         return [*dependencies, *ignored, describe_other_services(others)], list(ignored)
     needed = graph.list_needed([service.name for service in services])  # with assumed roles, Compose starts these
     others_note = describe_other_services([name for name in others if name not in needed])
-    return [role_note, *describe_differing_mounts(services), *dependencies, *ignored, others_note], [*dependencies, *ignored]
+    doubts = [*describe_differing_mounts(services), *describe_repeated_ids(services)]
+    return [role_note, *doubts, *dependencies, *ignored, others_note], [*dependencies, *ignored]
 
 
 def _notes_on_dependencies(services: Sequence[Service], others: Iterable[str]) -> Iterator[str]:

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 import yaml
 
+from votesync_cli.cluster.deploy.monitor import advise_on_missing_ports
 from votesync_cli.cluster.deploy.plan import order_start
 from votesync_cli.cluster.engines.base import ContainerFacts
 from votesync_cli.cluster.engines.context import read_project_or_empty
@@ -301,3 +302,17 @@ def test_nodes_that_listen_alike_are_shown_alike(tmp_path):
     sockets = frozenset(OpenSocket("tcp", "0.0.0.0", port) for port in (5000, 6000))
     for node in read(tmp_path, {"a": WRITER, "b": WRITER}).nodes:
         assert choose_port_to_show(node, OpenPorts(sockets, int(node.client_port), False, "container")) == 5000
+
+
+@pytest.mark.parametrize(("ids", "has_client", "is_named"), [("011", True, True), ("012", True, False), ("011", False, False)])
+def test_nodes_with_one_id_are_named(tmp_path, ids, has_client, is_named):
+    services = {name: {**WRITER, "environment": {"ID": text}} for name, text in zip("abc", ids, strict=True)}
+    if has_client:
+        services["d"] = {"build": "client", "environment": {"ID": "0"}}
+    notes = [note for note in read(tmp_path, services).notes if "same ID" in note]
+    assert notes == ["b and c have the same ID, 1."] * is_named
+
+
+def test_if_no_node_listens_none_is_suspected_of_being_a_client(tmp_path):
+    project = read(tmp_path, {**NODES, "c": BUILT})
+    assert ["role: client" in advise_on_missing_ports(project, names) for names in (["a"], ["a", "b"])] == [True, False]
