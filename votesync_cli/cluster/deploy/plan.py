@@ -13,7 +13,7 @@ from typing import Literal
 
 from votesync_cli.cluster.deploy.recreation import Cause, Recreation, find_recreations
 from votesync_cli.cluster.engines.base import ServiceState
-from votesync_cli.cluster.project.dependencies import COMPLETED, DependencyGraph
+from votesync_cli.cluster.project.dependencies import COMPLETED, LINKED, DependencyGraph
 from votesync_cli.cluster.project.services import ComposeProject, Service
 
 OperationKind = Literal["create", "start", "unpause", "recreate", "remove", "stop", "pause", "nothing"]
@@ -169,6 +169,8 @@ def order_start(project: ComposeProject) -> DependencyGraph:
         jobs = graph.find_jobs([name], through=project.other_services)
         awaited = {**graph.conditions.get(name, {}), **dict.fromkeys(jobs, COMPLETED)}
         followed = names - nodes if name in own_programs else names
+        if name in nodes:  # a client that a node only names under `links` still gets ready nodes
+            followed = followed - {client.name for client in project.clients if awaited.get(client.name) == LINKED}
         conditions[name] = {other: condition for other, condition in awaited.items() if other in followed}
     return DependencyGraph(conditions)
 

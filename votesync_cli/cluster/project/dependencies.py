@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 STARTED = "service_started"
 HEALTHY = "service_healthy"
 COMPLETED = "service_completed_successfully"
+LINKED = "linked"  # like STARTED, for a service that another one names only under `links`
 JOINED = "joined"  # like STARTED, for a service whose volumes or namespace another one uses
 
 

@@ -193,3 +193,8 @@ def test_an_optional_job_is_not_blamed_for_a_failed_start(tmp_path):
     backend = create_backend(tmp_path, {"extra": WRITER, "init": WRITER, "node0": node, "node1": node}, FailingCompose)
     with pytest.raises(CommandFailed, match="init exited"):
         backend.start_nodes()
+
+
+def test_a_client_that_a_node_only_links_to_starts_after_the_nodes(tmp_path):
+    backend = create_backend(tmp_path, {"send": CLIENT, "node0": WRITER | {"links": ["send"]}, "node1": WRITER})
+    assert [step.service for step in backend.list_client_steps()] == ["send"]

@@ -22,7 +22,7 @@ from votesync_cli.cluster.project.compose.limits import MAX_PORTS
 from votesync_cli.cluster.project.compose.ports import parse_ports
 from votesync_cli.cluster.project.compose.scalars import format_scalar
 from votesync_cli.cluster.project.compose.sources import read_env_file
-from votesync_cli.cluster.project.dependencies import JOINED, STARTED
+from votesync_cli.cluster.project.dependencies import JOINED, LINKED, STARTED
 from votesync_cli.cluster.project.node_kinds import role_of_command
 from votesync_cli.cluster.project.services import Build, Healthcheck, Logging, Mount, Port, Role, Service
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
@@ -548,7 +548,7 @@ def read_dependencies(source: ComposeDocument, name: str, environment: Mapping[s
         modes = [str(fields.raw.get(key)) for key in _NAMESPACE_KEYS]
         shared = [mode.removeprefix("service:") for mode in modes if mode.startswith("service:")]
         for link in fields.items("links", str):
-            conditions.setdefault(link.partition(":")[0], STARTED)
+            conditions.setdefault(link.partition(":")[0], LINKED)
         for reference in (*shared, *fields.items("volumes_from", str)):
             conditions.setdefault(reference.partition(":")[0], JOINED)
     return conditions
