@@ -7,7 +7,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from votesync_cli.result import PagePart, Table
+from votesync_cli.result import PagePart, Table, plural
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +103,8 @@ class ChaosResult:
         """The text output: that of `verify`, the timeline of a failure, the counts and the verdict."""
         counts = self.counts
         logged = (
-            f", {counts.leader_changes} leader changes, {counts.turns_taken_over} turns taken over, {counts.restarts} restarts"
+            f", {plural(counts.leader_changes, 'leader change')}, {plural(counts.turns_taken_over, 'turn')} taken over,"
+            f" {plural(counts.restarts, 'restart')}"
         )
         timeline: tuple[PagePart, ...] = ()
         if self.timeline is not None:

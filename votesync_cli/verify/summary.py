@@ -55,7 +55,7 @@ def _describe_rules(rules: Sequence[Row], total: Row, file: str, terminal: Termi
     noun = "message" if terminal else "block"
     counts = f"{plural(total.get('blocks', 0), noun)} in {plural(total.get('rounds', 0), 'round')}"
     if terminal and terminal.has_empty_rounds:
-        counts += " with messages"
+        counts += ", not counting empty rounds"
     if failed:
         return f"{_describe_failure(failed, file)} ({counts})"
     unchecked_bytes = total.get("unchecked_bytes", 0)

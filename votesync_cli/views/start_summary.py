@@ -116,8 +116,7 @@ def _format_next_steps(project: ComposeProject) -> list[str]:
     node = "leader" if project.node_kind.is_built_in else project.nodes[-1].id
     values = {"node": node, "file": f"{project.shared_dir.name}/{output_name}", "duration": _describe_duration(project)}
     steps = [(command.format(**values), description.format(**values)) for command, description in NEXT_STEPS]
-    if project.node_kind.is_hand_written:
-        steps = [step for step in steps if step[0] != "wait" or project.clients]
+    steps = [step for step in steps if step[0] != "wait" or project.clients]
     if not project.node_kind.is_built_in:
         steps[0] = "tail", "watch what the nodes print; Ctrl-C ends only the view"
         steps[1] = "live", "watch the nodes in the browser"

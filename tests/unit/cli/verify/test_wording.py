@@ -37,7 +37,7 @@ def test_a_brief_pass_has_the_table_and_one_sentence(tmp_path):
     assert below_table(replace(result, is_brief=True, notes=("A note.",))) == ["A note."]
 
 
-@pytest.mark.parametrize(("last_round", "end"), [(10, "in 10 rounds)."), (12, "in 10 rounds with messages).")])
+@pytest.mark.parametrize(("last_round", "end"), [(10, "in 10 rounds)."), (12, "in 10 rounds, not counting empty rounds).")])
 def test_a_terminal_says_which_rounds_it_counts(tmp_path, last_round, end):
     assert replace(report(tmp_path, GOOD), last_round=last_round, is_brief=True).page[-1].endswith(end)
 
