@@ -156,6 +156,6 @@ def test_verify_says_where_the_old_file_is_while_the_new_one_is_empty(sequence):
 
 def test_verify_names_no_run_of_which_nothing_is_left(sequence):
     sequence.play("up edit")
-    assert "Logs of earlier rounds" in sequence.cli("verify")
+    assert "Vote logs of earlier rounds" in sequence.cli("verify")
     sequence.file.write_bytes(file_of(good_rounds(3, sessions=2)))
     assert "earlier rounds" not in sequence.cli("verify")
