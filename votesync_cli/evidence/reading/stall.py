@@ -366,9 +366,12 @@ def _advise_without_obstacle(pause: Pause, networks: Sequence[ServiceNetwork], l
         yield "No attempt to connect is failing now."
     do_clients_wait = pause.has_waiting_messages or all(each.is_waiting for each in running if each.service.role == "client")
     if do_clients_wait and not pause.has_waiting_messages:
-        yield "Each running client holds a connection open and sends nothing, as when it waits for an answer."
+        fact = "Each running client holds a connection open and sends nothing"
         if _has_written(pause):
-            yield "If its last message is in the file, check that its node answers it, with any newline that it expects."
+            yield f"{fact}. It may be done without having ended, or wait for an answer."
+            yield "If it waits although its message is in the file, check that its node answers it, with any expected newline."
+        else:
+            yield f"{fact}, as when it waits for an answer."
     if do_clients_wait or not _has_written(pause):  # otherwise, the clients may just be done
         yield "If the nodes wait for each other (a deadlock), what they print last shows where."
     silent = [each.service for each in running if each.service.service not in last_lines]

@@ -207,7 +207,7 @@ def test_after_some_messages_a_deadlock_is_named_if_the_clients_hold_silent_conn
     lab.project.output.write_bytes(file_of(ROUNDS))
     os.utime(lab.project.output, (time.time() - 100,) * 2)
     said = lab.run("verify")
-    assert ("(a deadlock)" in said) == ("its node answers it" in said) == (kind == "connection")
+    assert ("(a deadlock)" in said) == ("its node answers it" in said) == ("may be done" in said) == (kind == "connection")
 
 
 @pytest.mark.parametrize(("age", "is_named"), [(10, True), (2000, False)])
