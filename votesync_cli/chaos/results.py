@@ -7,7 +7,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from votesync_cli.result import PagePart, Table, plural
+from votesync_cli.result import PagePart, Table
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,8 +103,7 @@ class ChaosResult:
         """The text output: that of `verify`, the timeline of a failure, the counts and the verdict."""
         counts = self.counts
         logged = (
-            f", {plural(counts.leader_changes, 'leader change')}, {plural(counts.turns_taken_over, 'turn')} taken over,"
-            f" {plural(counts.restarts, 'restart')}"
+            f", {counts.leader_changes} leader changes, {counts.turns_taken_over} turns taken over, {counts.restarts} restarts"
         )
         timeline: tuple[PagePart, ...] = ()
         if self.timeline is not None:

@@ -511,7 +511,7 @@ def _describe_repairs(report: Report) -> Iterator[str]:
         if report.is_brief and repair.lines:
             first, last = repair.lines
             part = f"line {first}" if first == last else f"lines {first} to {last}"
-        state = "damaged" if repair.proves_change else "incomplete"
+        state = "incomplete" if report.is_brief and not repair.proves_change else "damaged"  # scripts look for this word
         yield f"Node {repair.node} found {file} {state} at {time}, and repaired {part}."
         if repair.kept:
             yield f"  What it replaced is in {repair.kept}."

@@ -155,5 +155,6 @@ def test_a_terminal_counts_the_lines_that_the_evidence_covers(tmp_path):
 
 def test_bytes_that_no_node_had_written_were_missing_but_not_damaged(tmp_path):
     result = with_events(tmp_path, repaired(2e9, len(GOOD), len(GOOD) + 100))
-    assert "found the file incomplete" in below_table(result)[-1]
+    assert "found the file damaged" in below_table(result)[-1], "a pipe keeps the released sentence"
+    assert "found the file incomplete" in replace(result, is_brief=True).page[-3]
     assert replace(result, is_brief=True).page[-1] == "But the file was incomplete and then repaired (see above)."
