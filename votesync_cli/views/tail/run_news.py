@@ -77,6 +77,8 @@ class RunNews:
 
         Raises: VotesyncError.
         """
+        if not nodes:  # their logs were removed with them
+            return []
         file = self._project.output
         written_at = self._written_at  # that of the last look, so the lines have had time to arrive
         size, changed_ns = read_file_stamp(file)

@@ -250,6 +250,12 @@ def test_send_is_advised_only_after_up(tmp_path, monkeypatch):
     assert nodes.run("verify", code=3).endswith("run `votesync up`, and then `votesync send hello`.")
 
 
+def test_tail_does_not_call_removed_nodes_silent(lab):
+    news = run_news.RunNews(lab, lab.project, shows_lines=True)
+    lab.services.clear()
+    assert news.take_texts(is_last=True, has_waiting_rounds=False) == []
+
+
 @pytest.mark.parametrize("is_buffered", [True, False])
 def test_tail_says_why_it_is_blank(lab, is_buffered):
     change_all(lab, container="0123456789ab", container_facts=ContainerFacts(is_python_buffered=is_buffered))
