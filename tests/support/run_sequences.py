@@ -184,6 +184,7 @@ class Sequence:
         said = self.cli("verify", "--engine", self.engine)
         if self.is_idle is False or (self.is_idle and self.run):
             assert ("have written none of the file" in said) == self.is_idle
+        assert "send hello" not in said, "test messages do not belong in an operator's log"
         assert not re.search("lacks|twice, at|missing or", said)
         if "goes from" in said:
             assert any(message.run is None for message in self.messages)

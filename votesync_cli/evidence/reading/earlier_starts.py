@@ -79,7 +79,8 @@ def describe_idle_nodes(report: Report, run_evidence: RunEvidence, *, can_advise
         sentence = "The file was last changed before these nodes were started, so it may be from an earlier run."
     else:
         return ""
-    if project is None or not can_advise or not run_evidence.is_growing:
+    # An operator of the installed node has no code to test, and wants no test messages in a permanent log.
+    if project is None or not (can_advise and may_be_edited and run_evidence.is_growing):
         return sentence
     if report.failed:  # new lines would not take the place of the wrong ones
         return f"{sentence} To test the current code, run {_format_fresh_start(run_evidence)}."
