@@ -5,6 +5,7 @@ import os
 import signal
 import subprocess
 import sys
+import tempfile
 
 import pytest
 from hypothesis import HealthCheck, Phase, settings
@@ -89,3 +90,12 @@ def progress():
     lines = []
     with redirect_progress(lines.append):
         yield lines
+
+
+@pytest.fixture(autouse=True, scope="session")
+def _separate_inner_pytest(tmp_path_factory):
+    """A pytest that a test starts would otherwise delete the directories of earlier runs of the suites, which takes minutes."""
+    tmp_path_factory.getbasetemp()  # this run keeps the usual place
+    with tempfile.TemporaryDirectory() as root, pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PYTEST_DEBUG_TEMPROOT", root)
+        yield
