@@ -24,6 +24,8 @@ MAX_PROBE_BYTES = 4 * 1024  # a probe carries rounds only up to this size, since
 MAX_IN_FLIGHT_BYTES = 8 * 1024 * 1024  # unconfirmed bytes per peer: what a link of 300 Mbit/s carries in 200 ms
 BUSY_SESSIONS = 32  # a round with this many sessions means that the cluster is busy
 BUSY_WINDOWS = 4  # how many round windows the next round then waits
+STREAM_PIECE_BYTES = 32 * 1024  # with so many bytes pending, more are likely to follow: half of what a node reads at a time
+STREAM_ROUND_BYTES = 512 * 1024  # a round of this size is not worth delaying for further pieces
 MAX_DISK_WAIT = 2_000_000  # ticks; a longer fsync probably means that the process was paused, not that the disk is slow
 INVALID_ROUND_PAUSE = 1_000_000  # ticks before a round is sent again to a peer that has found it invalid
 MAX_TIMED_ROUNDS = 64  # vote times are recorded for at most this many rounds per vote
@@ -143,7 +145,10 @@ def propose_pending(core: CoreState, leader: Leader) -> None:
         leader.round_closes_at = leader.round_opened_at + windows * core.timing.round_window
 
         is_ready = core.now >= leader.round_closes_at or pending.count >= core.limits.round_messages
-        if not is_ready and not is_busy:
+        # A long stream arrives in pieces, because a node reads only so much at a time. A round for each piece would cost
+        # far more than fewer and larger ones, so the pieces are collected while the nodes are voting anyway.
+        is_collecting = core.log.decided < last.index and STREAM_PIECE_BYTES <= pending.bytes < STREAM_ROUND_BYTES
+        if not is_ready and not is_busy and not is_collecting:
             is_ready = _has_all_expected_nodes(core, leader)
         if not is_ready or not may_propose(core):
             return

@@ -465,6 +465,38 @@ def test_the_next_round_waits_longer_only_while_one_with_many_sessions_is_under_
     assert group.now - began == waits * MILLISECOND
 
 
+def stream_behind_an_undecided_round(pieces):
+    """Returns a group whose followers are paused, and whose leader has received so many pieces of 64 KiB."""
+    group = Group(3)
+    group.elect(0)
+    group.submit(0, make_message("first"))
+    group.advance(10)
+    group.paused = {1, 2}
+    for first in range(1, 4 * pieces, 4):
+        group.submit(0, *(make_message("a", seq, text="x" * 16_384) for seq in range(first, first + 4)))
+    return group
+
+
+def count_streamed_messages(group):
+    log = group.peers[0].state.log
+    return [log.round(index).count for index in range(3, log.last.index + 1)]
+
+
+def test_the_pieces_of_a_long_stream_share_rounds_but_wait_no_longer_than_the_window():
+    group = stream_behind_an_undecided_round(pieces=11)
+    assert count_streamed_messages(group) == [4, 32]
+    group.advance(10)
+    assert count_streamed_messages(group) == [4, 32, 8]
+
+
+def test_collected_pieces_are_proposed_as_soon_as_the_vote_is_over():
+    group = stream_behind_an_undecided_round(pieces=3)
+    assert count_streamed_messages(group) == [4]
+    group.paused = set()
+    group.deliver()
+    assert count_streamed_messages(group) == [4, 8]
+
+
 def test_a_round_closes_at_its_size_limit():
     group = Group(3, round_messages=3)
     group.elect(0)
