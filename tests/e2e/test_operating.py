@@ -110,7 +110,8 @@ def do_routine_work(operator, writer):
 
     earlier = set(writer.acknowledged)
     owed = writer.wait_for_more() - earlier
-    operator.follow("Copy a running cluster")
+    (operator.directory / "backup.sh").write_text(BLOCKS["Copy a running cluster"], "utf-8")
+    assert f"../backup-{operator.name}-" in operator.follow("Backup")
     writer.wait_for_more()
     said = operator.follow("Try a backup", "exec 2>&1\n")
     assert "PASS" in said
@@ -135,7 +136,7 @@ def test_routine_work_succeeds_twice(operator, tmp_path):
     assert len(list(tmp_path.glob("backup-*"))) == 2
     files = tmp_path.glob(f"{operator.name}*/shared_data/output*.txt")
     assert set(writer.acknowledged) <= set().union(*map(read_messages, files))
-    assert BLOCKS.keys() - operator.used == {"With TLS"}  # below
+    assert BLOCKS.keys() - operator.used == {"Copy a running cluster", "With TLS"}  # saved as backup.sh; run below
 
     operator.cli("down")
     with pytest.raises(votesync.NoClusterError):

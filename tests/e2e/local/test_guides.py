@@ -52,7 +52,7 @@ def test_the_guide_of_the_library_writes_only_its_own_messages(shell):
             run(shell, example)
     messages = shell.run("votesync file --messages").splitlines()
     assert messages[0] == "paid 12.50"
-    assert messages.count("paid 7.00") == messages.count("The till is empty") == 1
+    assert messages.count("paid 7.00") == messages.count("WARNING shop: The till is empty") == 1
 
 
 @pytest.mark.parametrize("guide", ["reading.md", "damage.md"])
@@ -70,8 +70,13 @@ def test_the_guides_that_look_at_a_run(shell):
     # With these timeouts, the leader stays the same on a busy machine.
     shell.run("votesync up --nodes 3 --messages 3 --rate 2 --election-min 1500 --election-max 2500")
     shell.run("votesync wait; votesync verify")
-    for guide in "timeline.md", "report.md", "runs.md":
+    for guide in "timeline.md", "report.md":
         run_opening(shell, guide)
+    *with_one_run, prune = (example for example in read_examples("runs.md") if example.shown is not None)
+    for example in with_one_run:
+        run(shell, example)
+    shell.run("votesync up")
+    run(shell, prune)
 
 
 def test_the_guide_on_security_with_tls_in_place_of_an_open_port(shell):

@@ -8,12 +8,13 @@ import pytest
 
 from tests.e2e.local.tour import ROOT, Shell
 from tests.support.checkout import clone
-from tests.support.guides import read_blocks
+from tests.support.guides import is_shown, read_blocks
 from tests.support.rules import PASSES_ALL
 from tests.support.waiting import LIMIT
 
 PAGE = (ROOT / "README.md").read_text("utf-8")
 BLOCK = re.compile(r"(?ms)^```(sh|python)\n(.*?)^```")
+WITH_OUTPUT = re.compile(r"(?m)^```sh\n([^`]*)^```\n\n```text\n([^`]*)^```")
 NOWHERE = "unix:///nowhere/docker.sock"
 # What the reader of a command without end waits for before pressing Ctrl-C.
 AWAITED = {
@@ -71,6 +72,11 @@ def test_the_commands_of_the_readme_work_on_a_clean_clone(tmp_path, request, eng
         assert printed["votesync tail --event leader"].count("leads term") >= 2, "the elections before and after the kill"
         assert PASSES_ALL in printed["votesync verify"]
         assert "repair" in printed["votesync verify"].lower()
+        kill, delete = WITH_OUTPUT.findall(PAGE)
+        for block, shown in kill, delete:
+            output = "".join(printed[command].rpartition("ended with")[0] for command in list_lines(block))
+            # A busy machine adds lines, such as further elections.
+            assert is_shown(output, shown.replace("\n", "…")), output
         assert "Who leads now?" in (tmp_path / "lab/shared_data/output.txt").read_text("utf-8")
         assert "paid 12.50" in (tmp_path / "lab/shared_data/output.txt").read_text("utf-8")
         assert "Hello, class" in (tmp_path / "clone/votesync-demo/shared_data/output.txt").read_text("utf-8")
