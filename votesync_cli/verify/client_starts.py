@@ -1,4 +1,4 @@
-"""Says where a client may begin to count anew, because a start of clients was recorded there. Does no I/O."""
+"""Says where a client may restart its numbers, because a start of clients was recorded there. Does no I/O."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class ClientStarts:
         return self._starts[bisect_right(self._lines, earlier_line) : bisect_right(self._lines, line)]
 
     def find_new_count(self, earlier_line: int, line: int, *, is_back_at_first: bool) -> int:
-        """Return the line of the start that lets a client count anew between two of its messages; 0 if there is none.
+        """Return the line of the start that lets a client restart its numbers between two messages; 0 if there is none.
 
         A client that may have kept running has to go back to its first number. Any other step may be a loss or a repetition.
         """

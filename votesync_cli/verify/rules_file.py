@@ -216,7 +216,7 @@ class SessionOrderChecker:
         self._noun = noun
         self._starts = starts
         self._last_line: dict[bytes, int] = {}  # by session: its last block, or a line with no start between the two
-        self.new_counts: dict[bytes, int] = {}  # by session: the line of the last start at which it began to count anew
+        self.new_counts: dict[bytes, int] = {}  # by session: the line of the last start at which it restarted its numbers
         self._back_at_first: set[bytes] = set()  # those that went back to their first number where no start is recorded
         self._next_number: dict[bytes, int] = {}  # of each session whose texts have been consecutive integers so far
         self.unnumbered: set[bytes] = set()  # all other sessions
@@ -288,7 +288,7 @@ class SessionOrderChecker:
         return bool(start_line)
 
     def describe_new_counts(self, recorded: Collection[bytes]) -> str:
-        """Return a sentence if sessions that are not `recorded` in a history count anew after a start; or ""."""
+        """Return a sentence if sessions that are not `recorded` in a history restart their numbers after a start; or ""."""
         lines = [line for session, line in self.new_counts.items() if session not in recorded]
         if not lines:
             return ""

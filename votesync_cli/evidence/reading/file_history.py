@@ -119,7 +119,7 @@ class FileHistory:
 
     def find_first_new_line(self) -> int:
         """Return the first line that was written since the last run began, or since all nodes were last started."""
-        if self.is_edited:  # the nodes may have written a similar file anew
+        if self.is_edited:  # the nodes may have written a new file that is similar
             return 1
         renewals = (offset for offset, start in self._starts if not start.keeps_nodes)
         return self._next_lines[max((0, *renewals, *(part.start for part in self.parts if part.run)))]
@@ -141,7 +141,9 @@ class FileHistory:
         for index, run in enumerate(self.runs):
             if index < fresh_start and run.name not in self._checked_names:
                 continue
-            if part := self._locate_run(run, self.runs[index - 1] if index else None, parts[-1] if parts else None):
+            previous_run = self.runs[index - 1] if index else None
+            previous_part = parts[-1] if parts else None
+            if part := self._locate_run(run, previous_run, previous_part):
                 while parts and parts[-1].start >= part.start and parts[-1].end > part.start:
                     parts.pop()
                 if parts and parts[-1].end > part.start:

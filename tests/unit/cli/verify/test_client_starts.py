@@ -11,7 +11,7 @@ from votesync_cli.verify.client_starts import ClientStart, ClientStarts
 @pytest.mark.parametrize("is_of_all", [True, False])
 @pytest.mark.parametrize("step", ["first", "same", "next", "later"])
 @pytest.mark.parametrize("distance", [-1, 0, 1])
-def test_a_client_may_count_anew_only_at_a_start(tmp_path, count, is_of_all, step, distance):
+def test_a_client_may_restart_its_numbers_only_at_a_start(tmp_path, count, is_of_all, step, distance):
     begin = {"first": 0, "same": count - 1, "next": count, "later": count + 5}[step]
     numbers = [*range(count), *range(begin, begin + count)]
     file = tmp_path / "output.txt"
