@@ -90,7 +90,7 @@ def inject_fault(
     nodes = [node.id for node in project.nodes]
     words = join_display_names(words, project.all_service_names)
     words = [_NAME.sub(lambda name: project.to_service_name(name[0]), word) for word in words]
-    parsed = parse_fault(words, nodes, lambda role: resolve_role(engine, project, role, is_side=words[0] == "partition"))
+    parsed = parse_fault(words, nodes, lambda role: resolve_role(engine, project, role))
     _check_support(engine, project, parsed.kind)
     new = FaultRule.parse(identify_requests(parsed)[0])
     # Listing the faults takes a request to each node, which a fault with an amount does not need: it never replaces another.
@@ -414,10 +414,8 @@ def _describe_unreached(project: ComposeProject, unreached: Mapping[str, str]) -
     return (f"Skipped {node.display_name}: {unreached[node.name]}" for node in project.nodes if node.name in unreached)
 
 
-def resolve_role(engine: Engine, project: ComposeProject, role: str, *, is_side: bool = False) -> list[int]:
+def resolve_role(engine: Engine, project: ComposeProject, role: str) -> list[int]:
     """Return the nodes that have a role. Except for `all`, they are asked for their status.
-
-    If they are to be a side of a partition (`is_side`), the majority consists of running nodes as far as possible.
 
     Raises: CommandFailed if there is none.
     """
@@ -425,8 +423,6 @@ def resolve_role(engine: Engine, project: ComposeProject, role: str, *, is_side:
         return sorted(node.id for node in project.nodes)
     wait_for_client_ports(engine, project)
     nodes = query_after_election(engine, project, 1.0)
-    if is_side:
-        nodes = tuple(sorted(nodes, key=lambda node: node.state != "running"))
     matching = nodes_with_role(role, nodes)
     reports = [node.report for node in nodes if node.has_answered]
     if not matching and reports and all(report.role_name is None for report in reports):

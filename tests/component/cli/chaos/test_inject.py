@@ -136,7 +136,7 @@ def test_a_fault_takes_the_names_of_the_displays(lab, project, words, title):
 
 
 @pytest.mark.parametrize("role", ["minority", "majority"])
-def test_the_majority_of_a_partition_has_no_dead_node(lab, project, role):
+def test_a_dead_node_does_not_change_the_sides_of_a_partition(lab, project, role):
     lab.kill(project, "cluster_sync_1")
     fault(lab, project, "partition", role)
-    assert lab.reached(project, 3) == {1, 2}
+    assert lab.reached(project, 3) == {0, 1}
