@@ -3,6 +3,7 @@
 // Imports run one way: views/ (the DOM) may use control/ (the player and the server), and both may use model/ (the run).
 
 import { lesson } from "./control/lesson.js";
+import { messages } from "./control/messages.js";
 import { notice } from "./control/notice.js";
 import { player } from "./control/player.js";
 import { presenter } from "./control/presenter.js";
@@ -154,4 +155,4 @@ player.changed.listen(chooseLayout);
 player.drawn.listen(drawPage);
 showFirstScene();
 if (data.live) connect(data.live);
-Object.assign(window, { votesync: { run, states, player, lanes, ring, notice, animationOf, showVerdict } }); // for tests
+Object.assign(window, { votesync: { run, states, player, lanes, ring, notice, messages, animationOf, showVerdict } }); // for tests

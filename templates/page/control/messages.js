@@ -31,19 +31,19 @@ export const messages = {
    */
   lastWritten: null,
   /**
-   * The ids of the outcomes that were closed in this tab.
+   * The ids of this tab's messages that were not confirmed, until their outcome is closed.
    * @type {Set<string>}
    */
-  dismissed: new Set(),
+  unconfirmedIds: new Set(),
 
-  /** The messages that were not confirmed. Their outcome stays on the page until it is closed. */
+  /** The messages whose outcome this tab shows. Other viewers do not see it. */
   get unconfirmed() {
-    return this.all.filter(({ id, state, reason }) => state !== "waiting" && reason && !this.dismissed.has(id));
+    return this.all.filter(({ id }) => this.unconfirmedIds.has(id));
   },
 
   /** @param {string} id */
   dismiss(id) {
-    this.dismissed.add(id);
+    this.unconfirmedIds.delete(id);
     player.requestFrame();
   },
 
@@ -79,8 +79,8 @@ export const messages = {
       if (state === "waiting" || !this.own.has(id)) continue;
       player.stopAwaiting(this.own.get(id) ?? null);
       this.own.delete(id);
-      if (state !== "written") continue;
-      if (round) this.showWritten(round, text);
+      if (state !== "written") this.unconfirmedIds.add(id);
+      else if (round) this.showWritten(round, text);
       else notice.show(`“${text}” is written.`, 8000);
     }
     player.requestFrame();

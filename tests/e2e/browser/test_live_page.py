@@ -54,6 +54,24 @@ def test_a_message_is_followed_from_the_page_into_the_file(page, cluster):
     expect_status(page, cluster)
 
 
+def test_a_tab_lists_only_its_own_unconfirmed_messages_and_keeps_its_form(page):
+    reason = "Not confirmed in time: its node had no majority. It is not sent again, but it may still be written."
+    outcomes = [{"id": text, "text": text, "state": "failed", "reason": reason} for text in ("first", "second", "foreign")]
+    write(page, "This tab is up to date")
+    expect(page.locator("#entries .mine")).to_be_visible(timeout=PATIENCE)
+    page.evaluate("votesync.messages.own.set('first', null).set('second', null)")
+    page.evaluate("(outcomes) => votesync.messages.update(outcomes)", outcomes)  # real ones would take 30 seconds
+    shown = page.locator("#waiting span:visible")
+    expect(shown).to_have_text(["first", "second"], timeout=PATIENCE)
+
+    page.set_viewport_size({"width": 375, "height": 667})
+    expect(shown).to_have_text(["second"], timeout=PATIENCE)
+    form, panel = page.locator("#write").bounding_box(), page.locator("#file").bounding_box()
+    assert form["y"] + form["height"] <= panel["y"] + panel["height"]
+    page.get_by_label("Hide the outcome of “second”").click()
+    expect(shown).to_have_text(["first"], timeout=PATIENCE)
+
+
 def test_a_click_kills_the_leader_and_space_only_pauses(page, cluster):
     orders = []
     page.on("request", lambda request: orders.append(request) if request.url.endswith("/act") else None)
