@@ -34,7 +34,7 @@ def make_grids(start: int, end: int, gaps: Sequence[Period], limit: int) -> list
     grids = []
     for since, until in gaps:
         grid = TimeGrid(start, width, (since - start) // width + 1)
-        if grid.end < until:  # otherwise its last interval covers the gap
+        if until - grid.end >= width:  # its last interval reaches into the gap, and a shorter rest would save no room
             grids.append(grid)
             start = until
     return [*grids, TimeGrid(start, width, (end - start) // width + 1)]

@@ -40,12 +40,17 @@ def test_no_event_lies_in_a_gap_and_the_axis_keeps_their_order(seconds, limit):
     assert scale.position_of(scale.high - 0.0001) == pytest.approx(1, abs=0.001)
 
 
+def test_less_than_one_interval_is_not_cut_from_the_axis():
+    (grid,) = make_grids(0, 100 * SECOND, [(41 * SECOND, 53 * SECOND)], 10)
+    assert grid.width == 10 * SECOND
+
+
 def test_the_chart_marks_the_gap_and_has_every_message(tmp_path):
     maker = FakeCluster(3)
     maker.round(0)
     maker.log_event(1, "repaired", after=600 * SECOND, part="journal", start=1, end=2)
     maker.round(1)
     model = maker.report(tmp_path)
-    assert "599s idle" in draw_report_plots(model)["rate"].wide
+    assert "599s cut" in draw_report_plots(model)["rate"].wide
     assert [round(sum(part.rate) * part.grid.width / SECOND) for part in model.plotted] == [1, 1]
     assert "plotted" not in next(model.to_json())
