@@ -145,7 +145,7 @@ class Chart:
         left = self._pixel_x(start)
         right = self._pixel_x(end)
         middle = round((left + right) / 2, 1)
-        text = f"{format_duration(end - start)} cut"
+        text = f"{format_duration(end - start)} skipped"
         self._add_path("idle", f"M{left} {top}H{right}V{self._bottom}H{left}z", text)
         self._add_path("axis-break", f"M{middle} {self._bottom}m-5 5l4-10m2 10l4-10")
         if right - left >= 2 * CHAR_WIDTH and self._y.low < self._y.high:  # the bars of a chart with rows would cover it

@@ -51,6 +51,6 @@ def test_the_chart_marks_the_gap_and_has_every_message(tmp_path):
     maker.log_event(1, "repaired", after=600 * SECOND, part="journal", start=1, end=2)
     maker.round(1)
     model = maker.report(tmp_path)
-    assert "599s cut" in draw_report_plots(model)["rate"].wide
+    assert "599s skipped" in draw_report_plots(model)["rate"].wide
     assert [round(sum(part.rate) * part.grid.width / SECOND) for part in model.plotted] == [1, 1]
     assert "plotted" not in next(model.to_json())
