@@ -14,6 +14,7 @@ import contextlib
 import json
 import random
 import re
+from pathlib import Path
 from typing import NamedTuple
 
 from tests.support.cli import votesync
@@ -202,6 +203,8 @@ class Sequence:
     def show(self, *words, code=0):
         """Return what a command says, after checking the lines and the run that it names."""
         said = self.cli(*words, "--engine", self.engine, code=code)
+        if "--html" in words:  # its notes are on the page
+            said += Path(words[-1]).read_text("utf-8")
         if self.run not in self.lost_runs and words[0] in ("report", "timeline", "tail"):
             match = re.search(r"Lines 1 to (\d+) of output.txt were written before this run", said)
             named = [message for message in self.messages if match and message.number <= int(match[1])]
