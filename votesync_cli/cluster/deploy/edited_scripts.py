@@ -21,5 +21,13 @@ def describe_edited_script(project: ComposeProject, observed: Iterable[ServiceSt
             with suppress_and_log(OSError):  # the command may change its directory first
                 if path.stat().st_mtime > state.started_at:
                     fact = f"{shorten_path(path)} was changed after {state.service} had started"
-                    return f"{fact}. To run the current code, use {format_command('restart all')}."
+                    return f"{fact}. {_advise_on_restart(project)}"
     return ""
+
+
+def _advise_on_restart(project: ComposeProject) -> str:
+    """Return how to run the edit. Clients may have finished, or may exit when their node restarts."""
+    advice = f"To run the current code, use {format_command('restart all')}"
+    if project.repeatable_clients:
+        advice += f", and then {format_command('start clients')}"
+    return f"{advice}."

@@ -219,4 +219,6 @@ def test_verify_names_a_mounted_script_that_is_newer_than_its_node(lab, tmp_path
     os.utime(tmp_path / "server.py", (time.time() - age,) * 2)
     scripts = list_scripts({"WorkingDir": "/app", "Cmd": ["sh", "-c", "python3 ./server.py > server.py.log"]})
     change(lab, "node1", container_facts=ContainerFacts(scripts=scripts))
-    assert ("was changed after node1 had started" in lab.run("verify")) == is_named
+    said = lab.run("verify")
+    assert ("was changed after node1 had started" in said) == is_named
+    assert ("restart all`, and then `votesync start clients`" in said) == is_named
