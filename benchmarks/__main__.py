@@ -12,6 +12,7 @@ from pathlib import Path
 
 from benchmarks import compare, curves, jetstream, machine, report, round_cost, single, start, store, tables, watching, writers
 from benchmarks.docker_up import compare_sizes, compare_with_compose
+from benchmarks.load import measure_curves
 from benchmarks.loops import compare_loops
 from benchmarks.procs import BenchmarkError
 from benchmarks.send_latency import measure_send
@@ -36,6 +37,7 @@ RUNS: Mapping[str, Run] = {
     "jetstream": lambda o: jetstream.jetstream(o.dir, o.seconds or 2.0, o.repetitions or 6),
     "writers": lambda o: writers.writers(o.dir, o.lines, o.repetitions or 1),
     **{name: curve(name) for name in curves.CURVES},
+    "load": lambda o: measure_curves(o.dir, o.repetitions or 4),
     "leader": lambda o: curves.compare_leader_with_all(o.dir, span(o, 2.0), o.repetitions or 3),
     "loops": lambda o: compare_loops(o.dir, o.seconds or 0.5, o.repetitions or 20),
     "round-cost": lambda _: {"text": round_cost.all_tables()},

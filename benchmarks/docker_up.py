@@ -44,13 +44,13 @@ TOOLS = {
 
 def compare_with_compose(directory: Path, repetitions: int) -> Result:
     """Measure what a user of each tool waits for, in turns, in a generated project and in a hand-written one."""
-    versions = describe_versions(directory)
+    versions = _describe_versions(directory)
     measurements = {"five generated nodes": _measure_generated, "`examples/assignment`": _measure_assignment}
     projects = {title: {name: [] for name in TOOLS} for title in measurements}
     for _ in range(repetitions):
         for title, measure in measurements.items():
             for name, tool in TOOLS.items():
-                with open_unbuilt_project(directory) as project:
+                with _open_unbuilt_project(directory) as project:
                     figures = measure(project, tool)
                 say(f"{title}, {name}: {figures}")
                 projects[title][name].append(figures)
@@ -58,38 +58,29 @@ def compare_with_compose(directory: Path, repetitions: int) -> Result:
 
 
 def _measure_generated(project: Path, tool: Tool) -> dict[str, float]:
-    run_command(project, *VOTESYNC, "generate", "--nodes", "5", "--messages", "5")
-    figures = {"the first `up`": time_command(project, *tool.up)}
-    run_command(project, *VOTESYNC, "wait")
-    figures["`down`"] = time_command(project, *tool.down)
-    figures["the next `up`"] = time_command(project, *tool.up)
+    _run(project, *VOTESYNC, "generate", "--nodes", "5", "--messages", "5")
+    figures = {"the first `up`": _time(project, *tool.up)}
+    _run(project, *VOTESYNC, "wait")
+    figures["`down`"] = _time(project, *tool.down)
+    figures["the next `up`"] = _time(project, *tool.up)
     return figures
 
 
 def _measure_assignment(project: Path, tool: Tool) -> dict[str, float]:
-    copy_assignment(project)
-    return {"the first `up`": time_command(project, *tool.update), **measure_updates(project, tool)}
-
-
-def copy_assignment(project: Path) -> None:
-    """Fill an empty project with `examples/assignment`."""
     for name in "Dockerfile", "compose.yml", "node.py", "client.py":
         shutil.copy(ROOT / "examples/assignment" / name, project)
     (project / "shared_data").mkdir()
-
-
-def measure_updates(project: Path, tool: Tool) -> dict[str, float]:
-    """Measure `up` without and with an edit, and `down`, in a copy of the assignment that runs."""
-    figures = {"`up` without an edit": time_command(project, *tool.update)}
+    figures = {"the first `up`": _time(project, *tool.update)}
+    figures["`up` without an edit"] = _time(project, *tool.update)
     with (project / "node.py").open("a", encoding="utf-8") as file:
         file.write("# An edit.\n")
-    figures["`up` after an edit"] = time_command(project, *tool.update)
-    figures["`down`"] = time_command(project, *tool.down)
+    figures["`up` after an edit"] = _time(project, *tool.update)
+    figures["`down`"] = _time(project, *tool.down)
     return figures
 
 
 @contextlib.contextmanager
-def open_unbuilt_project(directory: Path) -> Iterator[Path]:
+def _open_unbuilt_project(directory: Path) -> Iterator[Path]:
     """Yield an empty project for which the engine has only the base image, and remove its containers and images afterwards.
 
     The base image gets a new layer, so no cache applies, and nobody's cache has to be deleted.
@@ -99,21 +90,18 @@ def open_unbuilt_project(directory: Path) -> Iterator[Path]:
     original = os.environ.get(BASE_IMAGE_VARIABLE) or DEFAULT_BASE_IMAGE
     with tempfile.TemporaryDirectory(dir=directory) as parent, contextlib.ExitStack() as cleanup:
         Path(parent, "Dockerfile").write_text(f"FROM {original}\nCOPY Dockerfile /{name}\n", "utf-8")
-        run_command(parent, "docker", "build", "--tag", base, ".")
-        cleanup.callback(run_command, parent, "docker", "rmi", "--force", image_name(base), base)
+        _run(parent, "docker", "build", "--tag", base, ".")
+        cleanup.callback(_run, parent, "docker", "rmi", "--force", image_name(base), base)
         project = Path(parent, name)
         project.mkdir()
         (project / ".env").write_text(f"{BASE_IMAGE_VARIABLE}={base}\n", "utf-8")
-        cleanup.callback(run_command, project, *COMPOSE, "down", "--rmi", "all")
+        cleanup.callback(_run, project, *COMPOSE, "down", "--rmi", "all")
         yield project
 
 
-def describe_versions(directory: Path) -> str:
-    """Name the engine, its image store and Docker's tools."""
-    compose = run_command(directory, *COMPOSE, "version", "--short").strip()
-    engine, _, driver = run_command(directory, "docker", "info", "--format", "{{.ServerVersion}} {{.DriverStatus}}").partition(
-        " "
-    )
+def _describe_versions(directory: Path) -> str:
+    compose = _run(directory, *COMPOSE, "version", "--short").strip()
+    engine, _, driver = _run(directory, "docker", "info", "--format", "{{.ServerVersion}} {{.DriverStatus}}").partition(" ")
     store = "containerd" if "io.containerd.snapshotter" in driver else "classic"
     buildx = "buildx" if command_output(["docker", "buildx", "version"]) else "no buildx"
     return f"Docker Engine {engine} with the {store} image store, {buildx}, Compose {compose}"
@@ -121,7 +109,7 @@ def describe_versions(directory: Path) -> str:
 
 def compare_sizes(directory: Path, repetitions: int) -> Result:
     """Start and remove clusters of each size with both tools, in turns. Each start has a new project, whose image is built."""
-    versions = describe_versions(directory)
+    versions = _describe_versions(directory)
     _measure_votesync(directory, 1, measures_idle=False)  # builds the image
     points = [{"nodes": nodes, "repetitions": []} for nodes in NODES]
     for repetition in range(repetitions):
@@ -137,37 +125,37 @@ def _measure_votesync(directory: Path, nodes: int, *, measures_idle: bool) -> di
     figures = {}
     with tempfile.TemporaryDirectory(prefix="votesync-bench-", suffix="x", dir=directory) as project:
         try:
-            figures["up"] = time_command(project, *VOTESYNC, "up", "--nodes", str(nodes), "--messages", "5")
-            run_command(project, *VOTESYNC, "wait")
+            figures["up"] = _time(project, *VOTESYNC, "up", "--nodes", str(nodes), "--messages", "5")
+            _run(project, *VOTESYNC, "wait")
             if measures_idle:
                 figures["idle"] = psutil.cpu_percent(IDLE_SECONDS) / 100 * psutil.cpu_count()
         finally:
-            figures["down"] = time_command(project, *VOTESYNC, "down")
+            figures["down"] = _time(project, *VOTESYNC, "down")
     return figures
 
 
 def _measure_compose(directory: Path, nodes: int) -> dict[str, float]:
     figures = {}
     with tempfile.TemporaryDirectory(prefix="votesync-bench-", suffix="x", dir=directory) as project:
-        run_command(project, *VOTESYNC, "generate", "--nodes", str(nodes), "--messages", "5")
-        run_command(project, *COMPOSE, "build")
+        _run(project, *VOTESYNC, "generate", "--nodes", str(nodes), "--messages", "5")
+        _run(project, *COMPOSE, "build")
         try:
-            figures["compose up"] = time_command(project, *COMPOSE, "up", "-d")
-            run_command(project, *VOTESYNC, "wait")
+            figures["compose up"] = _time(project, *COMPOSE, "up", "-d")
+            _run(project, *VOTESYNC, "wait")
         finally:
-            figures["compose down"] = time_command(project, *COMPOSE, "down")
-            run_command(project, *VOTESYNC, "down")  # removes the project's tag of the image
+            figures["compose down"] = _time(project, *COMPOSE, "down")
+            _run(project, *VOTESYNC, "down")  # removes the project's tag of the image
     return figures
 
 
-def time_command(directory: Path | str, *command: str) -> float:
+def _time(directory: Path | str, *command: str) -> float:
     """Return the seconds that a command takes."""
     began = time.monotonic()
-    run_command(directory, *command)
+    _run(directory, *command)
     return round(time.monotonic() - began, 2)
 
 
-def run_command(directory: Path | str, *command: str) -> str:
+def _run(directory: Path | str, *command: str) -> str:
     """Return what a command prints. Raises: BenchmarkError if it fails."""
     environment = child_environment()
     environment.pop("COMPOSE_PROJECT_NAME", None)

@@ -190,6 +190,19 @@ def split_append(result: Result) -> str:
     return f"{table(('one `append`', 'µs'), rows)}\n\n{describe_runs(len(durations)).capitalize()}."
 
 
+def render_load_curves(result: Result) -> str:
+    """Return tables with a row for each size. It ends with the rate at the highest load, divided by the best of the row."""
+    parts = []
+    for title, sizes in result["curves"].items():
+        rows = []
+        for size, loads in sizes.items():
+            rates = list(map(spread, loads.values()))
+            best = max(rate.median for rate in rates)
+            rows.append([size, *map(spread_text, rates), f"{rates[-1].median / best:.2f}"])
+        parts += [f"{title}:", table(["message", *loads, "last ÷ best"], rows)]
+    return "\n\n".join([*parts, f"Messages a second; {describe_runs(result['runs'])}."])
+
+
 def docker_up(result: Result) -> str:
     """The seconds that a user waits for each command, beside those of Compose."""
     parts = []
@@ -225,6 +238,7 @@ RENDERERS: Mapping[str, Callable[[Result], str]] = {
     "round-cost": round_totals,
     "nodes": curve,
     "sizes": curve,
+    "load": render_load_curves,
     "sessions": curve,
     "leader": facts,
     "long-log": long_log,

@@ -1,7 +1,8 @@
-"""`python -m benchmarks.load` writes what it counts, and shows a rate that falls under load."""
+"""`python -m benchmarks load` writes what it counts, and shows a rate that falls under load."""
 
-from benchmarks.load import SIZES_KIB, measure_calls, render_curve
+from benchmarks.load import measure_calls
 from benchmarks.systems.votesync import formed
+from benchmarks.tables import render_load_curves
 
 
 def test_short_calls_are_repeated_until_the_total_is_written(tmp_path):
@@ -11,6 +12,6 @@ def test_short_calls_are_repeated_until_the_total_is_written(tmp_path):
 
 
 def test_the_highest_load_is_compared_with_the_best():
-    curve = {1: [100.0], 16: [700.0, 900.0], 256: [400.0]}
-    rates = {(size, load): runs for size in SIZES_KIB for load, runs in curve.items()}
-    assert "| 16 KiB | 100 (100–100) | 800 (700–900) | 400 (400–400) | 0.50 |" in render_curve(rates, list(curve), "in flight")
+    loads = {"1": [100.0], "16": [700.0, 900.0], "256": [400.0]}
+    text = render_load_curves({"curves": {"Sessions": {"16 KiB": loads}}, "runs": 2})
+    assert "| 16 KiB | 100 | 800 (700–900) | 400 | 0.50 |" in text
