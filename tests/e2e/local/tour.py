@@ -173,7 +173,9 @@ class Shell:
         """Run a block, and return what a person sees, without progress.
 
         `interrupt_after` is a regular expression. As soon as the output matches it, the running command gets a Ctrl-C.
+        A signal can end a write to a terminal in the middle of a character, so only other output has to be valid UTF-8.
         """
+        errors = "replace" if interrupt_after else "strict"
         self._blocks += 1
         end = f"--- end of block {self._blocks} ---"
         assert self._bash.stdin is not None
@@ -188,7 +190,7 @@ class Shell:
                 interrupt_after = None
                 (running,) = psutil.Process(self._bash.pid).children()
                 running.send_signal(signal.SIGINT)
-        lines = seen.decode().replace("\r\n", "\n").split(end)[0].splitlines()
+        lines = seen.decode(errors=errors).replace("\r\n", "\n").split(end)[0].splitlines()
         return "".join(line.rstrip(" ") + "\n" for line in lines if not _DROPPED.match(line))
 
     def close(self):
