@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from tests.e2e.docker.docker_cluster import Cluster, docker, wipe
+from tests.e2e.docker.docker_cluster import Cluster, docker, remove_tags, wipe
 from votesync_cli.cluster.engines.docker.images.build_context import image_name
 
 
@@ -42,6 +42,20 @@ def make_image(base_image, tmp_path):
         if docker("images", "-q", image_name(name)).strip():  # the node image on top of it
             docker("rmi", image_name(name))
         docker("rmi", name)
+
+
+@pytest.fixture(scope="session")
+def unshared_base_image(base_image, tmp_path_factory, worker_id):
+    """A base image that no parallel test builds on, for tests which expect a second build to give the same image.
+
+    If two builds of the classic builder run the same step at once, each gets an image of its own. Later builds all take the
+    newer one from the cache, so the image of one of the two projects changes without an edit.
+    """
+    context = tmp_path_factory.mktemp("base")
+    (context / "Dockerfile").write_text(f"FROM {base_image}\nLABEL org.votesync.worker={worker_id}\n", encoding="utf-8")
+    docker("build", "-q", "-t", name := f"vst{os.getpid()}-unshared:1", str(context))
+    yield name
+    remove_tags(image_name(name), name)
 
 
 @pytest.fixture(scope="module")

@@ -46,8 +46,9 @@ def test_containers_of_compose_are_compared_although_the_compose_file_was_delete
     assert not file.exists()
 
 
-def test_an_edit_of_any_file_in_the_image_is_built_once_and_runs_in_every_service(make_cluster):
+def test_an_edit_of_any_file_in_the_image_is_built_once_and_runs_in_every_service(make_cluster, unshared_base_image):
     cluster = make_cluster("helper")
+    cluster.variables["VOTESYNC_BASE_IMAGE"] = unshared_base_image
     cluster.cli("generate", "--standalone", "--nodes", "2", "--clients", "0")
     for name, line in ("Dockerfile", "COPY helper.txt /\n"), (".dockerignore", "!helper.txt\n"):
         with (cluster.directory / name).open("a") as file:

@@ -85,17 +85,18 @@ def ask_node(cluster, node, expression):
 
 
 @pytest.fixture
-def user(make_cluster, base_image, tmp_path, release, starter):
+def user(make_cluster, unshared_base_image, tmp_path, release, starter):
     """The user of a project. With 0.6.0, its base image has a name of its own, from which the tag of the node image follows.
 
     0.6.0 gives that tag to all projects, and an edited file keeps it. So a parallel test could replace this project's image.
     """
     cluster = make_cluster("users")
+    cluster.variables["VOTESYNC_BASE_IMAGE"] = unshared_base_image
     cluster.variables |= {"COMPOSE_PROFILES": "lab", "OWN_USER": f"{os.getuid()}:4321"}
     user = User(cluster, release, code_of(LAST_RELEASES[release]), starter, tmp_path / "context")
     if release == "0.6.0":
         own_base = cluster.variables["VOTESYNC_BASE_IMAGE"] = user.name_image("base")
-        docker("tag", base_image, own_base)
+        docker("tag", unshared_base_image, own_base)
         user.tags.append(image_name(own_base))
     yield user
     if release == "0.6.0":
