@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from tests.e2e.docker.docker_cluster import Cluster, docker, remove_tags, wipe
+from tests.e2e.docker.docker_cluster import Cluster, docker, wipe
 from votesync_cli.cluster.engines.docker.images.build_context import image_name
 
 
@@ -53,9 +53,8 @@ def unshared_base_image(base_image, tmp_path_factory, worker_id):
     """
     context = tmp_path_factory.mktemp("base")
     (context / "Dockerfile").write_text(f"FROM {base_image}\nLABEL org.votesync.worker={worker_id}\n", encoding="utf-8")
-    docker("build", "-q", "-t", name := f"vst{os.getpid()}-unshared:1", str(context))
-    yield name
-    remove_tags(image_name(name), name)
+    docker("build", "-q", "-t", name := f"votesync-test-base:{worker_id}", str(context))
+    return name  # it stays for the next run, like the node images that are named after it
 
 
 @pytest.fixture(scope="module")
