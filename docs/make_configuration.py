@@ -71,7 +71,10 @@ NODE_VARIABLES = {
     "TLS_CA, TLS_CERT, TLS_KEY": ("no TLS", "the files of the CA's certificate, the node's certificate and its key"),
     "CLIENT_TOKEN_FILE": ("no token", "the file of the clients' token. Reads require a file `read_token` next to it"),
     "OPEN_READS": ("`0`", "without a token, serve reads even if `BIND` is no loopback address"),
-    "LOG_BYTES": (f"`{LOG_BYTES}`", "the [size of a vote log](../guides/disk-space.md) that Docker does not keep"),
+    "LOG_BYTES": (
+        f"`{LOG_BYTES}`",
+        "the [size of a vote log](storage.md#sizes-of-logs-and-histories) that Docker does not keep",
+    ),
 }
 CLIENT_VARIABLES = {
     "ID": ("required", "the client's number. It begins at the node with the same number"),

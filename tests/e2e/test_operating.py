@@ -100,6 +100,7 @@ def do_routine_work(operator, writer):
     operator.follow("Data on another disk")
     (operator.directory / "shared_data" / "lost+found").mkdir(mode=0)
     assert operator.follow("Monitoring").endswith("healthy\n")
+    assert "votesync_lag_rounds" in operator.follow("Read the metrics")
     for target in PROMETHEUS["scrape_configs"][0]["static_configs"][0]["targets"]:
         assert "votesync_healthy" in operator.run(f"curl -fsS http://{target}/metrics")
 
@@ -111,7 +112,7 @@ def do_routine_work(operator, writer):
     earlier = set(writer.acknowledged)
     owed = writer.wait_for_more() - earlier
     (operator.directory / "backup.sh").write_text(BLOCKS["Copy a running cluster"], "utf-8")
-    assert f"../backup-{operator.name}-" in operator.follow("Backup")
+    assert f"../backup-{operator.name}-" in operator.follow("Make a backup")
     writer.wait_for_more()
     said = operator.follow("Try a backup", "exec 2>&1\n")
     assert "PASS" in said

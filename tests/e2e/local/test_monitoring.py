@@ -1,4 +1,4 @@
-"""docs/guides/monitoring.md and examples/monitoring are correct: real nodes export what they name."""
+"""The pages on monitoring and examples/monitoring are correct: real nodes export what they name."""
 
 import http.client
 import re
@@ -8,7 +8,8 @@ import yaml
 from tests.support.cli import ROOT
 from tests.support.waiting import until
 
-PAGE = (ROOT / "docs/guides/monitoring.md").read_text("utf-8")
+GUIDE = (ROOT / "docs/guides/monitoring.md").read_text("utf-8")
+REFERENCE = (ROOT / "docs/reference/metrics.md").read_text("utf-8")
 EXAMPLES = ROOT / "examples" / "monitoring"
 NAME = re.compile(r"votesync_[a-z_]+")
 FAMILY = re.compile(
@@ -64,8 +65,8 @@ def test_nodes_export_what_the_page_and_the_example_name(make_cluster):
     assert all(NAME.findall(rule["expr"]) and set(NAME.findall(rule["expr"])) <= names for rule in rules)
     config = yaml.safe_load((EXAMPLES / "prometheus.yml").read_text("utf-8"))
     assert [(EXAMPLES / name).exists() for name in config["rule_files"]] == [True]
-    described = set(NAME.findall(PAGE))
-    assert described <= names | {"votesync_latency_seconds"}
+    described = set(NAME.findall(REFERENCE))
+    assert described | set(NAME.findall(GUIDE)) <= names | {"votesync_latency_seconds"}
     assert {re.sub("_(bucket|count|sum)$", "", name) for name in names} <= described
 
     cluster.kill(*{0, 1, 2} - {leader})
