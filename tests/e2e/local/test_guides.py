@@ -3,6 +3,7 @@
 import contextlib
 import re
 import shlex
+import shutil
 import sys
 
 import pytest
@@ -77,6 +78,23 @@ def test_the_guides_that_look_at_a_run(shell):
         run(shell, example)
     shell.run("votesync up")
     run(shell, prune)
+
+
+def test_the_page_on_the_compose_file_shows_an_override_and_an_edit(shell, tmp_path):
+    override, dry_run, refused, *_ = read_examples("../reference/compose.md")
+    shell.run("votesync up --nodes 3 --clients 0")
+    (tmp_path / "lab" / "compose.override.yml").write_text(override.code, "utf-8")
+    run(shell, dry_run)
+    generated = tmp_path / "lab" / "compose.yml"
+    generated.write_text(generated.read_text("utf-8").replace("mem_limit: 512m", "mem_limit: 1g"), "utf-8")
+    run(shell, refused, fails=True)
+
+
+def test_the_node_contract_shows_a_run_and_a_partition(shell, tmp_path):
+    shutil.copy(ROOT / "examples/nodes/ricart_agrawala.py", tmp_path / "lab" / "my_node.py")
+    for example in read_examples("../reference/node-contract.md"):
+        if example.language == "sh":
+            run(shell, example)
 
 
 def test_the_guide_on_security_with_tls_in_place_of_an_open_port(shell):
