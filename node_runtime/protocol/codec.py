@@ -65,6 +65,7 @@ WELCOME = 1
 REFUSAL = 2
 _VERSION_RANGE = struct.Struct("<BB")  # of a hello: the oldest and the newest version
 _WELCOME = struct.Struct("<B16sB")  # the newest version, the id of the journal, the highest level of the log format
+_IDENTITY_BYTES = 8  # they follow in a welcome if the node has an identity
 MAX_REASON = 400  # bytes of the text in a refusal
 
 _U32 = struct.Struct("<I")
@@ -128,13 +129,16 @@ class HelloAnswer(NamedTuple):
     journal: bytes = ANY_JOURNAL
     problem: str = ""
     level: int = 0
+    identity: bytes = b""  # the node's `NodeConfig.identity_tag`
 
 
-def encode_hello_answer(tag: bytes, sender: int, problem: str = "", journal: bytes = ANY_JOURNAL) -> bytes:
+def encode_hello_answer(
+    tag: bytes, sender: int, problem: str = "", journal: bytes = ANY_JOURNAL, identity: bytes = b""
+) -> bytes:
     """Encode the answer to a hello: a refusal if there is a `problem`, or else a welcome that names this node's journal."""
     if problem:
         return _frame(tag, sender, REFUSAL, problem.encode()[:MAX_REASON], _HANDSHAKE_VERSION)
-    return _frame(tag, sender, WELCOME, _WELCOME.pack(PROTOCOL_VERSION, journal, LEVEL), _HANDSHAKE_VERSION)
+    return _frame(tag, sender, WELCOME, _WELCOME.pack(PROTOCOL_VERSION, journal, LEVEL) + identity, _HANDSHAKE_VERSION)
 
 
 def read_hello_answer(data: bytes, tag: bytes) -> HelloAnswer | None:
@@ -159,7 +163,7 @@ def read_hello_answer(data: bytes, tag: bytes) -> HelloAnswer | None:
     if cluster != tag:
         raise PeerProtocolError("a node of another cluster answers there")
     _, journal, level = _WELCOME.unpack_from(payload.ljust(_WELCOME.size, b"\0"))  # older versions send fewer fields
-    return HelloAnswer(sender, journal, level=level)
+    return HelloAnswer(sender, journal, level=level, identity=payload[_WELCOME.size :][:_IDENTITY_BYTES])
 
 
 def read_header(data: bytes | bytearray, start: int, tag: bytes) -> tuple[int, int, int]:

@@ -143,7 +143,7 @@ class NodeConfig:
     has_copy: bool = False  # `shared_dir` is not shared: this node writes a complete output.txt of its own there
     marks_dir: str | None = None  # for the files that record which nodes have had a journal; None means `shared_dir`
     generation: int = 0  # how often the cluster was recovered after the loss of its majority
-    cluster_id: str | None = None  # lets clients distinguish this cluster from others of the same name
+    cluster_id: str | None = None  # distinguishes this cluster from others of the same name, such as its copies
     open_reads: bool = False  # whether clients at any address may read without a token; otherwise only those on loopback may
     # The log stores the address of each member. If a port is taken at a later start, the local engine chooses another one, and
     # passes the current addresses here.
@@ -174,6 +174,11 @@ class NodeConfig:
         """
         name = f"{self.cluster}/{self.generation}" if self.generation else self.cluster
         return hashlib.blake2b(name.encode(), digest_size=8).digest()
+
+    @property
+    def identity_tag(self) -> bytes:
+        """Eight bytes that stand for `cluster_id` among the nodes, or no bytes if there is none (invariant 122)."""
+        return hashlib.blake2b(self.cluster_id.encode(errors="replace"), digest_size=8).digest() if self.cluster_id else b""
 
     @classmethod
     def from_env(cls, env: Mapping[str, str]) -> NodeConfig:

@@ -126,7 +126,7 @@ class PeerServer:
         self.peers = set(config.peers) - {config.node}
         self.early_peers: set[NodeId] = set()  # peers whose last hello used the early version of the protocol
         self.incompatible_peers: dict[NodeId, str] = {}  # nodes that share no protocol version with this one, with advice
-        self.welcome = encode_hello_answer(self.tag, config.node, journal=journal)
+        self.welcome = encode_hello_answer(self.tag, config.node, journal=journal, identity=config.identity_tag)
         self.encode_refusal = partial(encode_hello_answer, self.tag, config.node)
         self.certificates = certificates or CertificateChecker(config.cluster)
         self.on_message = events.on_message

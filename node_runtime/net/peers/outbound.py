@@ -13,7 +13,7 @@ import asyncio
 import contextlib
 import socket
 import ssl
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, cast
 
@@ -25,7 +25,7 @@ from node_runtime.net.tls_transport import TlsTransport
 from node_runtime.platform import find_tcp_option
 from node_runtime.protocol.budget import LINK
 from node_runtime.protocol.codec import encode_hello, encode_legacy_hello, read_hello_answer, to_legacy_frame
-from node_runtime.protocol.config import Address
+from node_runtime.protocol.config import Address, is_loopback
 from node_runtime.protocol.messages import ANY_JOURNAL, NodeId
 
 MAX_QUEUE = LINK  # bytes queued for one connection
@@ -59,6 +59,8 @@ class LinkContext:
     early_peers: set[NodeId]  # peers whose last hello used the early version of the protocol
     peers: set[NodeId]  # all other nodes that this one knows of
     is_member: MemberTest
+    identity: bytes  # this node's `NodeConfig.identity_tag`
+    configured_addresses: Mapping[NodeId, Address]  # from the environment; any other address is from the log
     lookup_slots: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(LOOKUPS_PER_PAUSE))
 
 
@@ -228,6 +230,26 @@ class PeerLink:
     def _is_replaced(self, journal: bytes) -> bool:
         return ANY_JOURNAL not in (journal, self._expected_journal) and journal != self._expected_journal
 
+    def _may_be_of_another_copy(self, address: Address, identity: bytes) -> bool:
+        """Return whether the node with this address and identity may belong to another copy of the project (invariant 122).
+
+        A copy has the same name and journal ids, and its log has the original's addresses. On loopback, they lead to the
+        original's nodes. An older version names no identity, and is trusted only if there is no configured address to use.
+        """
+        configured = self.context.configured_addresses.get(self.peer)
+        if address == configured or not is_loopback(address.host) or not self.context.identity:
+            return False
+        return identity != self.context.identity if identity else configured is not None
+
+    def _describe_wrong_node(self, address: Address, connection: OutboundConnection) -> str:
+        """Return why the node that has answered at this address is not taken for the peer, or "" if it is."""
+        if self._may_be_of_another_copy(address, connection.identity):
+            return f"the node at {address} does not have this cluster's identity"
+        # It may be the node that was replaced, or its successor, of which this node has not heard yet.
+        if self._is_replaced(connection.journal):
+            return f"the node at {address} has another journal than the list of members names"
+        return ""
+
     def _record_error(self, error: Exception) -> None:
         """Keep the text of an error. The error itself would hold the failed connections in a cycle (invariant 121)."""
         self.error = f"{type(error).__name__}: {error}"
@@ -249,10 +271,8 @@ class PeerLink:
             if pair is None:
                 continue
             journal = pair[0].journal
-            if self._is_replaced(journal):
+            if problem := self._describe_wrong_node(address, pair[0]):
                 _abort_all(pair)
-                # It may be the node that was replaced, or its successor, of which this node has not heard yet.
-                problem = f"the node at {address} has another journal than the list of members names"
                 self._record_error(ConnectionRefusedError(problem))
                 self.report_refusal(problem)
             elif journal == self._expected_journal or len(self.addresses) == 1:
@@ -339,6 +359,7 @@ class OutboundConnection(asyncio.Protocol):
     def __init__(self, link: PeerLink, *, bulk: bool) -> None:
         self.answer: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         self.journal = ANY_JOURNAL  # of the node that answered
+        self.identity = b""
         self.level = 0
         self._is_paused = False  # the kernel's buffer is full
         self._link = link
@@ -468,6 +489,7 @@ class OutboundConnection(asyncio.Protocol):
                 raise PeerProtocolError(f"is at another address: node {answer.node} answers there")
             self.check_certificate()
             self.journal = answer.journal
+            self.identity = answer.identity
             self.level = answer.level
         except PeerProtocolError as error:
             self.refuse(str(error))

@@ -58,7 +58,6 @@ class Transport:
         """
         self._me = config.node
         self._tag = config.cluster_tag
-        self._config = config
         self._sweep_seconds = sweep_seconds
         self._reporter = EventReporter(events)
         self._certificates = CertificateChecker(config.cluster)
@@ -76,6 +75,8 @@ class Transport:
             self._server.early_peers,
             self._server.peers,
             is_member,
+            config.identity_tag,
+            {**(config.addresses or {}), **config.peers},
         )
         self._links = {peer: self._new_link(peer, config.peers[peer]) for peer in sorted(config.peers) if peer != config.node}
         self._tasks: list[asyncio.Task[None]] = []
@@ -110,11 +111,10 @@ class Transport:
         `journals` has the journal id of each current member, so that a replaced node that is still running can be skipped.
         """
         self._server.add_peers(addresses)
-        configured_addresses = {**(self._config.addresses or {}), **self._config.peers}
         for peer, address in sorted(addresses.items()):
             if peer == self._me:
                 continue
-            configured = configured_addresses.get(peer, address)
+            configured = self._context.configured_addresses.get(peer, address)
             if peer not in self._links:
                 self._links[peer] = self._new_link(peer, configured)
                 self._start_link(self._links[peer])

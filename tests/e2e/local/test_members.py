@@ -31,6 +31,22 @@ def test_a_running_cluster_grows_and_shrinks_and_nobody_restarts(make_cluster):
     assert [row["text"] for row in report["events"] if "another journal" in row["text"]] == []
 
 
+def test_a_copy_of_a_project_does_not_take_the_replaced_node_of_the_original_for_its_own(make_cluster):
+    original, copy = make_cluster("original", 3), make_cluster("copy", 3)
+    original.up("--clients", "0")
+    original.cli("replace", "2")
+    original.cli("stop", "all")
+    shutil.copytree(original.directory, copy.directory, dirs_exist_ok=True, ignore=shutil.ignore_patterns("*.sock"))
+    original.cli("start", "all")
+    copy.up()
+    copy.cli("stop", "2")
+    until(lambda: "identity" in str(copy.events(0, "refused")), "the copy has tried the address in its log")
+    for cluster in copy, original:
+        cluster.cli("send", f"sent to the {cluster.directory.name}")
+        assert cluster.cli("file", "--messages").stdout == f"sent to the {cluster.directory.name}\n"
+        cluster.cli("verify")
+
+
 @pytest.mark.long
 def test_an_added_node_is_found_although_its_port_is_occupied_at_the_next_start(make_cluster):
     cluster = make_cluster("moves", 3)
