@@ -21,6 +21,7 @@ from typing import NamedTuple
 import psutil
 
 from tests.support.cli import ROOT, install_script
+from tests.support.guides import is_shown
 from tests.support.waiting import LIMIT
 from votesync_cli.lab.demo.scenarios import SCENARIOS
 from votesync_cli.lab.demo.steps import Setup
@@ -129,7 +130,7 @@ def _told(step, shown, *, finds_roles):
 def replay(file, directory, before=lambda text: None):
     """Run the commands of a page, and compare what they print; with UPDATE_TOUR, write it into the page instead.
 
-    `before` gets the text that leads up to each block.
+    `before` gets the text that leads up to each block. An output that begins with `…` is an excerpt, and is only compared.
     """
     page, updated, at = file.read_text("utf-8"), "", 0
     with contextlib.closing(Shell(directory)) as shell:
@@ -140,6 +141,9 @@ def replay(file, directory, before=lambda text: None):
                 continue
             before(lead := page[at : block.span[0]])
             seen = shell.run(block.commands)
+            if block.shown.startswith("…"):
+                assert is_shown("\n".join(form(seen)), "\n".join(form(block.shown))), f"{block.commands}\nprinted:\n{seen}"
+                seen = block.shown
             updated, at = updated + lead + seen, block.span[1]
             assert os.environ.get("UPDATE_TOUR") or form(seen) == form(block.shown), f"{block.commands}\nprinted:\n{seen}"
     if os.environ.get("UPDATE_TOUR"):
