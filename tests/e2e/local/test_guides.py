@@ -56,10 +56,17 @@ def test_the_guide_of_the_library_writes_only_its_own_messages(shell):
     assert messages.count("paid 7.00") == messages.count("WARNING shop: The till is empty") == 1
 
 
-@pytest.mark.parametrize("guide", ["reading.md", "damage.md"])
-def test_a_guide_that_needs_an_empty_cluster(shell, guide):
+def test_a_reader_that_runs_twice_stores_each_message_once(shell):
     shell.run("votesync up --nodes 3 --clients 0")
-    run_opening(shell, guide)
+    run_opening(shell, "reading.md")
+    (resume,) = (example for example in read_examples("reading.md") if example.heading == "Resume after a restart")
+    for _ in range(2):
+        run(shell, resume)
+
+
+def test_a_deleted_file_is_written_again(shell):
+    shell.run("votesync up --nodes 3 --clients 0")
+    run_opening(shell, "damage.md")
 
 
 @pytest.mark.parametrize("guide", ["checkpoints.md", pytest.param("chaos.md", marks=pytest.mark.long)])
