@@ -10,6 +10,7 @@ from votesync_cli.advice import format_command
 from votesync_cli.cluster.deploy.membership import SETTLE_SECONDS, change_members, wait_until_replaceable
 from votesync_cli.cluster.deploy.plan import Operation
 from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.cluster_id import record_cluster_id
 from votesync_cli.cluster.engines.context import open_project, warn_of_project_above
 from votesync_cli.cluster.engines.polling import poll_for
 from votesync_cli.cluster.project import removal
@@ -52,7 +53,8 @@ def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutO
         diagnose_project(engine, project).require(Intent.START)
         removal.plan_retirement(project, service.name)
         wait_until_replaceable(engine, project, service.id, min(timeout, SETTLE_SECONDS))
-        observed = next((current for current in engine.observe(project) if current.service == service.name), None)
+        services = engine.observe(project)
+        observed = next((current for current in services if current.service == service.name), None)
         if observed is not None and observed.host:
             problem = f": {observed.problem}" if observed.problem else ""
             print_progress(f"Replacing {service.name}, which is on {observed.host}{problem}")
@@ -72,6 +74,8 @@ def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutO
             engine.create(project, service)
 
         with selection.project_lock(project):
+            if any(current.cluster_id for current in services):  # the new node needs the same, even if its record was lost
+                record_cluster_id(project, services)
             engine.restore_image(project, service)
             begun = recorder.prepare_run_start(
                 engine, project, [Operation("recreate", service.name, "node")], is_new_cluster=False

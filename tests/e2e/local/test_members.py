@@ -47,6 +47,14 @@ def test_a_copy_of_a_project_does_not_take_the_replaced_node_of_the_original_for
         cluster.cli("verify")
 
 
+def test_a_replaced_node_gets_the_identity_of_the_others_although_its_record_is_lost(make_cluster):
+    cluster = make_cluster("identity", 3)
+    cluster.up("--clients", "0")
+    cluster.project.paths.cluster_id.unlink()
+    cluster.cli("replace", "2")
+    assert cluster.seen("cluster_sync_3").cluster_id == cluster.seen("cluster_sync_1").cluster_id is not None
+
+
 @pytest.mark.long
 def test_an_added_node_is_found_although_its_port_is_occupied_at_the_next_start(make_cluster):
     cluster = make_cluster("moves", 3)
