@@ -22,6 +22,7 @@ from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.lab.grade.promises import EXPECTED, PREFIX
 from votesync_cli.lab.grade.stall import Stall, Step, list_last_messages
 from votesync_cli.lab.grade.trial import ReaderViolation, SeenWrite, Trial, TrialFault, TrialMessage
+from votesync_cli.result import plural
 from votesync_cli.sections.reader import CriticalSection, Overlap
 from votesync_cli.verify.verdict import Place
 
@@ -288,7 +289,7 @@ def _steps_of(message: TrialMessage) -> Iterator[Step]:
     for number, (moment, node) in enumerate(message.sent[:MAX_SENT]):
         detail = " again" if number else f': "{_shorten(message.text, TEXT_LENGTH)}", time {message.time}'
         if number == MAX_SENT - 1 and len(message.sent) > MAX_SENT:
-            detail += f" (and {len(message.sent) - MAX_SENT} more times)"
+            detail += f" (and {plural(len(message.sent) - MAX_SENT, 'more time')})"
         yield Step(moment, "sent", f"client {message.session} to node {node}, message {message.seq}{detail}")
     for reply in message.replies[:MAX_REPLIES]:
         yield Step(reply.moment, "answered", f"node {reply.node}: {reply.text}")
