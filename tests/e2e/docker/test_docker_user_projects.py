@@ -37,6 +37,7 @@ FOR_EVERY_CHANGE = [
 # In these kinds, the first node runs an image of the user, which `up` does not upgrade.
 WITH_SOURCE_OF_RELEASE = {"whole project as context", "renamed image", "clone"}
 REFUSED_BY_RELEASE = {("comment", "0.7.0", "up")}  # it took the override's MESSAGES for a new option for an edited file
+FAILS_WITH_MIXED_USERS = {f"0.{minor}.0" for minor in range(7, 14)}
 PRODUCT = product(KINDS, select_releases("0.7.0"), ("up", "compose"))
 ROWS = sorted({*FOR_EVERY_CHANGE, *PRODUCT, ("comment", "0.6.0", "up")} - REFUSED_BY_RELEASE)
 TABLE = [
@@ -107,6 +108,8 @@ def user(make_cluster, unshared_base_image, tmp_path, release, starter):
 
 @pytest.mark.parametrize(("kind", "release", "starter"), TABLE)
 def test_up_takes_over_a_project_that_compose_or_a_release_has_started(user, kind, release, starter):
+    if (kind, starter) == ("edited keys", "up") and os.getuid() != 0 and release in FAILS_WITH_MIXED_USERS:
+        pytest.skip("this release cannot start the project: as an ordinary user, its `up` fails if one node has another `user`")
     cluster = user.cluster
     KINDS[kind](user)
     cluster.cli("wait", "--timeout", str(LIMIT))

@@ -111,7 +111,8 @@ class DockerEngine(Engine):
         self._prepared_images: tuple[ComposeProject, Mapping[str, str]] | None = None
         self.rootless = isolation.rootless
         self._shares_kernel = shares_kernel
-        self._has_direct_access = False  # whether a node's admin socket was reached without `docker exec`
+        # The containers whose admin socket was reached without `docker exec`. That depends on each one's user and group.
+        self._reached_directly: set[str] = set()
         self._containers = ContainerFinder(api)
         self._custom_nodes = CustomNodeConnector(api, may_have_route=shares_kernel and not isolation.rootless)
         self._compose_hashes: ComposeHashes | None = None
@@ -489,10 +490,10 @@ class DockerEngine(Engine):
             environment = container_environment(inspected)
             answer = ask_directly(inspected["State"]["Pid"], environment.get("DATA_DIR", "/data"), name, request, timeout)
             if answer is not None:
-                self._has_direct_access = True
+                self._reached_directly.add(container)
                 return answer
             sees_its_files = any(has_data_dir(service, inspected) for service in project.services if service.name == name)
-            if self._has_direct_access or sees_its_files:  # `docker exec` would fail too, only more slowly
+            if container in self._reached_directly or sees_its_files:  # `docker exec` would fail too, only more slowly
                 raise CommandFailed(f"{name} does not respond: it is starting or stopping.", f"See {format_command('ps')}.")
         return ask_through_exec(
             lambda command: exec_in_container(self._api, container, name, command, b"", timeout), name, request
