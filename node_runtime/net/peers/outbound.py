@@ -230,20 +230,19 @@ class PeerLink:
     def _is_replaced(self, journal: bytes) -> bool:
         return ANY_JOURNAL not in (journal, self._expected_journal) and journal != self._expected_journal
 
-    def _may_be_of_another_copy(self, address: Address, identity: bytes) -> bool:
-        """Return whether the node with this address and identity may belong to another copy of the project (invariant 122).
+    def _is_of_another_copy(self, address: Address, identity: bytes) -> bool:
+        """Return whether the node with this address and identity belongs to another copy of the project (invariant 122).
 
         A copy has the same name and journal ids, and its log has the original's addresses. On loopback, they lead to the
-        original's nodes. An older version names no identity, and is trusted only if there is no configured address to use.
+        original's nodes. An older version names no identity, so nothing is known about it.
         """
-        configured = self.context.configured_addresses.get(self.peer)
-        if address == configured or not is_loopback(address.host) or not self.context.identity:
+        if address == self.context.configured_addresses.get(self.peer) or not is_loopback(address.host):
             return False
-        return identity != self.context.identity if identity else configured is not None
+        return b"" not in (identity, self.context.identity) and identity != self.context.identity
 
     def _describe_wrong_node(self, address: Address, connection: OutboundConnection) -> str:
         """Return why the node that has answered at this address is not taken for the peer, or "" if it is."""
-        if self._may_be_of_another_copy(address, connection.identity):
+        if self._is_of_another_copy(address, connection.identity):
             return f"the node at {address} does not have this cluster's identity"
         # It may be the node that was replaced, or its successor, of which this node has not heard yet.
         if self._is_replaced(connection.journal):

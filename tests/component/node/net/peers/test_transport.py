@@ -222,7 +222,7 @@ async def test_invariant_88_a_former_node_at_the_old_address_is_passed_over():
     [
         ("copy", "original", "another address", False),
         ("copy", "original", "no address", False),
-        ("copy", None, "another address", False),  # the original runs an older release
+        ("same", None, "another address", True),  # the cluster goes back to an older release
         ("same", "same", "another address", True),  # the node was added again, with a new port
         ("same", "same", "no address", True),
         ("same", None, "no address", True),  # an older release has added the node
