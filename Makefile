@@ -174,7 +174,7 @@ soak: $(TESTS) ## Put a cluster under load and faults, and watch its memory: mak
 python-api: $(TESTS) ## Update docs/reference/python-api.md from the signatures and docstrings
 	@$(BIN)/python -m docs.make_python_api
 
-configuration: $(TESTS) ## Update docs/reference/configuration.md from the options and variables
+configuration: $(TESTS) ## Update docs/reference/configuration.md and command-options.md from the source
 	@$(BIN)/python -m docs.make_configuration
 
 pictures: $(TESTS) ## Redraw the pictures of the README from a real run

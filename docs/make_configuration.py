@@ -1,6 +1,6 @@
-"""Writes docs/reference/configuration.md from the source: `make configuration`.
+"""Writes docs/reference/configuration.md and command-options.md from the source: `make configuration`.
 
-The options are those of `up --help`, and the tuning variables are the fields of `Tunables`. Each range is what the product
+The options are those of `--help`, and the tuning variables are the fields of `Tunables`. Each range is what the product
 answers to an invalid value. The other variables are described here, and tests/test_configuration.py checks them.
 """
 
@@ -8,7 +8,9 @@ from __future__ import annotations
 
 import inspect
 import re
+import textwrap
 from collections.abc import Callable, Iterable, Mapping
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -18,10 +20,11 @@ from node_runtime.errors import ConfigError
 from node_runtime.protocol.config import TUNABLES, LoadConfig, NodeConfig, Tunables, format_variable
 from node_runtime.supervisor.bounded_log import LOG_BYTES, read_log_limit
 from votesync_cli.cluster.project.spec import BASE_IMAGE_VARIABLE, DEFAULT_BASE_IMAGE, OPTIONS, ClusterSpec, flag_of
-from votesync_cli.commands.app import app, load_command
+from votesync_cli.commands.app import COMMANDS, app, load_command
 from votesync_cli.errors import UsageError
 
 PAGE = Path(__file__).parent / "reference" / "configuration.md"
+COMMANDS_PAGE = PAGE.with_name("command-options.md")
 REQUIRED = {"ID": "0", "PEERS": "0=node:6000", "NODES": "0=node:5000"}
 Reader = Callable[[Mapping[str, str]], object]
 
@@ -153,6 +156,13 @@ after a quarter of `TIMEOUT`. On a swarm they do not wait.
 
 {client}
 """
+COMMANDS_INTRODUCTION = """\
+# Options of each command
+
+<!-- `make configuration` generates this page from the source. -->
+
+[Commands](commands.md) says which command does what. Each one also takes
+[the global options](configuration.md#options-of-every-command), such as `--json`."""
 
 
 def read_node(environment: Mapping[str, str]) -> object:
@@ -188,6 +198,22 @@ def _find_option_range(name: str) -> str:
     return ""
 
 
+def _is_setting(option: Any) -> bool:
+    """Return whether this is a setting of the cluster. Other commands use the same names, as in `bench --clients`."""
+    return option.name in OPTIONS and option.help in _list_help_texts_of_up()
+
+
+@cache
+def _list_help_texts_of_up() -> list[str]:
+    return [option.help for option in load_command("up").params]
+
+
+def _format_default(option: Any) -> str:
+    if option.is_flag:
+        return option.opts[0] if option.default is True else "off"
+    return str(option.default).removesuffix(".0") if isinstance(option.default, str | int | float) else ""
+
+
 def _describe_option(option: Any) -> list[str]:
     meaning, _, default = option.help.removesuffix(".").partition("; default: ")
     flags = ", ".join(f"`{flag}`" for flag in (*sorted(option.opts, key=len), *option.secondary_opts))
@@ -196,11 +222,11 @@ def _describe_option(option: Any) -> list[str]:
         values = option.metavar.strip("[]").replace("|", " or ")
     elif option.metavar:
         flags += f" {option.metavar}"
-    if option.name in OPTIONS and option.metavar in {"N", "R", "MS", "PORT"}:
+    if _is_setting(option) and option.metavar in {"N", "R", "MS", "PORT"}:
         values = _find_option_range(option.name)
-    if option.is_flag and not default:
-        default = "off"
-    return [flags, default, values, meaning]
+    elif (lowest := getattr(option.type, "min", None)) is not None:
+        values = f"at least {lowest:,}" if option.type.max is None else f"{lowest:,} to {option.type.max:,}"
+    return [flags, default or _format_default(option), values, meaning]
 
 
 def _format_options(options: Iterable[Any]) -> str:
@@ -240,5 +266,36 @@ def render_page() -> str:
     )
 
 
+def _describe_command(name: str, command: Any) -> Iterable[str]:
+    """Yield the paragraphs about a command and its subcommands. They do not depend on how Click formats its help."""
+    subcommands = getattr(command, "commands", {})
+    arguments = [param for param in command.params if param.param_type_name == "argument"]
+    options = [param for param in command.params if param not in arguments]
+    own_options = [option for option in options if name != "up" and not _is_setting(option)]
+    description, *listings = command.help.split("\b\n")
+    usage = ["COMMAND"] if subcommands else [argument.metavar for argument in arguments]
+    yield f"{'###' if ' ' in name else '##'} `{name}`"
+    yield f"Usage: `{' '.join(['votesync', name, '[OPTIONS]', *usage])}`"
+    yield description.strip()
+    if rows := [[f"`{argument.metavar}`", argument.help.removesuffix(".")] for argument in arguments if argument.help]:
+        yield _format_table("argument, meaning", rows)
+    if own_options:
+        yield _format_options(own_options)
+    if own_options != options:
+        yield f"[Configuration](configuration.md#options-of-up) lists its {'other ' if own_options else ''}options."
+    for listing in listings:
+        title, _, lines = listing.partition("\n")
+        yield f"{title}\n\n```text\n{textwrap.dedent(lines).strip()}\n```"
+    for word, subcommand in subcommands.items():
+        yield from _describe_command(f"{name} {word}", subcommand)
+
+
+def render_commands_page() -> str:
+    """Return the page of all commands as it should be."""
+    paragraphs = [text for name in sorted(COMMANDS) for text in _describe_command(name, load_command(name))]
+    return "\n\n".join([COMMANDS_INTRODUCTION, *paragraphs]) + "\n"
+
+
 if __name__ == "__main__":
     PAGE.write_text(render_page(), "utf-8", newline="\n")
+    COMMANDS_PAGE.write_text(render_commands_page(), "utf-8", newline="\n")

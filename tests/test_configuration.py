@@ -1,10 +1,19 @@
-"""docs/reference/configuration.md is current, and has every variable with its true default."""
+"""docs/reference/configuration.md and command-options.md are current, and every variable is listed with its true default."""
 
 import re
 
 import pytest
 
-from docs.make_configuration import CLIENT_VARIABLES, NODE_VARIABLES, PAGE, REQUIRED, read_node, render_page
+from docs.make_configuration import (
+    CLIENT_VARIABLES,
+    COMMANDS_PAGE,
+    NODE_VARIABLES,
+    PAGE,
+    REQUIRED,
+    read_node,
+    render_commands_page,
+    render_page,
+)
 from node_runtime.protocol.config import TUNABLES, LoadConfig
 from tests.support.cli import ROOT
 
@@ -28,8 +37,9 @@ class RecordingEnvironment(dict):
         return super().get(name, default)
 
 
-def test_the_page_says_what_the_source_says():
-    assert PAGE.read_text("utf-8").splitlines() == render_page().splitlines(), "run `make configuration`"
+@pytest.mark.parametrize(("page", "render"), [(PAGE, render_page), (COMMANDS_PAGE, render_commands_page)])
+def test_the_page_says_what_the_source_says(page, render):
+    assert page.read_text("utf-8").splitlines() == render().splitlines(), "run `make configuration`"
 
 
 @pytest.mark.parametrize(("read", "described"), READERS)
