@@ -210,8 +210,9 @@ def _list_help_texts_of_up() -> list[str]:
 
 def _format_default(option: Any) -> str:
     if option.is_flag:
-        return option.opts[0] if option.default is True else "off"
-    return str(option.default).removesuffix(".0") if isinstance(option.default, str | int | float) else ""
+        return option.opts[0] if option.secondary_opts and option.default is True else "off"
+    unit = "s" if option.metavar == "DURATION" else ""
+    return f"{option.default}".removesuffix(".0") + unit if isinstance(option.default, str | int | float) else ""
 
 
 def _describe_option(option: Any) -> list[str]:
