@@ -30,4 +30,5 @@ def _advise_on_restart(project: ComposeProject) -> str:
     advice = f"To run the current code, use {format_command('restart all')}"
     if project.repeatable_clients:
         advice += f", and then {format_command('start clients')}"
-    return f"{advice}."
+    start_over = f"{format_command('down')} and {format_command('up --fresh')}"
+    return f"{advice}. The file keeps what the old code wrote; to begin an empty one, use {start_over} instead."

@@ -222,3 +222,4 @@ def test_verify_names_a_mounted_script_that_is_newer_than_its_node(lab, tmp_path
     said = lab.run("verify")
     assert ("was changed after node1 had started" in said) == is_named
     assert ("restart all`, and then `votesync start clients`" in said) == is_named
+    assert ("to begin an empty one, use `votesync down` and `votesync up --fresh" in said) == is_named
