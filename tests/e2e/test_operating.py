@@ -36,7 +36,7 @@ class Operator(Workspace):
         self.is_local = engine == "local"  # then a running cluster keeps its ports
         self.used = set()
         self.words = {"/srv/lab": self.directory, "/mnt/disk": disk, "/opt/votesync": root, "vm1": "127.0.0.1"}
-        self.words |= {"lab": self.name, "trial": self.trial.name, "docker": engine, "5100": RESERVED[10]}
+        self.words |= {"lab": self.name, "trial": self.trial.name, "docker": engine, "15100": RESERVED[10]}
         self.words |= {str(5000 + node): RESERVED[node] for node in range(3)}
 
     def run(self, code):
