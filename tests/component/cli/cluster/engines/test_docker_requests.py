@@ -440,3 +440,16 @@ def test_an_image_that_another_project_removes_at_the_same_moment_is_no_error(fa
         fake.on("DELETE", "/images/sha256:1", lambda exchange: exchange.fail(500, "unrecognized image ID sha256:1"))
         engine.remove_replaced_images(project)
     assert read_image_record(project.state_dir).created == []
+
+
+def test_images_are_listed_again_if_another_project_removes_one_meanwhile(fake, tmp_path):
+    project = project_with(tmp_path)
+    write_image_record(project.state_dir, ImageRecord(created=["sha256:1"]))
+    errors = ["NotFound: content digest sha256:2: not found"] * 2
+    fake.on("GET", "/images/json", lambda exchange: exchange.fail(500, "input/output error"))
+    with contextlib.closing(fake.engine()) as engine:
+        with pytest.raises(EnvironmentFault, match="list the images: input/output error"):
+            engine.remove_replaced_images(project)
+        fake.on("GET", "/images/json", lambda exchange: exchange.fail(404, errors.pop()) if errors else exchange.say([]))
+        engine.remove_replaced_images(project)
+    assert errors == read_image_record(project.state_dir).created == []

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
+from typing import Any
+
 from docker.api.client import APIClient
+from docker.errors import NotFound
 
 from votesync_cli.cluster.engines.docker.images.build_context import find_shared_name
 from votesync_cli.cluster.engines.docker.images.identity import find_image
@@ -11,10 +15,11 @@ from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
 from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.project.compose.images import is_generated_name
 from votesync_cli.cluster.project.services import IMAGE_REPOSITORY, ComposeProject
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import VotesyncError
 
 _PARALLEL_REMOVALS = 10  # the connections that the SDK keeps
+_LIST_ATTEMPTS = 5
 
 
 def remove_project_tags(api: APIClient, project: ComposeProject) -> None:
@@ -22,8 +27,7 @@ def remove_project_tags(api: APIClient, project: ComposeProject) -> None:
 
     A tag stays while a container has it, because a copy of a project has the same tags as its original.
     """
-    with translate_sdk_errors("list the images"):
-        images = api.images(name=IMAGE_REPOSITORY)
+    images = _list_images(api, name=IMAGE_REPOSITORY)
     own_tags = []
     for image in images:
         tags = [_shorten_name(tag) for tag in image.get("RepoTags") or ()]
@@ -36,6 +40,15 @@ def remove_project_tags(api: APIClient, project: ComposeProject) -> None:
         if tag not in used:
             with translate_sdk_errors(f"remove the tag {tag}", ignore=[404, 409]):
                 api.remove_image(tag, noprune=True)
+
+
+def _list_images(api: APIClient, **options: Any) -> Sequence[Mapping[str, Any]]:
+    """List images. The containerd store answers with 404 if somebody removes one meanwhile, so it is asked again."""
+    with translate_sdk_errors("list the images"):
+        for _ in range(_LIST_ATTEMPTS - 1):
+            with suppress_and_log(NotFound):
+                return list(api.images(**options))
+        return list(api.images(**options))
 
 
 def _shorten_name(name: str) -> str:
@@ -54,8 +67,7 @@ def remove_replaced_images(api: APIClient, project: ComposeProject) -> None:
         return
     has_classic_steps = any(record.cache.values())
     # A list of all images takes the containerd store long. It is needed only for the steps that the classic builder leaves.
-    with translate_sdk_errors("list the images"):
-        images = api.images(all=True) if has_classic_steps else api.images(filters={"dangling": True})
+    images = _list_images(api, all=True) if has_classic_steps else _list_images(api, filters={"dangling": True})
     parents = {image["Id"]: image.get("ParentId") for image in images}
     named = {image["Id"] for image in images if set(image.get("RepoTags") or ()) - {"<none>:<none>"}}
     if not has_classic_steps:
