@@ -84,15 +84,6 @@ def test_the_engine_is_current_and_of_the_promised_kind():
     assert ("name=userns" in options) is (ENGINE == "userns")
 
 
-@pytest.mark.skipif(ENGINE != "docker", reason="only there do the user's IDs mean the same in every container")
-def test_a_node_with_another_group_than_the_others_answers(project):
-    """The user can reach the other nodes through /proc, but this one only with `docker exec`."""
-    project.cli("generate", "--nodes", "3", "--clients", "0")
-    (project.directory / "compose.override.yml").write_text(f"services: {{cluster_sync_2: {{user: '{os.getuid()}:4321'}}}}")
-    project.cli(*UP)
-    assert [node["reachable"] for node in project.rows("status")] == [True] * 3
-
-
 def test_a_pull_shows_bytes_before_its_only_layer_is_complete():
     api, info = open_api(LIMIT)
     registry = os.environ["MACHINE_REGISTRY"]
@@ -214,3 +205,12 @@ def test_the_cache_of_a_users_dockerfile_survives_the_removal_of_a_replaced_imag
     assert [image.removeprefix("sha256:") in listed for image in images] == [False, False, True]
     project.cli("send", "this changes the shared file", "--timeout", "180")
     assert "Everything is up to date" in project.cli(*UP).stdout
+
+
+@pytest.mark.skipif(ENGINE != "docker", reason="only there do the user's IDs mean the same in every container")
+def test_a_node_with_another_group_than_the_others_answers(project):
+    """The user can reach the other nodes through /proc, but this one only with `docker exec`."""
+    project.cli("generate", "--nodes", "3", "--clients", "0")
+    (project.directory / "compose.override.yml").write_text(f"services: {{cluster_sync_2: {{user: '{os.getuid()}:4321'}}}}")
+    project.cli(*UP)
+    assert [node["reachable"] for node in project.rows("status")] == [True] * 3
