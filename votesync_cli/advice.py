@@ -91,6 +91,14 @@ def format_retry(words: str = "up", *, has_started: bool = False) -> str:
     return format_command(words, get_retry_flags(has_started=has_started))
 
 
+def advise_fresh_start(directory: Path) -> str:
+    """Return the one advice for a project in `directory` whose file may be older than the code of the user's nodes."""
+    # Below a project's directory, `up --fresh` would create another project.
+    is_below = get_project_flags().file is None and directory.resolve() in Path.cwd().parents
+    place = f" in {directory}" if is_below else ""
+    return f"To test the current code, run {format_command('up --fresh')}{place}."
+
+
 def format_command_list(steps: Sequence[tuple[str, str]], flags: ProjectFlags | None = None) -> list[str]:
     """Return an indented line for each pair of a command's words and its effect, with the effects aligned."""
     commands = [format_command_line(words, flags) for words, _ in steps]
