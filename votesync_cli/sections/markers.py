@@ -19,11 +19,18 @@ from decimal import Decimal
 from itertools import zip_longest
 from typing import NamedTuple
 
-_MARKER = re.compile(r"(?<![A-Z_-])(?:(?<![a-z])-++)?+([A-Z_-]*?)(ENTER|LEAVE):?[ \t]+(\d{10,19}(?:\.\d+)?)")
+# Java and Go print a float with an exponent, and leave out only zeros. C and C++ round it to 6 or 7 digits, which is no time.
+_WITH_EXPONENT = r"\d[.,]\d{7,}[eE]\+?\d{1,3}"
+_WITH_COMMA = r"\d{10},\d++(?![.,]\d)"
+_TIME = rf"{_WITH_EXPONENT}|(?P<comma>{_WITH_COMMA})|\d{{10,19}}(?:\.\d+)?"
+_COLOR = r"(?:\x1b\[[\d;]*m)*"  # Node.js colors a number if its container has a terminal
+_MARKER = re.compile(rf"(?<![A-Z_-])(?:(?<![a-z])-++)?+([A-Z_-]*?)(ENTER|LEAVE):?[ \t]+{_COLOR}({_TIME})")
 _NAME_END = re.compile(r"(_|(?<!-)-|^RE)$")  # REENTER is another spelling of RE-ENTER
-_BARE_MARKER = re.compile(r"\s*(ENTER|LEAVE)\b")
+_BARE_MARKER = re.compile(r"^\s*(ENTER|LEAVE)\b|(?<![A-Z])(ENTER|LEAVE)\b\D{0,40}\d")
+_MILLISECOND = 1000
+_SECOND = 1_000_000
 # The number of digits of a Unix time shows its unit.
-_MICROSECONDS_PER_UNIT = {10: Decimal(1_000_000), 13: Decimal(1000), 16: Decimal(1), 19: Decimal("0.001")}
+_MICROSECONDS_PER_UNIT = {10: Decimal(_SECOND), 13: Decimal(_MILLISECOND), 16: Decimal(1), 19: Decimal("0.001")}
 
 
 class Marker(NamedTuple):
@@ -35,6 +42,7 @@ class Marker(NamedTuple):
     resolution: int
     prefix: str  # such as `CS_` in `CS_ENTER`, or `REPLY` in `sent REPLYENTER`
     line: str
+    has_comma: bool = False  # after its whole seconds
 
     @property
     def spelling(self) -> str:
@@ -50,10 +58,21 @@ def has_marker_word(text: str) -> bool:
 def find_markers(node: int, text: str) -> Iterator[Marker]:
     """Yield the markers in one or more lines of a node, whether or not they count."""
     for line in filter(has_marker_word, text.split("\n")):
-        for prefix, word, number in _MARKER.findall(line):
-            if parsed := parse_unix_time(number):
+        for prefix, word, number, comma in _MARKER.findall(line):
+            digits = format(Decimal(number.replace(",", ".")), "f")
+            if parsed := parse_unix_time(digits):
                 time, resolution = parsed
-                yield Marker(time, word, node, resolution, prefix, line.strip())
+                yield Marker(time, word, node, resolution, prefix, line.strip(), bool(comma))
+
+
+def drop_doubtful_decimals(markers: Sequence[Marker]) -> Sequence[Marker]:
+    """Keep only the whole seconds before a comma, unless one has three digits after it. `1797553545,2` may name node 2."""
+    if any(marker.has_comma and marker.resolution <= _MILLISECOND for marker in markers):
+        return markers
+    return [
+        marker._replace(time=marker.time - marker.time % _SECOND, resolution=_SECOND) if marker.has_comma else marker
+        for marker in markers
+    ]
 
 
 def is_section_marker(line: str) -> bool:
@@ -62,8 +81,8 @@ def is_section_marker(line: str) -> bool:
 
 
 def is_marker_without_time(line: str) -> bool:
-    """Return whether a line begins with ENTER or LEAVE, but has no Unix time."""
-    return _BARE_MARKER.match(line) is not None and not is_section_marker(line)
+    """Return whether a line begins with ENTER or LEAVE, or has a number after such a word, but has no Unix time."""
+    return _BARE_MARKER.search(line) is not None and not is_section_marker(line)
 
 
 def parse_unix_time(number: str) -> tuple[int, int] | None:

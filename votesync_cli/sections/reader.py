@@ -17,10 +17,12 @@ from votesync_cli.cluster.project.node_names import NUMBERED, NodeNames
 from votesync_cli.result import escape_text
 from votesync_cli.sections.markers import (
     Marker,
+    drop_doubtful_decimals,
     find_doubtful_words,
     find_markers,
     find_pair_names,
     find_words_out_of_turn,
+    is_marker_without_time,
     measure_common_precision,
     measure_precision,
     select_by_name,
@@ -97,6 +99,7 @@ class SectionFollower:
 
 
 def _interpret_markers(found: Sequence[Marker], shift: int, names: NodeNames = NUMBERED) -> PrintedSections:
+    found = drop_doubtful_decimals(found)
     out_of_turn = find_words_out_of_turn(found)
     markers = select_by_name([marker for marker in found if marker.spelling not in out_of_turn])
     ambiguous = _find_competing_pairs(markers)
@@ -156,8 +159,12 @@ def _explain_coarse_entry(sections: Sequence[CriticalSection], markers: Sequence
 
 
 def _quote_marker(marker: Marker, names: NodeNames) -> str:
-    ending = "…" if len(marker.line) > _MAX_QUOTED_CHARACTERS else ""
-    return f"{names.name(marker.node)} printed `{escape_text(marker.line[:_MAX_QUOTED_CHARACTERS])}{ending}`"
+    return f"{names.name(marker.node)} printed {_quote_line(marker.line)}"
+
+
+def _quote_line(line: str) -> str:
+    ending = "…" if len(line) > _MAX_QUOTED_CHARACTERS else ""
+    return f"`{escape_text(line[:_MAX_QUOTED_CHARACTERS])}{ending}`"
 
 
 def _pair_markers(markers: Sequence[Marker]) -> list[CriticalSection]:
@@ -207,18 +214,26 @@ def _find_open_moments(markers: Sequence[Marker], step: int) -> set[int]:
     return moments
 
 
-def explain_unusable_sections(sections: Sequence[CriticalSection], has_marker_without_time: bool) -> str:
-    """Say why these sections could not have overlapped, whatever the nodes did; "" if they could."""
+def _quote_rejected_line(lines: Iterable[str], word: str = "") -> str:
+    """Return a sentence to append, which quotes the first line with `word` whose time cannot be read; "" if there is none."""
+    for line in lines:
+        if word in line and is_marker_without_time(line):
+            return f". A node printed {_quote_line(line.strip())}, but the word needs a time such as 1797553545.915 after it"
+    return ""
+
+
+def explain_unusable_sections(sections: Sequence[CriticalSection], lines: Iterable[str]) -> str:
+    """Say why the sections in these printed lines could not have overlapped, whatever the nodes did; "" if they could."""
     entered = {section.node for section in sections}
-    if not entered and has_marker_without_time:
-        return "ENTER and LEAVE have no Unix time"
+    if not entered and (quoted := _quote_rejected_line(lines)):
+        return f"ENTER and LEAVE have no Unix time{quoted}"
     if not entered:
         return "needs ENTER and LEAVE lines, printed and flushed (docs/reference/node-contract.md)"
     if len(entered) == 1:
-        return "only one node at all printed ENTER"
+        return f"only one node at all printed ENTER{_quote_rejected_line(lines, 'ENTER')}"
     left = [section for section in sections if section.has_left]
     if len({section.node for section in left}) < 2:
-        return "the nodes print ENTER, but no LEAVE"
+        return f"the nodes print ENTER, but no LEAVE{_quote_rejected_line(lines, 'LEAVE')}"
     if len({section.node for section in left if section.end > section.start}) < 2:
         return "ENTER and LEAVE have the same time: print microseconds"
     return ""

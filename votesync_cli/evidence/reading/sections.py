@@ -12,7 +12,7 @@ from votesync_cli.evidence.reading.earlier_runs import has_written, list_own_log
 from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles, group_by_node
 from votesync_cli.evidence.runs.store import Run
-from votesync_cli.sections.markers import has_marker_word, is_marker_without_time
+from votesync_cli.sections.markers import has_marker_word
 from votesync_cli.sections.reader import PrintedSections, explain_unusable_sections, find_overlaps, read_sections
 
 
@@ -51,7 +51,7 @@ def _read_with_runs(run_evidence: RunEvidence, runs: Sequence[Run]) -> PrintedSe
         return PrintedSections(obstacle=_explain_missing_nodes(run_evidence.logs.engine_name))
     lines = (line for by_node in outputs for line in chain.from_iterable(by_node.values()))
     ambiguity = next((reading.obstacle for reading in readings if reading.obstacle), "")
-    obstacle = ambiguity or explain_unusable_sections(sections, any(map(is_marker_without_time, lines)))
+    obstacle = ambiguity or explain_unusable_sections(sections, lines)
     markers = sorted(marker for reading in readings for marker in reading.markers)
     ignored = sorted(marker for reading in readings for marker in reading.ignored)
     return PrintedSections(sections, markers, ignored, obstacle, run_evidence.node_names)

@@ -7,7 +7,6 @@ from itertools import pairwise
 from math import gcd
 
 from votesync_cli.lab.grade.trial import SeenWrite, Trial
-from votesync_cli.sections.markers import is_marker_without_time
 from votesync_cli.sections.reader import CriticalSection, explain_unusable_sections, find_overlaps
 
 SPLIT_DELAY = 0.2  # seconds for which a writer is held while both sides of a cut answer
@@ -67,7 +66,7 @@ def explain_weak_contest(trial: Trial, platform: str) -> str:
 def explain_missing_sections(trial: Trial) -> str:
     """Say why the sections that the nodes printed could not have overlapped; "" if they could."""
     lines = (line for output in trial.outputs.values() for line in output.lines)
-    return trial.section_ambiguity or explain_unusable_sections(trial.sections, any(map(is_marker_without_time, lines)))
+    return trial.section_ambiguity or explain_unusable_sections(trial.sections, lines)
 
 
 def explain_untested_exclusion(trial: Trial) -> str:

@@ -11,7 +11,13 @@ from tests.support.cli import votesync
 from tests.support.verify_builders import file_of, good_rounds, write_output
 from votesync_cli.evidence.runs import store
 from votesync_cli.sections.markers import find_markers, is_marker_without_time
-from votesync_cli.sections.reader import CriticalSection, SectionFollower, find_overlaps, read_sections
+from votesync_cli.sections.reader import (
+    CriticalSection,
+    SectionFollower,
+    explain_unusable_sections,
+    find_overlaps,
+    read_sections,
+)
 from votesync_cli.verify.findings import RuleResult, Violations
 from votesync_cli.verify.rules_sections import choose_result
 from votesync_cli.verify.verdict import Coverage
@@ -289,6 +295,55 @@ def test_a_correct_lock_has_no_overlap_however_coarse_its_clock_is(turns, random
 @pytest.mark.parametrize("time", ["1800000000.25", "1800000000250", "1800000000250000", "1800000000250000000"])
 def test_times_may_be_in_seconds_or_smaller_units(time):
     assert read([f"I got the lockENTER {time}", f"[node 0] LEAVE: {time}\r"]) == [CriticalSection(250_000, 250_000, 0)]
+
+
+@pytest.mark.parametrize(
+    ("time", "microseconds"),
+    [
+        pytest.param("1.800000001125E9", 1_125_000, id="Java"),
+        pytest.param("1.80000001E9", 10_000_000, id="Java leaves out zeros"),
+        pytest.param("1.800000001125E12", 1_125_000, id="Java, milliseconds"),
+        pytest.param("1.8000000011250021e+09", 1_125_002, id="Go"),
+        pytest.param("1.800000001125002e+18", 1_125_002, id="Go, nanoseconds"),
+        pytest.param("1.800000001125e+9", 1_125_000, id="JavaScript"),
+        pytest.param("1800000001125000000n", 1_125_000, id="JavaScript, BigInt"),
+        pytest.param("\x1b[33m1800000001.125\x1b[39m", 1_125_000, id="Node.js on a terminal"),
+        pytest.param("1800000001.125000", 1_125_000, id="C"),
+        pytest.param("1800000001.125002003s", 1_125_002, id="Rust, Duration"),
+        pytest.param("1800000001,125000", 1_125_000, id="decimal comma"),
+        pytest.param("1,800000001125E+09", 1_125_000, id="decimal comma and exponent"),
+        pytest.param("1800000001,2", 1_000_000, id="a node after seconds"),
+        pytest.param("1800000001125,5002", 1_125_000, id="a port after milliseconds"),
+        pytest.param("1800000001,125,2", 1_000_000, id="a list"),
+    ],
+)
+def test_a_time_counts_as_the_usual_languages_print_it(time, microseconds):
+    assert read([f"ENTER {time}", f"LEAVE {time}"]) == [CriticalSection(microseconds, microseconds, 0)]
+
+
+def test_a_time_with_a_decimal_comma_may_lack_its_last_zeros():
+    sections = read([f"ENTER {NOW},125", f"LEAVE {NOW},2", f"ENTER {NOW},75", f"LEAVE {NOW},875"])
+    assert sections == [CriticalSection(125_000, 200_000, 0), CriticalSection(750_000, 875_000, 0)]
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "ENTER 1.79882e+09",
+        "ENTER 1.798824e+09",
+        "ENTER 1.798823781123E999",
+        "ENTER 1,798,823,781,123",
+        "node 2: ENTER 2027-01-01T17:16:21.123Z",
+        "CS_ENTER SystemTime { tv_sec: 1798823781, tv_nsec: 123 }",
+    ],
+)
+def test_a_line_whose_time_is_rejected_is_quoted(line):
+    assert f"no Unix time. A node printed `{line}`" in explain_unusable_sections(read([line]), ["Press ENTER to stop", line])
+
+
+def test_a_rejected_leave_is_quoted_too():
+    lines = [f"ENTER {NOW}", "LEAVE after 0.25 s"]
+    assert "no LEAVE. A node printed `LEAVE after 0.25 s`" in explain_unusable_sections(read(lines, lines), lines)
 
 
 def test_longer_words_are_markers_only_if_they_are_the_only_pair():

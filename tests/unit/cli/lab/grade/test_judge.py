@@ -295,7 +295,7 @@ def one_writer(run, **changes):
     ("sections", "lines", "reason"),
     [
         ([], (), "needs ENTER and LEAVE lines"),
-        ([], ("ENTER",), "no Unix time"),
+        ([], ("ENTER",), "no Unix time. A node printed `ENTER`"),
         ([(1, 2, 0), (3, 4, 0)], (), "only one node"),
         ([(1, 1, 0, False), (3, 3, 1, False)], (), "no LEAVE"),
         ([(1, 1, 0), (3, 3, 1)], (), "the same time"),
