@@ -14,6 +14,7 @@ from typing import Annotated, Literal, NamedTuple
 
 import typer
 
+from votesync_cli.advice import format_command, quote_word
 from votesync_cli.chaos.run import treat_termination_as_interrupt
 from votesync_cli.cluster.engines.context import compose_sources
 from votesync_cli.cluster.project.project_files import write_file
@@ -129,7 +130,10 @@ def _grade(
     """Check the contract and play the scenarios. Call `report` with the card so far after each step."""
     checked = ContractResult(setup)
     notes: list[str] = []
-    if setup.command is not None:
+    if setup.command is None:
+        example = format_command(f"grade {quote_word('python node.py')}")
+        print_progress(f"Grading votesync's own node. To grade yours, give the command that starts it, as in {example}.")
+    else:
         print_progress("Checking the contract …")
         checked = retry_run(lambda: check_contract(setup, runs), "The check of the contract", notes)
     breaches = tuple(breach.failure_report for breach in checked.breaches)
