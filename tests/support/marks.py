@@ -33,6 +33,13 @@ async def ask(node, clock):
 
 
 async def carry("""
+HEAR_IN_TURN = """
+async def hear_in_turn(reader, writer, served=asyncio.Lock()):
+    async with served:
+        await hear_client(reader, writer)
+
+
+async def main("""
 DEFERS = "self.request < (clock, sender)"
 LEAVE = '        print(f"LEAVE {now()}", flush=True)\n'
 RELEASE = "        lock.release()\n"
@@ -78,6 +85,12 @@ VARIANTS = {
         *("lock.receive(**", 'callers[json.loads(line)["sender"]] = writer; lock.receive(**'),
         *("\nasync def carry(", ASK_AND_AWAIT_END),
     ),
+    "serves-one-connection-at-a-time": (
+        "ricart_agrawala",
+        *("start_server(hear_client,", "start_server(hear_in_turn,"),
+        *("\nasync def main(", HEAR_IN_TURN),
+    ),
+    "has-no-mutex-for-its-clients": ("ricart_agrawala", "async with turn:", "if True:"),
     "prints-whole-seconds": ("ricart_agrawala", *IN_WHOLE_SECONDS),
     "flushes-after-leave": (
         "ricart_agrawala",
@@ -137,6 +150,7 @@ MARKS = {
     "maekawa": (EXCLUSION, CORRECT, [4]),
     "timestamp_vote": (EXCLUSION, CORRECT, [4]),
     "agrees-by-closing": (EXCLUSION, CORRECT, [4]),
+    "serves-one-connection-at-a-time": (EXCLUSION, CORRECT, [4]),
     "prints-whole-seconds": (EXCLUSION, CORRECT, [4]),
     "flushes-after-leave": (EXCLUSION, CORRECT, [4]),
     "ends-the-round-after-leave": (EXCLUSION, CORRECT, [4]),
@@ -153,6 +167,7 @@ MARKS = {
     "writes-without-permission": (EXCLUSION, ONE_BUG, [3]),
     "both-wait-on-a-tie": (EXCLUSION, ONE_BUG, [2]),
     "never-yields": (EXCLUSION, ONE_BUG, [2]),
+    "has-no-mutex-for-its-clients": (EXCLUSION, ONE_BUG, [2, 3]),  # two nodes write at once, and they may also deadlock
     "naive": (EXCLUSION, ONE_BUG, [2]),
     "no-lock": (EXCLUSION, NO_COORDINATION, [1]),
     "file-lock": (EXCLUSION, NO_COORDINATION, [1]),

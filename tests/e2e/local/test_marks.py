@@ -79,6 +79,13 @@ def test_a_lock_that_agrees_by_closing_a_connection_gets_all_points_on_slow_link
     assert points == [1, 1, 1, 1], report
 
 
+@pytest.mark.parametrize("name", ["has-no-mutex-for-its-clients", "serves-one-connection-at-a-time"])
+def test_two_clients_of_a_node_cost_points_only_if_they_break_its_lock(tmp_path, name):
+    submit_row(tmp_path, name)
+    _, report, points = grade_one(tmp_path, *EXCLUSION, "--scenario", "two-per-node", "--seed", "1", "--timeout", "4")
+    assert sum(points) in MARKS[name][2], report
+
+
 def test_a_coordinator_that_needs_no_message_for_its_own_client_gets_its_points(tmp_path):
     submit_row(tmp_path, "central_lock")
     _, report, points = grade_one(tmp_path, "--require", "answered", "--scenario", "one-client", "--seed", "1")

@@ -32,7 +32,7 @@ TEXTS = (
 
 
 class ClientGroup:
-    """All clients of one phase, each in a thread. Client i belongs to node i.
+    """All clients of one phase, each in a thread. Client i belongs to node i, modulo the number of nodes.
 
     `faults_injected` is set once the phase's faults are in place, and `halt` when the clients have to stop.
     `victims` are the nodes that the faults have separated from the others. While `is_paused` is set, clients that
@@ -57,6 +57,7 @@ class ClientGroup:
         behaviors = {
             "again": self._send_again,
             "twins": self._send_twins,
+            "shared": self._send_to_shared_node,
             "slow": self._send_slowly,
             "stay": self._send_to_home_node,
         }
@@ -175,6 +176,13 @@ class ClientGroup:
             if not self.faults_injected.is_set():
                 self.halt.wait(FAULT_PAUSE)
         return None
+
+    def _send_to_shared_node(self, index: int, client: TrialClient) -> TrialMessage | None:
+        """Send the messages, and then leave if a client has no answer yet: a node may serve one connection at a time."""
+        unanswered = self._send_normally(index, client)
+        if unanswered is None and not all(self._answers):
+            client.close_connections()
+        return unanswered
 
     def _send_to_home_node(self, index: int, client: TrialClient) -> None:
         """Keep sending to the home node: slowly at first, and at full speed once both sides of the fault answer.

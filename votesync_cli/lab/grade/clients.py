@@ -82,10 +82,14 @@ class TrialClient(ABC):
         for connection in self._connections.values():
             connection.close_if_ended()
 
-    def close(self) -> None:
-        """Close the connections and the history."""
+    def close_connections(self) -> None:
+        """Close the connections. The next message opens a new one."""
         for connection in self._connections.values():
             connection.close()
+
+    def close(self) -> None:
+        """Close the connections and the history."""
+        self.close_connections()
         for message in self.messages:
             if message.sent and message.answered is None:
                 self._history.unknown(message.seq, now_mono())

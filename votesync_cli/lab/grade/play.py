@@ -43,11 +43,12 @@ JOINED_NOTE = "A node read two JSON messages at once. TCP allows that, and the l
 
 
 def create_client(
-    setup: GradeSetup, trial_cluster: TrialCluster, reader: FileWatcher, home: int, failover_after: float | None
+    setup: GradeSetup, trial_cluster: TrialCluster, reader: FileWatcher, number: int, failover_after: float | None
 ) -> TrialClient:
-    """Create a client whose own node is `home`; the others follow in the order of their numbers."""
+    """Create a client whose own node has its `number`, modulo the nodes; the others follow in the order of their numbers."""
+    home = number % setup.nodes
     addresses = trial_cluster.addresses
-    history = History(trial_cluster.output.parent / "history" / f"client_{home}.jsonl", f"c{home}")
+    history = History(trial_cluster.output.parent / "history" / f"client_{number}.jsonl", f"c{number}")
     if setup.protocol == "text":
         return TextClient(home, addresses[home], history, reader)
     nodes = sorted(addresses, key=lambda node: (node < home, node))
@@ -72,7 +73,8 @@ class TrialPlayer:
         self._has_lone_writer = False
         failover_after = None if self._scenario.level == "calm" else setup.failover_after
         self._clients = {
-            node: create_client(setup, trial_cluster, self._reader, node, failover_after) for node in trial_cluster.addresses
+            number: create_client(setup, trial_cluster, self._reader, number, failover_after)
+            for number in range(setup.nodes * self._scenario.clients_per_node)
         }
 
     def play(self) -> Trial:

@@ -55,6 +55,7 @@ BEHAVIORS = {
     "plain": "each client sends to its own node",
     "alone": "only one client sends",
     "uneven": "one client gets its first answers before the others begin",
+    "shared": "several clients send to each node, which may also serve one connection after the other",
     "texts": "accents, quotes, number signs, an empty text and a very long one",
     "ties": "all messages have the same time",
     "skewed": "the clients' clocks are years apart, and jump",
@@ -69,7 +70,7 @@ BEHAVIORS = {
 class Scenario:
     """`summary` is what happens, in one sentence. `seeds` is how many there are to try.
 
-    `needs_json`: it is about sequence numbers or lines, which the text protocol does not have.
+    `needs_json`: it is about sequence numbers, lines or several clients of a node, which the text protocol does not have.
     `needs_links`: it has a meaning only for custom nodes. `link_delay`: the seconds that every message between the nodes takes
     at least, from before the first message of a client. `is_contest`: all nodes want to write at once, and nothing else is
     unusual, so nodes that stop here have a faulty lock.
@@ -83,6 +84,7 @@ class Scenario:
     needs_links: bool = False
     link_delay: float = 0.0
     is_contest: bool = False
+    clients_per_node: int = 1
 
     @property
     def promises(self) -> tuple[str, ...]:
@@ -145,6 +147,14 @@ SCENARIOS = {
         ),
         link_delay=LINK_DELAY_MS / 1000,
         is_contest=True,
+    ),
+    "two-per-node": Scenario(
+        "calm",
+        "Every node has two clients, and all send at once.",
+        (Phase(messages=8, behavior="shared", stalls=True),),
+        needs_json=True,
+        is_contest=True,
+        clients_per_node=2,
     ),
     "clocks": Scenario("rough", "The clients' clocks are years apart, and jump.", (Phase(proves=CLOCKS, behavior="skewed"),)),
     "retry": Scenario(
