@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from votesync_cli.advice import format_command, format_command_line
+from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.context import compose_sources, read_project_or_empty, warn_of_project_above
 from votesync_cli.cluster.engines.existing import describe_other_containers
 from votesync_cli.cluster.project import journals, removal
@@ -15,7 +15,7 @@ from votesync_cli.cluster.project.compose.assumed_roles import describe_assumed_
 from votesync_cli.cluster.project.services import ComposeProject, describe_other_services
 from votesync_cli.errors import UsageError
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations.remove import remove_project
+from votesync_cli.operations.remove import describe_recorded_run, remove_project
 from votesync_cli.progress import print_note
 from votesync_cli.result import Said, plural
 from votesync_cli.views.steps import show_steps
@@ -70,8 +70,7 @@ def down(
     if result.other_containers:
         text += f"\n{describe_other_containers(project.name, result.other_containers)}"
     if run is not None:
-        text += f"\nThe run was recorded: {format_command_line(f'runs show {run.name}')}"
-        text += "".join(f"\nNot recorded: {item.removesuffix('.')}." for item in run.missing)
+        text = "\n".join([text, *describe_recorded_run(run)])
     facts = {"project": project.name, "removed": removed, "also": list(result.others)}
     return Said("down", text, facts | {"run": run.name if run is not None else None})
 

@@ -16,7 +16,7 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.draft import draft_compose_file
 from votesync_cli.operations.survey import diagnose_project
 from votesync_cli.operations.up.data_check import choose_intent
-from votesync_cli.operations.up.steps import plan_start, start_cluster
+from votesync_cli.operations.up.steps import plan_start, predict_fresh_start, start_cluster
 from votesync_cli.progress import print_note, print_progress
 from votesync_cli.result import CommandResult, Said
 from votesync_cli.views.start_summary import describe_plan, summarize_start
@@ -59,6 +59,7 @@ def up(
       votesync up --engine swarm    on several hosts (docs/guides/hosts.md)
       votesync up --nodes 7         adds or removes nodes of a running cluster
       votesync up                   upgrades running nodes, one at a time
+      votesync up --fresh           starts over after an edit of your nodes
       votesync up --dry-run         only show what would change, and why
     """
     if cluster or force or fresh:
@@ -101,6 +102,8 @@ def _show_plan(
         engine.check_start(project)
         for notice in draft.notices:
             print_progress(notice)
+        if fresh:
+            return describe_plan(project.name, engine.name, predict_fresh_start(engine, global_options, draft))
         if diagnosis.prevents(choose_intent(engine, fresh=fresh, wait=wait)):
             print_note(f"`up` would refuse. {diagnosis}")
         return describe_plan(project.name, engine.name, plan_start(engine, global_options, draft))

@@ -6,10 +6,11 @@ import contextlib
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from votesync_cli.advice import format_command_line
 from votesync_cli.cluster.deploy.compose_choice import look_for_compose_early
 from votesync_cli.cluster.deploy.stopping import report_services, stop_cluster
 from votesync_cli.cluster.engines import selection
-from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine
+from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, ServiceState
 from votesync_cli.cluster.engines.context import open_engine
 from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.project import journals, removal
@@ -62,8 +63,7 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
     """
     if volumes:
         require_own_data(project)
-    # Clients first, then nodes; highest id first.
-    services = sorted(engine.observe(project), key=lambda observed: (observed.role == "node", -observed.id))
+    services = sort_for_removal(engine.observe(project))
     has_nodes = any(service.role == "node" for service in services)
     report_services(services, "waiting", "pending")
     if any(service.state in ACTIVE_STATES for service in services) or (services and project.needed_services):
@@ -94,6 +94,17 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
         release_spare_copy(project)
     other_containers = () if project.services else engine.list_other_containers(project)
     return RemovalResult([service.service for service in services], others, run, other_containers)
+
+
+def sort_for_removal(services: Sequence[ServiceState]) -> list[ServiceState]:
+    """Return the clients and then the nodes, each with the highest id first."""
+    return sorted(services, key=lambda service: (service.role == "node", -service.id))
+
+
+def describe_recorded_run(run: store.Run) -> list[str]:
+    """Return a line that says how to see a run, and one for each part of its evidence that is missing."""
+    gaps = [f"Not recorded: {item.removesuffix('.')}." for item in run.missing]
+    return [f"The run was recorded: {format_command_line(f'runs show {run.name}')}", *gaps]
 
 
 def _release_journals(engine: Engine, project: ComposeProject) -> None:

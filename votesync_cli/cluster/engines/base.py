@@ -6,6 +6,7 @@ the resources of a project by labels or by its own records, never by name.
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -210,6 +211,11 @@ class Engine(Protocol):
 
     def prepare(self, project: ComposeProject) -> None:
         """Create what all services need, unless it exists: an image and a network, or ports."""
+
+    @contextlib.contextmanager
+    def prepare_next_cluster(self, project: ComposeProject) -> Iterator[None]:
+        """Build or pull the images for a new cluster, and return a context in which to remove the old one without them."""
+        yield
 
     def prepare_images(self, project: ComposeProject, *, dry_run: bool = False) -> Mapping[str, str]:
         """Build or pull the images that are not up to date, and return the ID of each image by its name.

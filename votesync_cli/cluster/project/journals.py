@@ -140,9 +140,9 @@ def stale_outputs(project: ComposeProject) -> list[Path]:
     return [path for path in is_copy if is_copy[path] != project.has_copies and identify_path(path) not in written]
 
 
-def timestamp() -> str:
+def timestamp(seconds_later: int = 0) -> str:
     """Return the current UTC time, for the names of files that are moved aside."""
-    return time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
+    return time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(time.time() + seconds_later))
 
 
 def list_data_dirs(project: ComposeProject) -> dict[str, Path]:

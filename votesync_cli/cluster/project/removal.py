@@ -8,6 +8,7 @@ directories stays where it is. What is moved aside stays on its disk.
 from __future__ import annotations
 
 import contextlib
+import itertools
 import os
 import stat
 from collections.abc import Iterator, Sequence
@@ -134,9 +135,14 @@ def move_data(project: ComposeProject, source: Path, target: Path) -> None:
         raise EnvironmentFault(f"Cannot move {source} to {target}: {error.strerror}.", "Move it yourself.") from None
 
 
-def _report_move(project: ComposeProject, source: Path, target: Path) -> None:
+def describe_move(project: ComposeProject, source: Path, target: Path) -> str:
+    """Return what is moved and where to, as the object of a sentence."""
     part = "the content of " if target.parent == source else ""
-    print_progress(f"Moved {part}{_display_path(source, project)} to {_display_path(target, project)}.")
+    return f"{part}{_display_path(source, project)} to {_display_path(target, project)}"
+
+
+def _report_move(project: ComposeProject, source: Path, target: Path) -> None:
+    print_progress(f"Moved {describe_move(project, source, target)}.")
 
 
 def delete_data(project: ComposeProject, path: Path) -> None:
@@ -247,7 +253,12 @@ def plan_fresh_start(project: ComposeProject) -> list[Move]:
 
     Raises: CheckFailed if any of it is not the cluster's; EnvironmentFault if any of it cannot be moved.
     """
-    stamp = journals.timestamp()
+    plans = (_plan_moves(project, journals.timestamp(seconds_later)) for seconds_later in itertools.count())
+    # Two starts may fall into one second, and a rename would overwrite the older file.
+    return next(moves for moves in plans if not any(os.path.lexists(target) for _, target in moves))
+
+
+def _plan_moves(project: ComposeProject, stamp: str) -> list[Move]:
     moves = _list_needed_moves(project, stamp)
     return [(source, choose_target(project, source, usual, name_old_directory(stamp))) for source, usual in moves]
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import tempfile
 import time
 from collections.abc import Mapping, Sequence
@@ -17,7 +18,9 @@ from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine, NodeStatus, ServiceState
 from votesync_cli.cluster.engines.context import open_engine, read_project
 from votesync_cli.cluster.project.project_files import write_file
+from votesync_cli.cluster.project.removal import describe_move
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.project.state import Intent
 from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import VotesyncError
 from votesync_cli.global_options import GlobalOptions
@@ -25,9 +28,11 @@ from votesync_cli.operations.draft import (
     ComposeDraft,
     draft_compose_file,
 )
+from votesync_cli.operations.remove import describe_recorded_run, remove_cluster, sort_for_removal
 from votesync_cli.operations.up.backend import Backend, UpOptions
 from votesync_cli.operations.up.data_check import check_data, choose_intent
 from votesync_cli.operations.up.run import UpRun, choose_backend
+from votesync_cli.progress import print_note, print_progress, report_activity
 
 PATIENCE_SECONDS = 60.0
 
@@ -79,12 +84,32 @@ def start_cluster(
         if not fresh:
             backend.check_update(up_options)
         moves = check_data(engine, draft.project, backend.before, choose_intent(engine, fresh=fresh, wait=wait))
+        if fresh and backend.before:
+            _remove_old_cluster(backend)
+            backend = _begin_start(engine, global_options, draft, up_options)
+            moves = check_data(engine, draft.project, backend.before, Intent.DISCARD)  # the nodes wrote until they stopped
         run = UpRun(backend, up_options)
         run.write_files(draft, moves)
         run.plan_steps()
         nodes = run.start_services(draft.old_text)
         engine.remove_replaced_images(draft.project)
         return _report_result(backend, nodes, continues_file=run.file_watch.continues_file)
+
+
+def _remove_old_cluster(backend: Backend) -> None:
+    """Do what `down` does, once the images of the new cluster are there."""
+    with contextlib.ExitStack() as stack:
+        try:
+            stack.enter_context(backend.engine.prepare_next_cluster(backend.project))
+        except VotesyncError:
+            print_progress("Nothing was stopped or moved. The services and the file are still those of the old code.")
+            raise
+        run = remove_cluster(backend.engine, backend.previous).run
+    if run is not None:
+        recorded, *gaps = describe_recorded_run(run)
+        report_activity("", recorded)
+        for gap in gaps:
+            print_progress(gap)
 
 
 def _report_result(backend: Backend, nodes: Sequence[NodeStatus] | None, *, continues_file: bool) -> StartResult:
@@ -111,6 +136,27 @@ def plan_start(engine: Engine, global_options: GlobalOptions, draft: ComposeDraf
     Raises: VotesyncError.
     """
     return _begin_start(engine, global_options, draft, UpOptions()).predict_steps()
+
+
+def predict_fresh_start(engine: Engine, global_options: GlobalOptions, draft: ComposeDraft) -> Sequence[Operation]:
+    """Return the same with `fresh`, and print what would be moved, or why that would be refused.
+
+    Raises: VotesyncError.
+    """
+    backend = _begin_start(engine, global_options, draft, UpOptions())
+    try:
+        moves = check_data(engine, draft.project, backend.before, Intent.DISCARD)
+    except VotesyncError as error:
+        print_note(f"`up` would refuse. {error.message} {error.hint}")
+        return backend.predict_steps()
+    if backend.before and (dependencies := backend.list_dependencies()):
+        print_progress(f"Would stop and start {', '.join(dependencies)}, which the cluster depends on.")
+    for move in moves:
+        print_progress(f"Would move {describe_move(draft.project, *move)}.")
+    if engine.capabilities.has_remote_files:
+        print_progress("Would move the nodes' data aside on their hosts.")
+    removals = [Operation("remove", each.service, each.role, "--fresh") for each in sort_for_removal(backend.before)]
+    return [*removals, *choose_backend(backend.monitor, (), backend.previous).predict_steps()]
 
 
 def _begin_start(engine: Engine, global_options: GlobalOptions, draft: ComposeDraft, options: UpOptions) -> Backend:

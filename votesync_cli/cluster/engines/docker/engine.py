@@ -45,6 +45,7 @@ from votesync_cli.cluster.engines.docker.create import (
 )
 from votesync_cli.cluster.engines.docker.custom_nodes import CustomNodeConnector
 from votesync_cli.cluster.engines.docker.execute import ask_directly, ask_through_exec, exec_in_container
+from votesync_cli.cluster.engines.docker.images.build_context import write_context
 from votesync_cli.cluster.engines.docker.images.buildkit import has_buildkit
 from votesync_cli.cluster.engines.docker.images.composed_builds import ensure_composed_images
 from votesync_cli.cluster.engines.docker.images.identity import find_compose_identity, find_image
@@ -119,6 +120,7 @@ class DockerEngine(Engine):
         self._hashes_lock = threading.Lock()
         self._compose_tool: tuple[ComposeProject, ComposeTool | None] | None = None
         self._is_starter: dict[ComposeTool, bool] = {}  # decided once, since the containers that it depends on change
+        self._is_replacing_cluster = False  # within `prepare_next_cluster`
         self._kept_volumes: dict[str, dict[str, str]] = {}  # of services that are being recreated: the names by their targets
 
     @classmethod
@@ -223,6 +225,22 @@ class DockerEngine(Engine):
             with translate_sdk_errors("create the network"):
                 _run_uninterrupted(lambda: self._api.create_network(**network, check_duplicate=True))
 
+    @contextlib.contextmanager
+    def prepare_next_cluster(self, project: ComposeProject) -> Iterator[None]:
+        starter = self.choose_compose(project)
+        if project.has_managed_context:
+            write_context(project.managed_context)
+        self._is_replacing_cluster = True
+        try:
+            self.prepare_images(project)
+            yield
+        finally:
+            self._is_replacing_cluster = False
+        self._is_starter.clear()  # the old containers had a part in that decision
+        if self.choose_compose(project) is not starter:
+            self._prepared_images = None
+            self.check_start(project)
+
     def prepare_images(self, project: ComposeProject, *, dry_run: bool = False) -> Mapping[str, str]:
         """Build or pull the images, once for each project. What would make the work useless is checked first.
 
@@ -237,13 +255,14 @@ class DockerEngine(Engine):
             labelled = self._containers.list_labelled(project)
             _check_name_conflict(project, labelled)
             check_mounts(self._api, project, is_snap=self._isolation.is_snap)
-            existing = self._containers.select_ours(project, labelled)
+            existing = [] if self._is_replacing_cluster else self._containers.select_ours(project, labelled)
             compose = self._find_compose_tool(project)  # it also builds for the containers that votesync creates
             if compose is None or compose.refusal is not None:
                 self._prepared_images = project, ensure_images(self._api, project, existing)
             else:
                 needed = project.needed_services if is_composed else []
-                others = sorted(set(needed).difference(compose.list_running_services())) if needed else []
+                staying = compose.list_running_services() if needed and not self._is_replacing_cluster else []
+                others = sorted(set(needed).difference(staying))
                 users = [*existing, *(each for each in labelled if labelled_service(each) in others)]
                 self._prepared_images = project, ensure_composed_images(self._api, project, compose, others, users)
             if not existing:
@@ -351,6 +370,8 @@ class DockerEngine(Engine):
         return removed + networks
 
     def _remove_images(self, project: ComposeProject) -> None:
+        if self._is_replacing_cluster:  # the next one needs the tags, and `up` removes replaced images at its end
+            return
         remove_project_tags(self._api, project)
         remove_replaced_images(self._api, project)
 

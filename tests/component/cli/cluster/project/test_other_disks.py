@@ -86,7 +86,7 @@ class Lab:
 @pytest.fixture
 def lab(tmp_path, monkeypatch):
     seconds = itertools.count()
-    monkeypatch.setattr(journals, "timestamp", lambda: f"20270101T{next(seconds):06}Z")
+    monkeypatch.setattr(journals, "timestamp", lambda seconds_later=0: f"20270101T{next(seconds):06}Z")
     monkeypatch.chdir(tmp_path)
     with contextlib.ExitStack() as cleanup:
         yield Lab(tmp_path, cleanup)
