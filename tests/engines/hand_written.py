@@ -361,11 +361,14 @@ def test_a_job_is_built_like_a_node_named_after_an_edit_and_removed_by_down(proj
 
 
 @on_docker
-def test_a_job_is_built_after_the_image_of_the_nodes_from_which_it_starts(project):
+def test_a_job_is_built_after_the_image_of_the_node_or_the_job_from_which_it_starts(project):
     write_listeners(project)
     (project.directory / "Dockerfile.job").write_text("FROM lab-a\nCMD test -e /app/new\n", "utf-8")
-    node = {**NODE, "depends_on": {"job": {"condition": "service_completed_successfully"}}}
+    (project.directory / "Dockerfile.seed").write_text("FROM lab-job\n", "utf-8")
+    completed = {"condition": "service_completed_successfully"}
+    node = {**NODE, "depends_on": {"seed": completed}}
     services = {"a": node, "b": node, "job": {"build": {"context": ".", "dockerfile": "Dockerfile.job"}}}
+    services["seed"] = {"build": {"context": ".", "dockerfile": "Dockerfile.seed"}, "depends_on": {"job": completed}}
     (project.directory / "compose.yml").write_text(json.dumps({"services": services}), "utf-8")
     project.compose("build", "a")
     project.edit("Dockerfile", COPY_NODE, f"{COPY_NODE}RUN touch /app/new\n")

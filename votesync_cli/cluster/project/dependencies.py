@@ -50,3 +50,17 @@ class DependencyGraph:
         held |= {name for name in pending if unhealthy & self.find_awaited([name], HEALTHY)}
         free = [name for name in pending if name not in held and not self.list_needed([name], among=pending)]
         return pending if not held and (keeps_order or not free) else free
+
+    def group_by_start(self, nodes: Collection[str]) -> list[list[str]]:
+        """Return all services in the order of their start: the `nodes` and what they need, and then the others.
+
+        No service needs another one of its group, except in a cycle.
+        """
+        first = [*nodes, *self.list_needed(nodes)]
+        groups = []
+        for services in (first, [name for name in self.conditions if name not in first]):
+            pending = services
+            while pending:
+                groups.append(self.list_startable(pending, set(), set(), keeps_order=False))
+                pending = [name for name in pending if name not in groups[-1]]
+        return groups

@@ -219,3 +219,9 @@ def test_the_job_of_assumed_nodes_runs_again_only_if_no_node_keeps_running(state
     observed = [seen("cluster_sync_1", "exited"), seen("cluster_sync_2", state), *all_seen()[2:]]
     steps = effective_operations(plan(replace(TWO, services=(*TWO.nodes, *clients), dependencies=graph), observed))
     assert [step.service for step in steps if step.role == "client"] == started
+
+
+def test_services_are_grouped_in_the_order_of_their_start():
+    needs = {"client": "node input", "input": "", "node": "seed cache", "seed": "migrate", "migrate": "", "cache": ""}
+    graph = DependencyGraph({name: dict.fromkeys(others.split(), COMPLETED) for name, others in needs.items()})
+    assert graph.group_by_start(["node"]) == [["cache", "migrate"], ["seed"], ["node"], ["input"], ["client"]]

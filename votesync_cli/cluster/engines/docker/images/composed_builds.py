@@ -64,7 +64,7 @@ def ensure_composed_images(
     with images.hold():
         built = [
             each
-            for stage in _split_into_stages(project, targets)
+            for stage in _split_into_stages(project, targets, names)
             for each in _build_what_is_needed(api, project, compose, stage)
         ]
         _record_images(project, built, images.inspect_results())
@@ -105,11 +105,19 @@ def _list_targets(api: APIClient, project: ComposeProject, compose: ComposeTool,
     return targets
 
 
-def _split_into_stages(project: ComposeProject, targets: Sequence[_Target]) -> list[list[_Target]]:
-    """Return the builds of the cluster, and then the others, whose Dockerfiles may start from an image of the cluster."""
-    images = {service.image for service in project.services}
-    titles = {target.title for target in targets if target.image in images}
-    return [[each for each in targets if each.title in titles], [each for each in targets if each.title not in titles]]
+def _split_into_stages(project: ComposeProject, targets: Sequence[_Target], images: Mapping[str, str]) -> list[list[_Target]]:
+    """Return the builds of the cluster, and then the others in the order of their start. `images` are by service.
+
+    A Dockerfile may use any image of an earlier stage. Compose runs the builds of one stage at the same time.
+    """
+    cluster = [service.name for service in project.services]
+    nodes = {node.name for node in project.nodes} - project.checkers
+    stages = []
+    for group in (cluster, *project.dependencies.group_by_start(nodes), images):
+        titles = {target.title for target in targets if target.image in map(images.get, group)}
+        stages.append([target for target in targets if target.title in titles])
+        targets = [target for target in targets if target.title not in titles]
+    return stages
 
 
 def _read_build(section: Mapping[str, Any], directory: Path) -> Build | None:
