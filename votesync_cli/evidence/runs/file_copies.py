@@ -7,14 +7,22 @@ name with the time, and stays until the user removes it. No copy is made of byte
 from __future__ import annotations
 
 import itertools
+import os
 import shutil
 from pathlib import Path
 
+from node_runtime import platform
+from node_runtime.file_system import file_size, ignore_refusal
 from votesync_cli.cluster.project.journals import timestamp
-from votesync_cli.cluster.project.project_files import file_starts_with, relative_to_cwd, replace_atomically
+from votesync_cli.cluster.project.project_files import file_starts_with, make_directory, relative_to_cwd, replace_atomically
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
+from votesync_cli.debug_log import suppress_and_log
+from votesync_cli.errors import EnvironmentFault
 from votesync_cli.evidence.runs import store
+from votesync_cli.evidence.runs.gather import CopyBudget
 from votesync_cli.progress import print_note
+
+_MAX_SPARE_SHARE = 0.01  # of the free disk space, after the command that has made the copy
 
 
 def keep_file(project: ComposeProject) -> Path:
@@ -27,15 +35,57 @@ def keep_file(project: ComposeProject) -> Path:
         release_spare_copy(project)
     if existing is not None:
         return existing
+    make_directory(spare.parent)
+    _require_room(project)
     with replace_atomically(spare) as draft:
-        shutil.copyfile(project.output, draft)
+        draft.touch(0o600)
+        with project.output.open("rb") as source, draft.open("wb") as target:
+            platform.try_lock(target.fileno())  # tells other commands that this draft is still being written
+            shutil.copyfileobj(source, target)
+        with ignore_refusal():
+            draft.chmod(_choose_mode(project.output.stat(), draft.stat()))
     return spare
+
+
+def _require_room(project: ComposeProject) -> None:
+    """Raise EnvironmentFault unless all copies together, with a new one, fit into the size limit of a run."""
+    size = file_size(project.output)
+    room = max(0, CopyBudget.default(project.paths.kept).bytes - store.disk_size(project.paths.kept))
+    if size > room:
+        problem = f"It has {size:,} bytes, and {relative_to_cwd(project.paths.kept)} may take only {room:,} more."
+        raise EnvironmentFault(problem, "Free some disk space.")
+
+
+def _choose_mode(original: os.stat_result, copy: os.stat_result) -> int:
+    """Return the permissions of the original. If the copy has another group, that gets only what everybody has."""
+    mode = original.st_mode & 0o777
+    return mode if copy.st_gid == original.st_gid else mode & 0o707 | (mode & 0o007) << 3
+
+
+def release_large_copy(project: ComposeProject) -> None:
+    """Release the spare copy at the end of a command if the disk is so full that the cluster may need its room."""
+    size = file_size(project.paths.locate_spare_copy(project.name))
+    with suppress_and_log(OSError):  # the file system does not tell its size
+        if size and (disk := shutil.disk_usage(project.state_dir)).total and size > disk.free * _MAX_SPARE_SHARE:
+            print_note(f"The disk has little room, so the spare copy of {project.output.name} is not kept after this command.")
+            release_spare_copy(project)
+
+
+def _remove_drafts(directory: Path) -> None:
+    """Remove the unfinished copies of commands that were killed."""
+    for draft in directory.glob(".*.new"):
+        with suppress_and_log(FileNotFoundError, PermissionError):  # it is finished by now, or another user's
+            with draft.open("r+b") as stream:
+                is_abandoned = platform.try_lock(stream.fileno())
+            if is_abandoned:
+                draft.unlink()
 
 
 def release_spare_copy(project: ComposeProject) -> None:
     """Remove the spare copy if the file has all of it, and otherwise say where it stays."""
     spare = project.paths.locate_spare_copy(project.name)
     with store.warn_on_failure(f"{relative_to_cwd(spare)} stays"):
+        _remove_drafts(spare.parent)
         if not project.nodes or not spare.is_file():
             return
         if project.output.is_file() and file_starts_with(project.output, spare):

@@ -179,10 +179,12 @@ def copy_file(source: Path, target: Path, budget: CopyBudget, *, what: str, coun
     Raises: OSError.
     """
     with store.open_no_follow(source) as stream:
-        size = os.fstat(stream.fileno()).st_size
+        status = os.fstat(stream.fileno())
+        size = status.st_size
         if budget.skip_if_exceeded(what, size):
             return False
-        with target.open("xb") as out:
+        mode = status.st_mode & 0o666 | 0o600  # the copy of a private file is private
+        with open(target, "xb", opener=partial(os.open, mode=mode)) as out:
             for chunk in _read_chunks(stream, size):
                 out.write(chunk)
                 if count is not None:

@@ -33,6 +33,7 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import CommandFailed, VotesyncError
 from votesync_cli.evidence.runs import store
+from votesync_cli.evidence.runs.file_copies import release_spare_copy
 from votesync_cli.evidence.runs.gather import CopyBudget, copy_logs, gather_evidence
 from votesync_cli.evidence.runs.recorded_services import add_services, recorded_log_path
 from votesync_cli.evidence.runs.results import size_notice
@@ -294,6 +295,8 @@ def record_run(
     if not project.nodes:
         project = _read_recorded_project(project, run)
         observed = ()  # that file may name more services
+    if end:
+        release_spare_copy(project)  # the record may need its room
     with project_files.hold_lock(run.path / store.LOCK, LOCK_WAIT, f"Run {run.name} is being recorded"):
         run = store.read_run(run.path) or run  # another program may have changed it
         for leftover in run.path.glob(f"{store.STAGING_PREFIX}*"):

@@ -1,5 +1,7 @@
 """The laws of `tests/support/run_sequences.py`, for a project without our conventions whose services are in memory."""
 
+import fcntl
+import shutil
 import time
 from dataclasses import replace
 
@@ -119,6 +121,64 @@ def test_a_file_that_is_emptied_after_up_has_ended_is_kept_too(sequence):
     for command in ("verify", "down"):
         path = sequence.cli(command, code=None).partition("The old file is in ")[2].split()[0].removesuffix(".")
         assert (sequence.directory / path).read_bytes() == old
+
+
+def set_free_space(monkeypatch, free):
+    disk = shutil.disk_usage(".")._replace(free=free)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: disk)
+
+
+@pytest.mark.parametrize(
+    ("free", "older", "note", "is_kept"),
+    [
+        (3, 0, "no copy of output.txt is kept: It has", False),
+        (1000, 250, "may take only 0 more", False),
+        (50, 0, "is not kept after this command", False),
+        (1000, 0, "Restarted", True),
+    ],
+)
+def test_the_copy_leaves_room_on_the_disk(sequence, monkeypatch, free, older, note, is_kept):
+    """The `free` space and the size of an `older` copy are multiples of the file's size."""
+    sequence.play("up")
+    kept = sequence.directory / ".votesync" / "kept"
+    kept.mkdir(exist_ok=True)
+    (kept / "output-old.txt").write_bytes(older * sequence.file.read_bytes())
+    set_free_space(monkeypatch, free * sequence.file.stat().st_size)
+    assert note in sequence.cli("restart", "node0")
+    assert bool(list(kept.glob("spare-*"))) == is_kept
+    assert (kept / "output-old.txt").exists()
+
+
+def test_the_copy_of_an_emptied_file_stays_on_a_disk_with_little_room(sequence, monkeypatch):
+    sequence.mode = "w"
+    sequence.play("up")
+    old = sequence.file.read_bytes()
+    set_free_space(monkeypatch, 50 * len(old))
+    sequence.cli("restart", "node0")
+    assert old in sequence.read_copies().values()
+
+
+@pytest.mark.parametrize("mode", [0o600, 0o640])
+def test_copies_have_the_permissions_of_the_file(sequence, mode):
+    sequence.play("up")
+    sequence.file.chmod(mode)
+    sequence.cli("restart", "node0")
+    (spare,) = sequence.directory.glob(".votesync/kept/spare-*")
+    assert spare.stat().st_mode & 0o777 == mode
+    sequence.cli("down")
+    assert {path.stat().st_mode & 0o777 for path in sequence.directory.glob(".votesync/runs/*/output.txt")} == {mode}
+
+
+@pytest.mark.parametrize("command", ["restart node0", "down"])
+def test_an_unfinished_copy_is_removed_unless_it_is_still_being_written(sequence, command):
+    sequence.play("up")
+    kept = sequence.directory / ".votesync" / "kept"
+    kept.mkdir(exist_ok=True)
+    (kept / ".0a.new").write_bytes(b"Contai")
+    with (kept / ".0b.new").open("wb") as draft:
+        fcntl.flock(draft, fcntl.LOCK_EX)
+        sequence.cli(*command.split())
+    assert [path.name for path in kept.glob(".*")] == [".0b.new"]
 
 
 def test_down_removes_a_copy_that_was_not_needed(sequence):
