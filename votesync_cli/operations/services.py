@@ -162,7 +162,7 @@ def _select_services(engine: Engine, project: ComposeProject, text: str) -> list
         return list(project.repeatable_clients)
     if text in ROLES:
         return [project.find_service(str(node)) for node in resolve_role(engine, project, text)]
-    is_name = text in project.all_service_names or parse_display_name(text) is not None
+    is_name = text in project.all_service_names.union(*project.given_names.values()) or parse_display_name(text) is not None
     if not is_name and (suggestion := nearest(text, (*SUGGESTED_ROLES, _CLIENTS))):
         raise UsageError(f"There is no service {text!r} in {project.file.name}.", f"Did you mean {suggestion}?")
     return [project.find_service(text)]

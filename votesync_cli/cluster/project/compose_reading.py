@@ -63,7 +63,9 @@ def complete_with_compose(
         return replace(project, is_partly_read=obstacle is not None and obstacle.is_left_to_compose)
     has_same_services = {each.name for each in whole.services} == {each.name for each in project.services}
     if has_same_services and not (obstacle and obstacle.is_left_to_compose):
-        return replace(project, composed_services=whole.composed_services, dependencies=whole.dependencies)
+        return replace(
+            project, composed_services=whole.composed_services, dependencies=whole.dependencies, given_names=whole.given_names
+        )
     if obstacle is None:
         return _keep_written_services(whole, project)
     obstacle.is_left_to_compose = True

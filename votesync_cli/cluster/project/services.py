@@ -24,7 +24,7 @@ from votesync_cli.advice import format_compose_command, name_compose
 from votesync_cli.cluster.project.dependencies import DependencyGraph
 from votesync_cli.cluster.project.path_text import encode_resolved_path
 from votesync_cli.cluster.project.spec import DEFAULT_BASE_IMAGE, node_service_name
-from votesync_cli.cluster.project.typed_names import parse_display_name
+from votesync_cli.cluster.project.typed_names import find_named_service, parse_display_name, require_one_meaning
 from votesync_cli.errors import ComposeFileError, UsageError
 from votesync_cli.result import plural
 
@@ -293,6 +293,8 @@ class ComposeProject:
     python_image: str = DEFAULT_BASE_IMAGE  # VOTESYNC_BASE_IMAGE, from the same places
     other_services: tuple[str, ...] = ()  # not part of the cluster; like the next two, they are not in `services`
     dependencies: DependencyGraph = field(default_factory=DependencyGraph, compare=False)  # of all active services
+    # For each service, what else the file calls it: its container's name, its host name and its aliases.
+    given_names: Mapping[str, frozenset[str]] = field(default_factory=dict, compare=False)
     inactive_services: tuple[str, ...] = ()  # their profiles are not enabled
     switched_off: tuple[Service, ...] = ()  # by `replicas: 0`
     with_own_image: frozenset[str] = frozenset()  # the services to which the user has given an `image`, but no `build`
@@ -563,22 +565,29 @@ class ComposeProject:
         return node_service_name(ids[0]) if ids else name
 
     def to_service_name(self, text: str) -> str:
-        """Return the service's name or the node's id for a container's name, `node 2` or `client 1`, or else `text` itself."""
+        """Return the service's name or the node's id for a container's name, `node 2` or `client 1`, or else `text` itself.
+
+        A name from the file counts more than an id. Raises: UsageError if a word could mean two services.
+        """
         names = self.all_service_names
         if text in names:
             return text
         if parsed := parse_display_name(text):
-            return self._resolve_display_name(*parsed) or text
+            return find_named_service(text, self.given_names) or self._resolve_display_name(text, *parsed) or text
         name = parse_container_name(self.name, text)
         return name if name in names else text
 
-    def _resolve_display_name(self, role: str, number: int) -> str | None:
+    def _resolve_display_name(self, text: str, role: str, number: int) -> str | None:
         """Return the id of that node, or the name of that client. A number that votesync has chosen selects nothing."""
         if self.has_assumed_roles and f"{role}{number}" in self.all_service_names:
             return f"{role}{number}"
+        services = self.nodes if role == "node" else self.clients
+        names = [service.name for service in services if service.has_declared_id and service.id == number]
+        if names:
+            given = {each.name: {each.name, *self.given_names.get(each.name, ())} for each in services}
+            require_one_meaning(text, names[0], given, {each.name: each.environment.values() for each in services})
         if role == "node":
             return str(number) if all(node.has_declared_id for node in self.nodes) else None
-        names = [client.name for client in self.clients if client.has_declared_id and client.id == number]
         return names[0] if len(names) == 1 else None
 
     @property
@@ -597,6 +606,8 @@ class ComposeProject:
                 if node.id == int(text):
                     return node
             raise UsageError(f"There is no node {text} in {self.file.name}.", f"Node ids go from {self._id_range}.")
+        if text not in self.all_service_names:
+            text = find_named_service(text, self.given_names) or text
         return self.service(text)
 
     def find_node(self, text: str) -> Service:

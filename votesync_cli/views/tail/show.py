@@ -81,6 +81,8 @@ def show_votes(
         raise Inconclusive(f"Run {source.title} has no vote logs.", source.advise_on_missing_file())
     reader = RunReader(source)
     known = sorted(printing.values() or {*node_ids, *reader.list_earlier_nodes()})
+    if source.project and source.run and source.run.node_names == source.project.name_recorded_nodes():
+        node_names = [source.project.to_service_name(name) for name in node_names]  # a run records no names of containers
     selected = frozenset(_find_recorded_node(name, known, source.run) for name in node_names)
     end = source.run.kept.timestamp() if source.run and source.run.kept else time.time()
     display = replace(display, selection=Selection(selected, events, find_since(end)), keep=display.last_lines, follow=False)

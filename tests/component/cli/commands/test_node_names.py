@@ -116,3 +116,50 @@ def test_a_node_is_selected_as_the_displays_call_it(tmp_path, monkeypatch, names
     lab = open_nodes(tmp_path, monkeypatch)
     lab.run("kill", *words.split())
     assert [name for name, each in lab.services.items() if each.state != "running"] == killed.split()
+
+
+def open_named_nodes(tmp_path, monkeypatch, keys, variables=""):
+    """Return the nodes a, b and c with the ids 0 to 2. In their `keys` and `variables`, # counts from 1."""
+    text = "services:\n"
+    for node, name in enumerate("abc"):
+        environment = f"{{ID: {node}, PEERS: 'a,b,c', {variables}}}"
+        line = f"  {name}: {{image: a, volumes: [./shared_data:/shared], environment: {environment}, {keys}}}\n"
+        text += line.replace("#", str(node + 1))
+    (tmp_path / "compose.yml").write_text(text, "utf-8")
+    return open_nodes(tmp_path, monkeypatch)
+
+
+@pytest.mark.parametrize(
+    ("keys", "word", "killed"),
+    [
+        ("container_name: node#", "node1", "a"),
+        ("container_name: node#", "node3", "c"),
+        ("container_name: node#", "1", "b"),
+        ("container_name: node#", "node 1", "b"),
+        ("container_name: leader#", "leader2", "b"),
+        ("container_name: server#", "node1", "b"),
+        ("hostname: node#", "node1", "a"),
+        ("hostname: c", "c", "c"),
+        ("hostname: '#'", "1", "b"),
+        ("networks: {default: {aliases: [node#]}}", "node1", "a"),
+    ],
+)
+def test_a_name_from_the_file_counts_more_than_an_id(tmp_path, monkeypatch, keys, word, killed):
+    lab = open_named_nodes(tmp_path, monkeypatch, keys)
+    lab.run("kill", word)
+    assert [name for name, each in lab.services.items() if each.state != "running"] == [killed]
+
+
+@pytest.mark.parametrize(
+    ("keys", "variables", "meanings"),
+    [
+        ("container_name: Node-0#", "", "a or b"),
+        ("container_name: raft_node_#", "", "a or b"),
+        ("", "NAME: node#", "a or b"),
+        ("hostname: node1", "", "a or b or c"),
+    ],
+)
+def test_a_word_that_could_mean_two_services_is_refused(tmp_path, monkeypatch, keys, variables, meanings):
+    lab = open_named_nodes(tmp_path, monkeypatch, keys, variables)
+    assert f"'node1' could mean the service {meanings}." in lab.run("kill", "node1", code=2)
+    assert {each.state for each in lab.services.values()} == {"running"}

@@ -22,6 +22,7 @@ from votesync_cli.cluster.project.compose.hand_written import find_start_obstacl
 from votesync_cli.cluster.project.compose.ignored_keys import has_ignored_keys
 from votesync_cli.cluster.project.compose.images import mark_images
 from votesync_cli.cluster.project.compose.notes import list_ignored_parts, list_notes
+from votesync_cli.cluster.project.compose.peer_names import map_given_names
 from votesync_cli.cluster.project.compose.regeneration import advise_on_invalid_line
 from votesync_cli.cluster.project.compose.roles import Roles, assign_roles
 from votesync_cli.cluster.project.compose.sources import UTF16_BOMS, ComposeSources, normalize_newlines, read_bytes
@@ -293,6 +294,7 @@ def _build_project(
         python_image=environment.get(BASE_IMAGE_VARIABLE) or DEFAULT_BASE_IMAGE,
         other_services=roles.others,
         dependencies=roles.dependencies,
+        given_names=map_given_names(source),
         inactive_services=roles.inactive,
         switched_off=roles.switched_off,
         overrides=sources.files[1:],
