@@ -101,6 +101,11 @@ def report_step(step: Step, line: str = "") -> None:
         print_progress(line)
 
 
+def is_showing_steps() -> bool:
+    """Return whether a display on a terminal shows the steps. Its reader wants less detail than a log has."""
+    return _step_listener.get() is not None
+
+
 def report_activity(activity: str, line: str = "") -> None:
     """Report what is happening to the cluster as a whole, as `report_step` does. An empty text means that it is over."""
     report_step(Step("cluster", "", activity), line)

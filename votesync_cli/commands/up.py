@@ -68,7 +68,7 @@ def up(
         if dry_run:
             return _show_plan(global_options, cluster, force=force, fresh=fresh, wait=wait)
         warn_of_project_above(global_options)
-        with show_steps(global_options):
+        with show_steps(global_options, is_brief=fresh):
             started = start_cluster(
                 global_options, cluster, force=force, timeout=timeout, wait=wait, rollback=rollback, fresh=fresh
             )

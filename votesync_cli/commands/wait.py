@@ -15,6 +15,7 @@ from node_runtime.protocol.config import LoadConfig, has_default_rate
 from votesync_cli.advice import add_project_flags, format_command
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, ServiceState, no_such_service_error
 from votesync_cli.cluster.engines.context import last_lines, open_project
+from votesync_cli.cluster.engines.idle_clients import describe_untested_nodes
 from votesync_cli.cluster.engines.node_status import not_working_reason
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL, poll_for, query_in_parallel, wait_until
 from votesync_cli.cluster.project.services import DECLARE_CLIENT_HINT, ComposeProject, Service, describe_other_services
@@ -24,8 +25,9 @@ from votesync_cli.errors import Inconclusive, TimedOut
 from votesync_cli.evidence.reading.missing_file import describe_rollback
 from votesync_cli.evidence.reading.watching import RunWatch
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.progress import print_note, print_progress
+from votesync_cli.progress import print_note, print_progress, report_activity
 from votesync_cli.result import CommandResult, plural
+from votesync_cli.views.steps import show_steps
 
 REQUEST_TIMEOUT = 30.0  # seconds for starting a Python process next to a client
 _SIGNAL_OUTCOMES = {137: "was killed", 143: "was stopped"}  # by exit code
@@ -58,7 +60,8 @@ def wait(global_options: GlobalOptions, timeout: TimeoutOption = None) -> Comman
                 f"Send messages with {format_command('send')}." if can_send else DECLARE_CLIENT_HINT,
             )
         deadline = float("inf") if timeout is None else time.monotonic() + timeout
-        ended = await_clients(engine, project, deadline)
+        with show_steps(global_options, has_rows=False):
+            ended = await_clients(engine, project, deadline)
         failed = [client.service for client in ended if client.exit_code != 0]
         last_output = {name: add_project_flags("".join(last_lines(engine, project, name, 1))) for name in failed}
         if not project.node_kind.is_built_in and (resent := sum(map(_count_resent_messages, project.own_clients))):
@@ -113,11 +116,14 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> l
         for statement in watch.take_news(observed, time.time(), is_last=is_over):
             print_progress(str(statement))
         if is_over:
+            if untested := describe_untested_nodes(project, observed):
+                print_note(untested)
             return clients
         has_looked_again = not running  # the exit code of a process is known a moment after its end
         if len(running) != waiting:
             waiting = len(running)
-            print_progress(f"Waiting for {waiting} of {len(clients)} clients")
+            activity = f"Waiting for {waiting} of {len(clients)} clients"
+            report_activity(activity, activity)
         ready = [client.service for client in running if client.service in slow and _is_reachable(client)]
         slow.difference_update(ready)
         request_full_speed(engine, project, ready)

@@ -1,4 +1,4 @@
-"""The display of `up` and `down` on a terminal: a row for the image, each node and the clients, updated in place."""
+"""The display of `up`, `down` and `wait` on a terminal: a row for the image, each node and the clients, updated in place."""
 
 from __future__ import annotations
 
@@ -47,6 +47,7 @@ class StepTable:
         self._spinner = Spinner("line" if console.options.ascii_only else "dots", style="yes")
         self._entries: dict[tuple[str, str], _Entry] = {}
         self._activity = ""
+        self._shared_kinds = {"client"}  # each has one row
 
     def add(self, step: Step) -> None:
         """Record a step. One about the whole cluster is shown below the rows, until the next one replaces it."""
@@ -62,8 +63,10 @@ class StepTable:
         elif entry.ended is None:
             entry.ended = self._clock()
 
-    def finish(self) -> None:
-        """Mark everything as done: the command has succeeded."""
+    def finish(self, *, is_brief: bool = False) -> None:
+        """Mark everything as done: the command has succeeded. With `is_brief`, the images share a row, and so do the nodes."""
+        if is_brief:
+            self._shared_kinds |= {"image", "node"}
         self._activity = ""
         for entry in list(self._entries.values()):
             self.add(entry.step._replace(phase="done"))
@@ -87,7 +90,7 @@ class StepTable:
         entries = sorted(self._entries.copy().values(), key=_position)
         for kind in _ROW_ORDER:
             of_kind = [entry for entry in entries if entry.step.kind == kind]
-            share_a_row = kind == "client" or (kind == "node" and len(of_kind) > self._max_node_rows)
+            share_a_row = kind in self._shared_kinds or (kind == "node" and len(of_kind) > self._max_node_rows)
             if of_kind and share_a_row:
                 yield of_kind
             else:
@@ -129,6 +132,8 @@ def _describe_subject(entries: Sequence[_Entry]) -> str:
 def _describe_names(entries: Sequence[_Entry]) -> str:
     if len(entries) == 1:
         return entries[0].step.name
+    if entries[0].step.kind == "image":
+        return ", ".join(entry.step.name for entry in entries)
     return f"{entries[0].step.name} to {entries[-1].step.name}"
 
 
@@ -148,10 +153,11 @@ def _describe_state(entries: Sequence[_Entry]) -> Text:
 
 
 @contextlib.contextmanager
-def show_steps(options: GlobalOptions) -> Iterator[None]:
+def show_steps(options: GlobalOptions, *, is_brief: bool = False, has_rows: bool = True) -> Iterator[None]:
     """Show the steps of the `with` block in place, and other messages above them. Pipes, `--plain` and `--json` get lines.
 
     The rows stay as a summary. After an error they are erased, since a rollback may have undone what they say.
+    `is_brief` is as for `StepTable.finish`. Without `has_rows`, the block reports only its activity, of which nothing stays.
     """
     is_terminal = is_progress_on_terminal() and sys.stdout.isatty() and system.enable_ansi_escapes(sys.stderr)
     if options.json or not options.can_redraw or not is_terminal:
@@ -163,7 +169,7 @@ def show_steps(options: GlobalOptions) -> Iterator[None]:
 
     def add(step: Step) -> None:
         table.add(step)
-        if step.kind != "cluster" and console.is_interactive:  # it is not with TTY_INTERACTIVE=0
+        if (step.kind != "cluster" or not has_rows) and console.is_interactive:  # it is not with TTY_INTERACTIVE=0
             live.start()  # not earlier: ssh may ask for a passphrase while the engine is connected
 
     with restore_on_signals(sys.stderr, lambda: leave_display(live)), redirect_steps(add):
@@ -171,5 +177,6 @@ def show_steps(options: GlobalOptions) -> Iterator[None]:
             yield
         finally:
             live.stop()
-    table.finish()
-    console.print(table)
+    if has_rows:
+        table.finish(is_brief=is_brief)
+        console.print(table)

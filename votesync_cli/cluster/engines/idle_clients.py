@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 
-from votesync_cli.advice import format_command_line, format_command_list
+from node_runtime.file_system import file_size
+from votesync_cli.advice import advise_fresh_start, format_command_line, format_command_list
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, ServiceState
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.debug_log import log_suppressed_error
@@ -37,6 +39,19 @@ def describe_ended_clients(clients: Sequence[ServiceState]) -> str:
     if len(clients) == 1:
         return "The client has finished."
     return f"All {plural(len(clients), 'client')} have finished."
+
+
+def describe_untested_nodes(project: ComposeProject, observed: Sequence[ServiceState]) -> str:
+    """Return the advice to start over if the file has lines, but all clients had ended before the user's nodes were started."""
+    senders = {client.name for client in project.repeatable_clients}
+    clients = [each for each in observed if each.service in senders]
+    nodes = [each for each in observed if each.role == "node"]
+    if project.node_kind.is_built_in or not (clients and nodes and file_size(project.output)):
+        return ""
+    ended_at = max(client.ended_at or math.inf for client in clients)
+    if any(node.restarts or (node.started_at or 0) <= ended_at for node in nodes):
+        return ""
+    return f"No client has run since the nodes were started. {advise_fresh_start(project.directory)}"
 
 
 def idle_clients_hint(engine: Engine, project: ComposeProject) -> str:

@@ -32,10 +32,11 @@ from votesync_cli.cluster.project.project_files import (
     write_file,
 )
 from votesync_cli.cluster.project.recovery import RECOVERIES_FILE, RecoveryDir, is_installation_begun
+from votesync_cli.cluster.project.scripts import list_named_scripts
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import CheckFailed, EnvironmentFault
-from votesync_cli.progress import print_note, print_progress
+from votesync_cli.progress import is_showing_steps, print_note, print_progress
 
 Move = tuple[Path, Path]  # a source and its target
 _NODE_FILE_STEMS = {"state", "promised", "journal", "lock", "faults", "votes", "admin"}  # in a data directory
@@ -329,15 +330,22 @@ def start_fresh(project: ComposeProject, moves: list[Move]) -> None:
                 with ignore_refusal():
                     source.chmod(stat.S_IMODE(status.st_mode))
         undo.pop_all()
-    for source, target in moves:
+    for source, target in _summarize_moves(project, moves) if is_showing_steps() else moves:
         _report_move(project, source, target)
     protected = _map_protected_paths(project)
     _report_protected_paths(project, [path for paths in protected.values() for path in paths])
     if kept := _list_kept_places(project, [directory for directory, paths in protected.items() if paths]):
-        print_note(
-            f"Left as it is, since it is not declared as the cluster's data: {', '.join(kept)}."
-            " If your nodes keep anything there, remove that yourself."
-        )
+        print_note(f"Not moved, so your nodes still find what is there: {', '.join(kept)}.")
+
+
+def _summarize_moves(project: ComposeProject, moves: Sequence[Move]) -> list[Move]:
+    """Return the moves for a reader: one for the directories in `.votesync/data`, and none for the number of nodes."""
+    summary = []
+    for source, target in moves:
+        is_usual = source.parent == project.paths.data and target.parent != source
+        if source != project.paths.members:
+            summary.append((source.with_name("*"), target.parent) if is_usual else (source, target))
+    return list(dict.fromkeys(summary))
 
 
 def undo_fresh_start(project: ComposeProject, moves: list[Move]) -> bool:
@@ -367,16 +375,25 @@ def _move_back(project: ComposeProject, source: Path, target: Path) -> None:
 
 
 def _list_kept_places(project: ComposeProject, reported: Sequence[Path]) -> list[str]:
-    """Return the names of all places with content to which nodes of the user's can write, except those already `reported`."""
+    """Return the places with content to which nodes of the user's can write, except source code and those `reported`."""
     nodes = [node for node in project.nodes if not node.runs_votesync]
     paths = [mount.source for node in nodes for mount in node.volumes if not mount.read_only]
     paths = [path for path in paths if not is_same_path(path, project.shared_dir)]
-    if nodes:
+    if nodes and not _has_source(project, project.shared_dir):
         earlier = ("output-", f"{HISTORY_DIR}-", ".")
         paths += [path for path in sorted(project.shared_dir.glob("*")) if not path.name.startswith(earlier)]
-    paths = [path for path in paths if path not in reported]
+    paths = [path for path in paths if path not in reported and not _has_source(project, path)]
     names = [_display_path(path, project) for path in paths if not is_kept_name(path.name) and _has_content(path)]
     return list(dict.fromkeys([*names, *(volume for node in nodes for volume in node.other_volumes)]))
+
+
+def _has_source(project: ComposeProject, path: Path) -> bool:
+    """Return whether a path has the compose file, the context of a build, or a script that a service's command names."""
+    sources: list[Path | None] = [project.file]
+    for service in project.services:
+        sources.append(service.build.context if service.build else None)
+        sources += map(service.host_path, list_named_scripts(service.command, service.working_dir))
+    return any(is_inside(source, path) for source in sources if source)
 
 
 # --- `down -v`, a removed member, and a recovery ---

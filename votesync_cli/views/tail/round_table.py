@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import datetime, tzinfo
+from decimal import Decimal
+from itertools import pairwise
 from typing import NamedTuple
 
 from rich import box
@@ -91,11 +93,13 @@ class MessageTable:
         if isinstance(view, WrittenRound):
             widths = {"Round": 6, "Writer": 7, "Timestamp": 15, "In section": 10}
             round_cells = [Text(str(view.number), "bold")]
+            blocks: Sequence[Block] | None = [message.block for message in view.messages]
             rows = list_written_messages(view, self._zone)
         else:
             widths = {"Round": 9, "Votes": 18, "Writer": 6, "Timestamp": 15}
             round_cells = [describe_round(view), describe_votes(view, self._voters.voters_of(view.round))]
-            rows = list_messages(view, self._read_messages(view), self._zone)
+            blocks = self._read_messages(view)
+            rows = list_messages(view, blocks, self._zone)
         has_client_column = self._width >= CLIENT_COLUMN_FROM
         if has_client_column:
             widths["Client"] = 17
@@ -115,6 +119,8 @@ class MessageTable:
             columns["In section"] += [Text(row.section), *blank_lines]
             columns["Client"] += [Text(row.client), *blank_lines]
             columns["Message"] += message_lines
+        if not is_sorted(blocks or ()):
+            columns["Timestamp"].append(Text("not sorted", "bad"))
         message_cells = [Text("\n").join(lines) for title, lines in columns.items() if title in widths]
         table.add_row(*round_cells, *message_cells)
         return table
@@ -127,6 +133,15 @@ class MessageTable:
             lines[-1].truncate(width - 1, overflow="crop")
             lines[-1].append("…")
         return lines
+
+
+def is_sorted(blocks: Iterable[Block]) -> bool:
+    """Return whether those blocks of a round that have a time are sorted by it, and then by node. Decimals may be ignored."""
+    keys = [(Decimal(block.time), block.node) for block in blocks if block.time]
+    return all(
+        time < next_time or (int(time), node) <= (int(next_time), next_node)
+        for (time, node), (next_time, next_node) in pairwise(keys)
+    )
 
 
 def describe_round(view: RoundView) -> Text:

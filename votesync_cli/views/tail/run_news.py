@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from votesync_cli.advice import format_command_line
 from votesync_cli.cluster.deploy.failures import has_ended
 from votesync_cli.cluster.engines.base import Engine, ServiceState
-from votesync_cli.cluster.engines.idle_clients import describe_ended_clients
+from votesync_cli.cluster.engines.idle_clients import describe_ended_clients, describe_untested_nodes
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.following import read_file_stamp
@@ -65,6 +65,7 @@ class RunNews:
                 state = self._state
             elif 0 < sum(map(has_ended, clients)) == len(self._project.clients) and not self._watch.is_awaiting_cause:
                 state = f"{describe_ended_clients(clients)} To check the file: {format_command_line('verify')}"
+                state = describe_untested_nodes(self._project, observed) or state
         except VotesyncError as error:  # the lines of the nodes may still be readable
             state = format_note(f"It is not known which services run. {error.message}")
         if state and state != self._state:

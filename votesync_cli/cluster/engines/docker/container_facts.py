@@ -20,6 +20,7 @@ from votesync_cli.cluster.engines.base import Connection, ContainerFacts
 from votesync_cli.cluster.engines.docker import labels
 from votesync_cli.cluster.engines.docker.images.identity import identify_container_image
 from votesync_cli.cluster.engines.open_ports import NetworkCounters, OpenPorts, OpenSocket, find_peer_ports, format_address
+from votesync_cli.cluster.project.scripts import list_named_scripts
 from votesync_cli.cluster.project.services import Mount, Service
 from votesync_cli.debug_log import log_suppressed_error
 
@@ -67,11 +68,8 @@ def read_container_facts(
 
 
 def list_scripts(config: Mapping[str, Any]) -> tuple[str, ...]:
-    """Return the paths in the container of the scripts that its command names. Any other file may be one that it writes."""
-    command = " ".join([*(config.get("Entrypoint") or ()), *(config.get("Cmd") or ())])
-    words = re.findall(r"[\w./-]+", command)
-    scripts = (word for word in words if word.endswith((".py", ".js", ".mjs", ".ts", ".sh", ".rb", ".go", ".java", ".jar")))
-    return tuple(posixpath.join(config.get("WorkingDir") or "/", script) for script in scripts)
+    """Return the paths in the container of the scripts that its command names."""
+    return list_named_scripts([*(config.get("Entrypoint") or ()), *(config.get("Cmd") or ())], config.get("WorkingDir"))
 
 
 def _is_python_buffered(config: Mapping[str, Any]) -> bool:

@@ -1,0 +1,15 @@
+"""Finds the scripts that the command of a service names."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Sequence
+
+_SUFFIXES = ".py", ".js", ".mjs", ".ts", ".sh", ".rb", ".go", ".java", ".jar"
+
+
+def list_named_scripts(command: Sequence[str], working_dir: str | None) -> tuple[str, ...]:
+    """Return their paths as the service sees them. Any other file in a command may be one that it writes."""
+    words = re.findall(r"[\w./-]+", " ".join(command))
+    return tuple(posixpath.join(working_dir or "/", word) for word in words if word.endswith(_SUFFIXES))
