@@ -13,6 +13,7 @@ from pathlib import Path
 from node_runtime.file_system import file_size
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.advice import format_command
+from votesync_cli.cluster.deploy.edited_scripts import describe_edited_script
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, ServiceState
 from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.services import ComposeProject
@@ -30,17 +31,24 @@ class FileWatch:
 
     def __init__(self, project: ComposeProject, before: Sequence[ServiceState]) -> None:
         self._project = project
+        self._before = before
         self._running = {each.service for each in before if each.state in ACTIVE_STATES}
         self._started: set[str] = set()
         self._starts: list[Start] = []
         self._beginning = b""  # of the file before the latest start
         self._copy: Path | None = None  # of the same file
         self._old_files: list[Path | None] = []  # a copy for each time that the file has begun again
+        self._may_change_code = False
 
     @property
-    def continues_file(self) -> bool:
-        """Whether the file had content before the first start, and still begins with it."""
-        return bool(self._starts and self._starts[0].size) and not self._old_files
+    def has_begun_again(self) -> bool:
+        """Whether a started program has emptied the file. The watch has then said how to fill it."""
+        return bool(self._old_files)
+
+    @property
+    def has_older_lines(self) -> bool:
+        """Whether the user's nodes continue a file that other code may have written."""
+        return self._may_change_code and bool(self._starts[0].size) and not self._old_files
 
     @contextlib.contextmanager
     def record_starts(self) -> Iterator[None]:
@@ -70,11 +78,19 @@ class FileWatch:
             size = file_size(project.output) if project.output.is_file() else 0
             start = Start(size, hash_end(project.output, size), replaced=tuple(replaced))
             self._starts.append(self._add_services(start, names, {*created, *replaced}))
+            self._may_change_code |= self._may_run_other_code(names, is_new=bool(created or replaced))
             if size and not project.node_kind.is_built_in:  # built-in nodes restore the file
                 self._beginning = _cut_after_last_round(_read_beginning(project.output))
             if size and self._may_empty_file(names):
                 self._copy = keep_file(project)
                 self._record_copy(self._copy)
+
+    def _may_run_other_code(self, names: Collection[str], *, is_new: bool) -> bool:
+        """Return whether the latest start may follow an edit. Bringing some nodes back, as after a fault, does not say so."""
+        if self._project.node_kind.is_built_in:
+            return False
+        starting = [each for each in self._before if each.service in names]
+        return is_new or not self._starts[-1].keeps_nodes or bool(describe_edited_script(self._project, starting))
 
     def _record_copy(self, copy: Path) -> None:
         self._starts[-1] = replace(self._starts[-1], old_file=copy.relative_to(self._project.paths.root).as_posix())
@@ -127,6 +143,11 @@ class FileWatch:
             print_warning(f"{text} To send the messages again, run {format_command('restart clients')}.")
         else:
             print_warning(f"{text} To send the messages again, {advise_on_sending(project)}.")
+
+
+def describe_older_lines(project: ComposeProject) -> str:
+    """Return the sentence for `FileWatch.has_older_lines`."""
+    return f"{project.output.name} continues an earlier run."
 
 
 def _read_beginning(file: Path) -> bytes:

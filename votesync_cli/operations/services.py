@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from votesync_cli.advice import format_command
+from votesync_cli.advice import advise_fresh_start, format_command
 from votesync_cli.chaos.fault_parser import ROLES, SUGGESTED_ROLES
 from votesync_cli.chaos.inject import resolve_role
 from votesync_cli.cluster.deploy.exits import explain_exit, find_failed_starts
@@ -20,10 +20,10 @@ from votesync_cli.cluster.project.typed_names import join_display_names, parse_d
 from votesync_cli.errors import CommandFailed, UsageError, VotesyncError, nearest
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations.file_watch import FileWatch
+from votesync_cli.operations.file_watch import FileWatch, describe_older_lines
 from votesync_cli.operations.restart import prepare_start
 from votesync_cli.operations.sidecars import warn_of_sidecars
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_note, print_progress
 from votesync_cli.result import Said
 
 _DOWN = ("created", "exited", "dead")
@@ -119,6 +119,8 @@ def apply_action(global_options: GlobalOptions, command: str, nodes: Sequence[st
             for service in find_failed_starts(engine, project, started):
                 del outcomes[service.service]
                 errors[service.service] = explain_exit(engine, project, service, command)
+    if action.starts and not errors and watch.has_older_lines:
+        print_note(f"{describe_older_lines(project)} {advise_fresh_start(project.directory)}")
     if not errors and not any(outcomes.values()):
         raise CommandFailed(f"There is nothing to {command}.", f"See {format_command('ps')}.")
     return _report_outcomes(project, command, filter(None, outcomes.values()), list(errors.values()), typed)

@@ -5,17 +5,25 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from votesync_cli.advice import format_command, format_command_list, format_compose_command, get_project_flags, quote_word
+from votesync_cli.advice import (
+    advise_fresh_start,
+    format_command,
+    format_command_list,
+    format_compose_command,
+    get_project_flags,
+    quote_word,
+)
 from votesync_cli.cluster.deploy.plan import Operation, effective_operations
 from votesync_cli.cluster.deploy.readiness import agreed_leader
 from votesync_cli.cluster.engines.base import EXITED_STATES, NodeStatus
 from votesync_cli.cluster.project.services import DECLARE_CLIENT_HINT, OUTPUT_FILE, ComposeProject
 from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.operations.file_watch import describe_older_lines
 from votesync_cli.operations.up.compose_backend import describe_outdated_job
 from votesync_cli.operations.up.steps import StartResult
 from votesync_cli.result import CommandResult, Said, Table, plural
 
-# Suggested after a cluster was created: a command and its description.
+# Suggested at the first start of a project: a command and its description.
 NEXT_STEPS = (
     ("tail", "watch the votes; Ctrl-C ends only the view"),
     ("live", "watch them in the browser"),
@@ -24,6 +32,7 @@ NEXT_STEPS = (
     ("wait", "wait until all clients have finished{duration}"),
     ("down", "stop and remove the cluster"),
 )
+_OLD_CODE = "Processes that were running keep their old code."
 
 
 def describe_plan(project: str, engine: str, steps: Sequence[Operation]) -> CommandResult:
@@ -38,7 +47,7 @@ def _steps_to_json(steps: Sequence[Operation]) -> list[dict[str, str]]:
 
 
 def summarize_start(started: StartResult) -> Said:
-    """Return the output of `up`: what is running, and what to try next with a new cluster."""
+    """Return the output of `up`: what is running, and what to try next with a new project."""
     project = started.project
     facts: dict[str, object] = {
         "project": project.name,
@@ -55,12 +64,12 @@ def summarize_start(started: StartResult) -> Said:
     headline = (
         f"{project.name}: {project.describe_services()} on the {started.engine} engine, {_describe_readiness(started.nodes)}"
     )
-    edit_advice = _advise_on_edits(started)
+    keeps_programs = _keeps_programs(started)
     if not started.changes:
-        may_be_outdated = started.outdated_jobs or started.edit_note or (edit_advice and started.engine == "local")
+        may_be_outdated = started.outdated_jobs or started.edit_note or (keeps_programs and started.engine == "local")
         headline += " Nothing was restarted." if may_be_outdated else " Everything is up to date."
-    lines = [headline, *edit_advice, *_advise_on_ended_clients(started)]
-    lines += map(describe_outdated_job, started.outdated_jobs)
+    advise = _advise_on_built_in_cluster if project.node_kind.is_built_in else _advise_on_own_nodes
+    lines = [headline, *advise(started)]
     if project.insecure_warning:
         lines.append(project.insecure_warning)
     unstarted = [name for name in project.other_services if name not in started.dependencies]
@@ -69,44 +78,51 @@ def summarize_start(started: StartResult) -> Said:
         if started.engine == "docker":  # containers could not reach the nodes of another engine
             names = " ".join(map(quote_word, unstarted))
             lines.append(f"To start the other services too, run {format_compose_command(f'up --build -d --no-deps {names}')}.")
-    if started.is_new and started.continues_file:
-        commands = f"{format_command('down')} and {format_command(_choose_fresh_start(started.engine))}"
-        lines.append(f"{project.output.name} continues an earlier run; to begin with an empty file, run {commands}.")
-    if started.is_new and not _have_all_ended(started.nodes):
+    if started.is_first and not _have_all_ended(started.nodes):
         lines += ["Next:", *_format_next_steps(project)]
     return Said("up", "\n".join(lines), facts)
 
 
-def _choose_fresh_start(engine: str) -> str:
-    """Return the command that starts over after `down`, which forgets the engine."""
-    return "up --fresh --engine local" if engine == "local" else "up --fresh"
+def _advise_on_own_nodes(started: StartResult) -> list[str]:
+    """Return why the file will not show what the user's current code does, and then the one command that changes that."""
+    reasons = list(map(describe_outdated_job, started.outdated_jobs))
+    if started.edit_note or _keeps_programs(started):
+        reasons.append(started.edit_note or _OLD_CODE)
+    if started.has_older_lines:
+        reasons.append(describe_older_lines(started.project))
+    if (ended := _list_ended_clients(started)) and not started.has_begun_again:
+        reasons.append(_describe_ended_clients(ended))
+    return [*reasons, advise_fresh_start(started.project.directory)] if reasons else []
 
 
-def _advise_on_ended_clients(started: StartResult) -> list[str]:
-    """Return how to run the user's clients that have exited with 0. They may have finished, or been stopped."""
-    clients = started.project.repeatable_clients
-    names = [client.name for client in clients if client.name in started.ended and not client.runs_votesync]
-    if not names:
-        return []
-    if len(names) == 1:
-        return [f"{names[0]} has ended with exit code 0. To run it again: {format_command(f'start {quote_word(names[0])}')}."]
-    words = "clients" if len(names) == len(clients) else " ".join(map(quote_word, names))
-    return [f"{', '.join(names)} have ended with exit code 0. To run them again: {format_command(f'start {words}')}."]
+def _advise_on_built_in_cluster(started: StartResult) -> list[str]:
+    """Return how to run the user's scripts and clients again. The file is a log, which they continue."""
+    lines = []
+    if started.edit_note:
+        lines.append(f"{started.edit_note} To run the edit: {format_command('restart all')}.")
+    elif _keeps_programs(started):
+        lines.append(f"{_OLD_CODE} To run an edit: {format_command('down')}, then {format_command('up --engine local')}.")
+    if ended := _list_ended_clients(started):
+        are_all = 1 < len(ended) == len(started.project.repeatable_clients)
+        command = format_command("start clients" if are_all else f"start {' '.join(map(quote_word, ended))}")
+        lines.append(f"{_describe_ended_clients(ended)} To run {'them' if ended[1:] else 'it'} again: {command}.")
+    return lines
 
 
-def _advise_on_edits(started: StartResult) -> list[str]:
-    """Return how to run an edit of the user's programs, if `up` has left one alone whose files it does not compare."""
-    project = started.project
+def _list_ended_clients(started: StartResult) -> list[str]:
+    """Return the user's clients that have exited with 0. They may have finished, or been stopped."""
+    return [each.name for each in started.project.repeatable_clients if each.name in started.ended and not each.runs_votesync]
+
+
+def _describe_ended_clients(names: Sequence[str]) -> str:
+    return f"{', '.join(names)} {'have' if names[1:] else 'has'} ended with exit code 0."
+
+
+def _keeps_programs(started: StartResult) -> bool:
+    """Return whether `up` has left a program of the user's alone whose files it does not compare."""
     restarted = {step.service for step in started.changes if step.kind != "unpause"}
-    if all(service.runs_votesync or service.name in restarted for service in project.services):
-        return []
-    if project.settings.get("node"):
-        return [f"Nodes that were running keep their old program. To run an edit of it: {format_command('restart all')}."]
-    if started.engine != "local":
-        return [started.edit_note] if started.edit_note else []
-    # The user's clients need not survive a restart of their nodes. `down` forgets the engine.
-    commands = f"{format_command('down')}, then {format_command('up --engine local')}"
-    return [f"Processes that were running keep their old code. To run an edit: {commands}."]
+    is_compared = started.engine != "local" and not started.project.settings.get("node")
+    return not is_compared and not all(each.runs_votesync or each.name in restarted for each in started.project.services)
 
 
 def _format_next_steps(project: ComposeProject) -> list[str]:

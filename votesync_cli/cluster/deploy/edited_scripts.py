@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.debug_log import suppress_and_log
@@ -12,7 +11,7 @@ from votesync_cli.result import shorten_path
 
 
 def describe_edited_script(project: ComposeProject, observed: Iterable[ServiceState]) -> str:
-    """Return sentences on the first script that a running node's command names and that is newer than it, or ""."""
+    """Return a sentence on the first script that a running node's command names and that is newer than it, or ""."""
     nodes = {node.name: node for node in project.nodes}
     for state in observed:
         if state.service not in nodes or state.state != "running" or not state.started_at:
@@ -20,15 +19,5 @@ def describe_edited_script(project: ComposeProject, observed: Iterable[ServiceSt
         for path in filter(None, map(nodes[state.service].host_path, state.container_facts.scripts)):
             with suppress_and_log(OSError):  # the command may change its directory first
                 if path.stat().st_mtime > state.started_at:
-                    fact = f"{shorten_path(path)} was changed after {state.service} had started"
-                    return f"{fact}. {_advise_on_restart(project)}"
+                    return f"{shorten_path(path)} was changed after {state.service} had started."
     return ""
-
-
-def _advise_on_restart(project: ComposeProject) -> str:
-    """Return how to run the edit. Clients may have finished, or may exit when their node restarts."""
-    advice = f"To run the current code, use {format_command('restart all')}"
-    if project.repeatable_clients:
-        advice += f", and then {format_command('start clients')}"
-    start_over = f"{format_command('down')} and {format_command('up --fresh')}"
-    return f"{advice}. The file keeps what the old code wrote; to begin an empty one, use {start_over} instead."

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 
-from votesync_cli.advice import format_command, format_retry
+from votesync_cli.advice import advise_fresh_start, format_command, format_retry
 from votesync_cli.cluster.deploy.composed_steps import expect_steps, list_changes
 from votesync_cli.cluster.deploy.exits import ServiceExited, check_services, explain_timeout
 from votesync_cli.cluster.deploy.failures import QUOTED_LINES
@@ -41,11 +41,8 @@ _OVERTIME = 10.0  # seconds after --timeout in which Compose may finish what it 
 
 
 def describe_outdated_job(name: str) -> str:
-    """Return the sentences that name a job which `up` leaves out, and say how to run it."""
-    return (
-        f"The job {name} was edited or has no container. It is not run beside running nodes, whose file it might change."
-        f" To run it: {format_command('down')}, then {format_command('up')}."
-    )
+    """Return the sentences that name a job which `up` leaves out."""
+    return f"The job {name} was edited or has no container. It is not run beside running nodes, whose file it might change."
 
 
 class ComposeBackend(Backend):
@@ -244,8 +241,8 @@ class ComposeBackend(Backend):
 
     def predict_steps(self) -> Sequence[Operation]:
         self.steps = self._ask_for_steps(dry_run=True)
-        for name in self._list_outdated_jobs():
-            print_note(describe_outdated_job(name))
+        if jobs := self._list_outdated_jobs():
+            print_note(" ".join([*map(describe_outdated_job, jobs), advise_fresh_start(self.project.directory)]))
         return self.steps
 
     def recreate_services(self, steps: Sequence[Operation]) -> None:

@@ -23,11 +23,13 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.state import Intent
 from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import VotesyncError
+from votesync_cli.evidence.runs import store
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.draft import (
     ComposeDraft,
     draft_compose_file,
 )
+from votesync_cli.operations.file_watch import FileWatch
 from votesync_cli.operations.remove import describe_recorded_run, remove_cluster, sort_for_removal
 from votesync_cli.operations.up.backend import Backend, UpOptions
 from votesync_cli.operations.up.data_check import check_data, choose_intent
@@ -40,18 +42,19 @@ PATIENCE_SECONDS = 60.0
 class StartResult(NamedTuple):
     """The result of `start_cluster`: the changes made, and the status of the nodes if they were waited for.
 
-    `is_new` is True if none of the services existed before. The `ended` clients had exited with 0, and were left alone.
-    `continues_file` is True if the file of hand-written nodes had content before, and still begins with it. The
-    `dependencies` are the other services that run with the cluster.
+    `is_first` is True if the project had neither services nor a recorded run. The `ended` clients had exited with 0, and were
+    left alone. `has_older_lines` and `has_begun_again` are as in `FileWatch`. The `dependencies` are the other services that
+    run with the cluster.
     """
 
     project: ComposeProject
     engine: str
     changes: Sequence[Operation]
     nodes: Sequence[NodeStatus] | None
-    is_new: bool
+    is_first: bool
     ended: Sequence[str] = ()
-    continues_file: bool = False
+    has_older_lines: bool = False
+    has_begun_again: bool = False
     dependencies: Sequence[str] = ()
     outdated_jobs: Sequence[str] = ()
     edit_note: str = ""  # on a node that was left running although its script has changed
@@ -84,6 +87,7 @@ def start_cluster(
         if not fresh:
             backend.check_update(up_options)
         moves = check_data(engine, draft.project, backend.before, choose_intent(engine, fresh=fresh, wait=wait))
+        is_first = not backend.before and not store.project_runs(draft.project)
         if fresh and backend.before:
             _remove_old_cluster(backend)
             backend = _begin_start(engine, global_options, draft, up_options)
@@ -93,7 +97,7 @@ def start_cluster(
         run.plan_steps()
         nodes = run.start_services(draft.old_text)
         engine.remove_replaced_images(draft.project)
-        return _report_result(backend, nodes, continues_file=run.file_watch.continues_file)
+        return _report_result(backend, nodes, run.file_watch, is_first=is_first)
 
 
 def _remove_old_cluster(backend: Backend) -> None:
@@ -112,7 +116,7 @@ def _remove_old_cluster(backend: Backend) -> None:
             print_progress(gap)
 
 
-def _report_result(backend: Backend, nodes: Sequence[NodeStatus] | None, *, continues_file: bool) -> StartResult:
+def _report_result(backend: Backend, nodes: Sequence[NodeStatus] | None, watch: FileWatch, *, is_first: bool) -> StartResult:
     """Print the warnings of a start that has succeeded, and return its result."""
     changes = backend.report_changes()
     changed = {step.service for step in changes}
@@ -121,9 +125,10 @@ def _report_result(backend: Backend, nodes: Sequence[NodeStatus] | None, *, cont
         engine=backend.engine.name,
         changes=changes,
         nodes=nodes,
-        is_new=not backend.before,
+        is_first=is_first,
         ended=[step.service for step in backend.steps if step.state == "finished"],
-        continues_file=continues_file and backend.project.node_kind.is_hand_written,
+        has_older_lines=watch.has_older_lines,
+        has_begun_again=watch.has_begun_again,
         dependencies=backend.list_dependencies(),
         outdated_jobs=backend.outdated_jobs,
         edit_note=describe_edited_script(backend.project, (each for each in backend.before if each.service not in changed)),
