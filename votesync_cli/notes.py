@@ -9,6 +9,8 @@ from typing import NamedTuple
 
 from votesync_cli.result import Table
 
+FILE_HAS_STOPPED = "the file stopped growing while clients ran, so they are either done or stuck"  # a `Note.problem`
+
 
 class Weight(Enum):
     """How much a note matters to the readers of `verify`."""
@@ -36,6 +38,7 @@ class Note:
     `problem` is a clause for the last line of `verify`, if the note is a sign of a mistake in a program.
     A note `is_about_run` if it tells how the services and their messages stand, and not what the file has.
     One that `explains_pause` says why nothing is written, and takes the place of general advice.
+    One that `is_in_outcome` is left out where the outcome of the run is shown.
     """
 
     sentence: str
@@ -45,6 +48,7 @@ class Note:
     is_about_run: bool = False
     explains_pause: bool = False
     table: ServiceTable | None = None
+    is_in_outcome: bool = False
 
     def __str__(self) -> str:
         table = f"\n{self.table}" if self.table else ""

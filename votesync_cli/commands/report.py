@@ -27,6 +27,7 @@ from votesync_cli.evidence.reading.voting import logs_votes
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.votelog.recording import Recording
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations.run_outcome import add_outcome
 from votesync_cli.operations.verification import CheckOptions, check_run
 from votesync_cli.result import CommandResult
 from votesync_cli.verify.history import Histories
@@ -131,6 +132,7 @@ def _check_for_report(found: RunEvidence) -> tuple[RunEvidence, Report | None, H
         log_suppressed_error()
         return found, None, read_run_histories(found)
     verdict = add_earlier_failures(checked.report, checked.run_verdict)
+    verdict = add_outcome(verdict, checked.run_evidence, checked.evidence)
     sources = {*checked.run_evidence.problems, *checked.run_evidence.notes, NO_VOTE_EVENTS}  # the report says that in its words
     notes = [note for note in verdict.findings if note.sentence not in sources]
     return checked.run_evidence, replace_notes(verdict, notes), checked.evidence.histories

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import inspect
+import json
 import sys
 from collections.abc import Callable, Iterator
 from dataclasses import replace
@@ -22,10 +23,12 @@ from votesync_cli.evidence.reading.finders import open_run_evidence
 from votesync_cli.evidence.reading.locate import find_evidence_source, find_other_project
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.notes import Weight, format_quote, list_separate_lines
+from votesync_cli.operations.run_outcome import MissingFile
 from votesync_cli.operations.verification import CheckOptions, check_run, open_checked_text, verify_run
 from votesync_cli.progress import print_progress
 from votesync_cli.result import CommandResult
 from votesync_cli.verify import self_test as selftest
+from votesync_cli.verify.outcome import Outcome
 from votesync_cli.verify.promises import rules_help
 from votesync_cli.verify.verdict import Report, replace_notes
 
@@ -61,8 +64,14 @@ def verify(
 ) -> Report | CommandResult:
     """Check that a file follows the rules.
 
-    The exit code is 1 for a violation, and 3 if the file is empty or the project's nodes have not written it yet. It is 4 if
-    the file cannot be read, or if there is neither a file nor a project.
+    The exit code is 1 for a violation, and 3 if the project's file is empty or missing. It is 4 if the file cannot be read, or
+    if there is neither a file nor a project. Otherwise it is 0, even if the run hangs or other nodes wrote the file.
+    For nodes of your own, the last lines say what the run has shown; with --json, that is the field `outcome`.
+
+    Some rules need evidence from your programs (docs/guides/assignment.md). For one-writer, each node prints and flushes
+    `ENTER <Unix time>` before it writes, and `LEAVE <Unix time>` afterwards, both with microseconds. For no-loss, no-duplicate,
+    no-invention and real-time, each client writes a history, as examples/assignment/client.py does. For majority, the nodes
+    print a vote log (docs/reference/vote-log.md).
 
     Examples:
       votesync verify                 the project's output.txt, with all evidence
@@ -83,12 +92,20 @@ def verify(
         can_advise = not any((other_project.parent / name).exists() for name in OVERRIDES)
         # A project that was not asked for, such as a backup, stays as it is.
         options = options._replace(saves="never", can_advise=can_advise)
+    is_for_program = global_options.json or not sys.stdout.isatty()
     with advise_for(global_options.project_flags):
         subject = find_evidence_source(global_options, run, target, needs_votes=False)
         if self_test:
             return _run_self_test(global_options, subject, overrides, options._replace(saves="never"))
-        report = verify_run(global_options, subject, overrides, options, is_about_run=run is not None)
-    if global_options.json or not sys.stdout.isatty():
+        try:
+            report = verify_run(global_options, subject, overrides, options, is_about_run=run is not None)
+        except MissingFile as error:
+            report = error.report
+            if report.outcome and global_options.json:
+                sys.stdout.writelines(json.dumps(row, ensure_ascii=False) + "\n" for row in report.to_json())
+            if is_for_program or not report.outcome:
+                raise
+    if is_for_program:
         return replace(_move_details_to_stderr(report), is_strict=strict)
     return replace(report, is_strict=strict, is_brief=True)
 
@@ -107,8 +124,10 @@ def _move_details_to_stderr(report: Report) -> Report:
         print_progress(str(table))
     if lines := list_separate_lines(report.findings):
         print_progress(f"The services printed:{format_quote(lines)}")
-    if report.caveat:
-        print_progress(report.caveat)
+    # The verdict itself says whether a rule is broken.
+    outcome = "" if report.outcome in (Outcome.MISTAKE, Outcome.NO_MISTAKE) else report.outcome_sentence
+    if ending := report.caveat or " ".join(filter(None, (outcome, report.older_lines, report.next_step))):
+        print_progress(ending)
     kept = [note for note in report.findings if note.weight is not Weight.DETAIL]
     return replace_notes(report, [replace(note, quote=()) if note.is_about_run else note for note in kept])
 

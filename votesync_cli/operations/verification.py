@@ -14,12 +14,9 @@ from typing import Literal, NamedTuple
 from node_runtime.state_paths import StatePaths
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.node_source import find_source_edits
+from votesync_cli.errors import Inconclusive
 from votesync_cli.evidence.reading.checking import add_earlier_failures, check_with_own_votes, read_for_checker
-from votesync_cli.evidence.reading.earlier_starts import (
-    describe_earlier_violations,
-    describe_idle_nodes,
-    describe_lost_beginning,
-)
+from votesync_cli.evidence.reading.earlier_starts import describe_lost_beginning
 from votesync_cli.evidence.reading.evidence import (
     NO_OVERRIDES,
     ROUND_END_WAIT_SECONDS,
@@ -33,10 +30,11 @@ from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.verdicts import Row, RunVerdict, hash_checked_bytes, write_verdict
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.notes import Note, Weight
+from votesync_cli.operations.run_outcome import add_outcome, describe_caveat, explain_missing_file
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.edited_source import explain_failure
 from votesync_cli.verify.normalize import normalized_file
-from votesync_cli.verify.verdict import Report, add_notes, replace_notes
+from votesync_cli.verify.verdict import Report, add_notes
 
 # It is called with the size of a file. It yields a function that is told how many bytes are checked, or None to show nothing.
 ProgressDisplay = Callable[[int], contextlib.AbstractContextManager[Callable[[int], None] | None]]
@@ -88,14 +86,14 @@ def verify_run(
     Otherwise it is about the file as it is now, and only a note mentions them.
     """
     with open_run_evidence(global_options, subject, overrides, options.target, ROUND_END_WAIT_SECONDS) as found:
-        report, run_evidence, _, run_verdict = check_run(found, options)
+        report, run_evidence, evidence, run_verdict = check_run(found, options)
     if is_about_run:
-        return add_earlier_failures(report, run_verdict)
-    if run_evidence.run is not None and run_verdict.word == "FAIL" and not report.failed:
+        report = add_earlier_failures(report, run_verdict)
+    elif run_evidence.run is not None and run_verdict.word == "FAIL" and not report.failed:
         command = format_command(f"verify --run {run_evidence.run.name}")
         note = f"The verdict of the run is still FAIL, because an earlier check knew more: see {command}."
-        return add_notes(report, Note(note))
-    return report
+        report = add_notes(report, Note(note))
+    return add_outcome(report, run_evidence, evidence, can_advise=options.can_advise)
 
 
 def _check_and_explain(run_evidence: RunEvidence, options: CheckOptions) -> tuple[Report, Evidence]:
@@ -109,20 +107,21 @@ def _check_and_explain(run_evidence: RunEvidence, options: CheckOptions) -> tupl
             note = f"This copy has {' and '.join(differences)}; only its text is checked."
             evidence = replace(evidence, notes=(*evidence.notes, Note(note)))
         with options.show_progress(text.size) as progress:
-            report, evidence = check_with_own_votes(text, evidence, progress)
+            try:
+                report, evidence = check_with_own_votes(text, evidence, progress)
+            except Inconclusive as error:  # the nodes may hang before they have written anything
+                raise explain_missing_file(error, text, evidence) from error
         report = replace(report, file=str(run_evidence.file))
         if report.failed and (text.file.is_file() or not text.file.exists()):  # a pipe cannot be read again
             edits = find_source_edits(_find_source_dir(run_evidence))
             can_restore = evidence.is_project and not run_evidence.is_remote
             report = explain_failure(report, text.file, evidence, edits, can_restore=can_restore)
-            earlier = describe_earlier_violations(report, text, evidence)
-            report = replace_notes(report, [*(Note(sentence, Weight.DETAIL) for sentence in earlier), *report.findings])
     if report.is_empty and options.target is None and project and (others := describe_other_files(project)):
         report = add_notes(report, Note(others, is_about_run=True))
     if report.failed and not options.can_advise:
         report = add_notes(report, Note("For advice on a repair, repeat this in the project's directory."))
     lost = [Note(sentence, Weight.DETAIL, is_about_run=True) for sentence in describe_lost_beginning(run_evidence)]
-    caveat = describe_idle_nodes(report, run_evidence, can_advise=options.can_advise)
+    caveat = describe_caveat(report, run_evidence, can_advise=options.can_advise)
     return replace(add_notes(report, *lost), caveat=caveat), evidence
 
 

@@ -242,6 +242,7 @@ class _Checker:
             result = self._sessions.finish(histories.swaps, recorded, histories.disputed_sessions())
         else:
             result = self._sessions.finish(Violations(), recorded)
+        result = result._replace(has_compared_nothing=self._framing.blocks <= self._sessions.session_count)
         if new_counts := self._sessions.describe_new_counts(recorded):
             self._notes.append(Note(new_counts, Weight.DETAIL))
         note_count = len(self._notes)
@@ -327,7 +328,8 @@ class _Checker:
                 damaged=result.damaged,
             )
         if result.coverage.is_complete:
-            return Verdict(result.rule, Status.PASS, result.detail, coverage=result.coverage)
+            verdict = Verdict(result.rule, Status.PASS, result.detail, coverage=result.coverage)
+            return replace(verdict, has_compared_nothing=result.has_compared_nothing)
         return Verdict(
             result.rule, Status.NOT_CHECKED, result.detail, result.needs, coverage=result.coverage, remark=result.remark
         )

@@ -72,6 +72,7 @@ class RuleResult(NamedTuple):
     needs: str = ""
     damaged: str = ""
     remark: str = ""
+    has_compared_nothing: bool = False  # as in `Verdict`
 
 
 def locate_block(batch: BlockBatch, index: int) -> Place:

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from decimal import Decimal
-from itertools import count, islice
-from operator import eq, lt
+from itertools import compress, count, islice
+from operator import eq, lt, not_
 from typing import Any
 
 from votesync_cli.result import plural
@@ -136,6 +136,7 @@ class RoundOrderChecker:
         self._last: tuple[BlockBatch, int] | None = None  # the previous block, if it is in the same round
         self._compared = 0
         self._skipped = 0
+        self._has_compared_times = False  # some round has two different ones
 
     def feed(self, batch: BlockBatch) -> None:
         """Compare neighbours; the last block of a batch is compared with the first of the next."""
@@ -150,6 +151,8 @@ class RoundOrderChecker:
             times = list(map(int, times))
         # One byte per pair of neighbours, so that `find` can jump to the few pairs whose time does not increase.
         increases = bytes(map(lt, times, islice(times, 1, None)))
+        if not self._has_compared_times:
+            self._has_compared_times = any(compress(increases, map(not_, islice(batch.gaps, 1, None))))
         index = increases.find(0)
         while index >= 0:
             if not batch.gaps[index + 1]:
@@ -175,6 +178,7 @@ class RoundOrderChecker:
         """Record a violation if two neighbouring blocks, each given as (batch, index), are out of order."""
         first_time, first_key = _sort_key(*first)
         second_time, second_key = _sort_key(*second)
+        self._has_compared_times |= first_time != second_time
         if first_key <= second_key or first_time < second_time:
             return
         field = "node id" if int(first_time) == int(second_time) else "time"
@@ -194,7 +198,8 @@ class RoundOrderChecker:
             parts.append(f"{plural(self._skipped, 'block')} without a valid time")
         coverage = Coverage(self._compared, self._compared + self._skipped, "block")
         needs = NEEDS_ALL_TIMES if self._compared else NEEDS_ONE_TIME
-        return RuleResult("order", "; ".join(parts), self.findings, coverage, needs)
+        detail = "; ".join(parts)
+        return RuleResult("order", detail, self.findings, coverage, needs, has_compared_nothing=not self._has_compared_times)
 
 
 def _sort_key(batch: BlockBatch, index: int) -> tuple[Decimal | int, tuple[int, int]]:

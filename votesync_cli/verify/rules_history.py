@@ -258,14 +258,17 @@ class HistoryChecker:
         invention_detail = f"{plural(recorded, 'block')} found in the histories of {sessions}"
         invention_coverage = Coverage(recorded - self._unknown_node, self._blocks, "message")
         loss_detail = f"{plural(acked, 'acknowledged message')} from {sessions}"
-        no_loss = RuleResult("no-loss", loss_detail, self._losses, coverage, needs)
+        no_loss = RuleResult("no-loss", loss_detail, self._losses, coverage, needs, has_compared_nothing=not acked)
         if self.reworded:
             no_loss = no_loss._replace(coverage=Coverage(recorded, recorded + self.reworded, "message"), needs=NEEDS_KNOWN_FORM)
+        real_time = RuleResult("real-time", real_time_detail, self._real_time_violations, real_time_coverage, real_time_needs)
+        first_ack = min((min(history.acked) for history in histories if history.acked), default=NEVER)
+        has_later_message = any(sent > first_ack for history in histories for sent in reversed(history.invoked))
         return (
             no_loss,
             RuleResult("no-duplicate", f"{plural(recorded, 'message')} from {sessions}", self._duplicates, coverage, needs),
             RuleResult("no-invention", invention_detail, self._inventions, invention_coverage, needs_for_details),
-            RuleResult("real-time", real_time_detail, self._real_time_violations, real_time_coverage, real_time_needs),
+            real_time._replace(has_compared_nothing=not has_later_message),
         )
 
     def _count_late(self) -> int:

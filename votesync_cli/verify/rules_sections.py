@@ -11,7 +11,14 @@ from votesync_cli.cluster.project.node_names import NodeNames
 from votesync_cli.notes import Note, Weight
 from votesync_cli.result import plural
 from votesync_cli.sections.markers import parse_unix_time
-from votesync_cli.sections.reader import CriticalSection, Overlap, PrintedSections, describe_ambiguous_marker, find_overlaps
+from votesync_cli.sections.reader import (
+    CriticalSection,
+    Overlap,
+    PrintedSections,
+    describe_ambiguous_marker,
+    explain_unusable_sections,
+    find_overlaps,
+)
 from votesync_cli.verify.findings import RuleResult, Violations, parse_number, printable_text
 from votesync_cli.verify.history import Histories
 from votesync_cli.verify.rules_file import FramingChecker
@@ -59,7 +66,8 @@ def check_sections(
         sentence = f"The writes overlapped, but none of the {plural(total, 'printed critical section')} did."
         return result, Note(f"{sentence} Check that each node writes, and flushes the file, between its ENTER and its LEAVE.")
     if obstacle:
-        return result, Note(f"Mutual exclusion was not checked: {obstacle}.")
+        prints_nothing = obstacle == explain_unusable_sections((), has_marker_without_time=False)
+        return result, Note(f"Mutual exclusion was not checked: {obstacle}.", is_in_outcome=prints_nothing)
     weight = Weight.REPETITION if coverage.is_complete else Weight.FACT
     return result, Note(f"No two nodes were in the critical section at once ({plural(total, 'section')}).", weight)
 

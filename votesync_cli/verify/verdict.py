@@ -13,7 +13,15 @@ from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.notes import Note, Sentences, Weight, list_separate_lines
 from votesync_cli.result import FileContent, PagePart, Quote, plural
 from votesync_cli.verify.summary import Summary, TerminalFacts, describe_report, summarize
-from votesync_cli.verify.wording import NEEDS_ON_BLOCKS, RuleRow, capitalize, describe_failure, describe_success, rename_blocks
+from votesync_cli.verify.wording import (
+    NEEDS_ON_BLOCKS,
+    RuleRow,
+    capitalize,
+    describe_briefly,
+    describe_failure,
+    describe_success,
+    rename_blocks,
+)
 
 STRICT_HINT = "--strict requires every rule to be fully checked."
 MAX_SHOWN = 3  # causes, and repairs
@@ -136,6 +144,7 @@ class Verdict:
         damaged: The evidence that is at fault, if the rule fails although nothing is wrong with the file.
         remark: An observation that proves nothing, but is worth a look.
         found_by: The command that found the failure earlier, if this check could not see it.
+        has_compared_nothing: Whether it passes only because the run has no case of it, as `order` for rounds of one message.
     """
 
     rule: str
@@ -148,6 +157,7 @@ class Verdict:
     damaged: str = ""
     remark: str = ""
     found_by: str = ""
+    has_compared_nothing: bool = False
 
     @property
     def is_partly_checked(self) -> bool:
@@ -244,6 +254,11 @@ class Report:
         whole_lines: How many lines the checked bytes have, without an unfinished message at their end.
         caveat: That nodes have written none of the file since they were started, and how to test them; otherwise empty.
             It is the last line on a terminal. In a pipe and with `--json`, `verify` prints it on stderr.
+        outcome: What a run of the user's nodes has shown: "no-mistake", "mistake", "possible-mistake", "not-finished",
+            "not-tested" or "order-not-tested" (docs/reference/promises.md). It is empty for votesync's own nodes.
+        outcome_sentence: The same in words, with the facts that it rests on.
+        older_lines: A sentence if a part of the file is from an earlier start of the user's nodes, or may be.
+        next_step: The advice that follows the outcome; it may be empty.
     """
 
     file: str
@@ -271,6 +286,10 @@ class Report:
     findings: tuple[Note, ...] = ()
     whole_lines: int = 0
     caveat: str = ""
+    outcome: str = ""
+    outcome_sentence: str = ""
+    older_lines: str = ""
+    next_step: str = ""
 
     def __post_init__(self) -> None:
         given = Sentences(*(getattr(self, name) for name in Sentences._fields))
@@ -332,6 +351,8 @@ class Report:
     @property
     def page(self) -> tuple[PagePart, ...]:
         """The text output: the rules, what they mean or why they fail, the repairs, and the closing sentence."""
+        if self.is_brief and self.outcome:
+            return tuple(_describe_outcome(self, [_make_row(verdict) for verdict in self._shown_verdicts]))
         stall = (*self.stall, *_show_services(self.findings))
         if self.is_empty:
             return (*stall, self.sentence)
@@ -389,7 +410,36 @@ class Report:
             "notes": [*self.notes, *self.stall],
             "causes": [pick_attributes(diagnosis, "cause", "what", "line", "file") for diagnosis in self.causes],
             "repairs": [pick_attributes(repair, "ts", "node", "start", "end", "kept") for repair in self.repairs],
+            **(_list_outcome_fields(self) if self.outcome else {}),
         }
+
+
+def _list_outcome_fields(report: Report) -> dict[str, Any]:
+    rules = [verdict.rule for verdict in report.verdicts if verdict.has_compared_nothing]
+    return pick_attributes(report, "outcome", "outcome_sentence", "older_lines") | {"nothing_compared": rules}
+
+
+def _describe_outcome(report: Report, rows: Sequence[RuleRow]) -> Iterator[PagePart]:
+    """Yield what a terminal shows of a run of the user's nodes: the rules, the notes, the outcome, and what to do next."""
+    if report.failed:
+        yield from describe_failure(rows)
+        yield from _describe_causes(report)
+    elif report.size and report.exit_code == 3:
+        yield from describe_success(rows, report.unanswered, is_brief=True)
+        yield STRICT_HINT
+    elif report.size:
+        yield from describe_briefly(rows)
+    notes = [note for note in report.findings if not note.is_in_outcome]
+    yield from _describe_repairs(report)
+    if not report.is_empty:
+        yield from _describe_notes(notes, is_brief=True)
+    yield from Sentences.of(notes).stall
+    yield from _show_services(notes)
+    if report.failed:
+        yield report.sentence
+    if report.outcome != "mistake":
+        yield report.outcome_sentence
+    yield from filter(None, (report.older_lines, report.next_step))
 
 
 def replace_notes(report: Report, notes: Sequence[Note]) -> Report:
@@ -474,6 +524,7 @@ def _make_row(verdict: Verdict) -> RuleRow:
         verdict.damaged,
         verdict.remark,
         verdict.found_by,
+        verdict.has_compared_nothing,
     )
 
 

@@ -18,11 +18,11 @@ from votesync_cli.cluster.engines.polling import POLL_INTERVAL
 from votesync_cli.cluster.project.recovery import recovery_notes
 from votesync_cli.cluster.project.services import JOURNAL_DIR
 from votesync_cli.debug_log import log_suppressed_error
-from votesync_cli.errors import Inconclusive, VotesyncError
+from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.earlier_runs import read_vote_logs
 from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, RunEvidence
 from votesync_cli.evidence.reading.sections import read_printed_sections
-from votesync_cli.evidence.reading.stall import describe_run, explain_missing_file
+from votesync_cli.evidence.reading.stall import describe_run
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.runs.logs import ClusterLogs
@@ -52,10 +52,7 @@ def check_with_own_votes(
     """
     unanswered = find_unanswered(evidence.histories, run_evidence.observed_at)
     absent = {message.block for message in unanswered if message.is_given_up}
-    try:
-        report = _check_once(run_evidence, evidence, progress, [partial(drop_written, absent)])
-    except Inconclusive as error:  # the nodes may hang before they have written anything
-        raise explain_missing_file(error, run_evidence, unanswered) from error
+    report = _check_once(run_evidence, evidence, progress, [partial(drop_written, absent)])
     if own_evidence := _drop_other_histories(run_evidence, evidence, report):
         own_report = _check_once(run_evidence, own_evidence, None, ())
         if _count_vote_violations(own_report) != _count_vote_violations(report):
@@ -151,6 +148,8 @@ def read_for_checker(run_evidence: RunEvidence, *, keep_logs: bool = False) -> E
         votes = VoteIndex()
         notes.append(Note(f"No vote logs: {error.message}"))
         log_suppressed_error()
+    if run_evidence.is_live and not (run_evidence.node_kind.is_built_in or votes.event_count):
+        notes = [note for note in notes if note.sentence not in run_evidence.notes]  # these name the sources of vote logs
     if votes.unusable:
         count = plural(votes.unusable.total(), "event")
         notes.append(Note(f"Left out: {count} of the vote logs with a missing or invalid field: {', '.join(votes.unusable)}."))

@@ -105,6 +105,10 @@ class FileHistory:
         """Whether a part differs from what its run has recorded."""
         return any(part.is_edited for part in self.parts)
 
+    def has_lines_of(self, run: Run) -> bool:
+        """Return whether the file has anything that this run wrote."""
+        return any(part.run == run and part.start < part.end for part in self.parts)
+
     def lines_of(self, part: FilePart) -> range:
         """Return the numbers of the lines that begin in a part."""
         return range(self._next_lines[part.start], self._next_lines[part.end])

@@ -183,7 +183,7 @@ def _add_vote_logs(found: RunEvidence, project: ComposeProject, engine: Engine |
     if runs and not cluster_exists and runs[-1].kept and runs[-1].histories == history_sizes:
         found = _add_end_of_run(found, runs[-1])  # no client has done anything since
     # The user's nodes may have begun the file again.
-    if writers := [run for run in runs if project.node_kind.is_built_in or run in file_history.earlier_runs]:
+    if writers := [run for run in runs if project.node_kind.is_built_in or file_history.has_lines_of(run)]:
         label = "Vote logs of earlier rounds:" if cluster_exists or kept_logs else "Vote logs: recorded"
         found = replace(found, notes=[f"{label} {name_runs(writers)}."])
     if cluster is not None and found.size:

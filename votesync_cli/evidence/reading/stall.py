@@ -17,7 +17,7 @@ from operator import attrgetter
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
-from votesync_cli.advice import format_command
+from votesync_cli.advice import advise_fresh_start, format_command
 from votesync_cli.cluster.deploy.failures import (
     SIGNAL_EXIT_CODES,
     Failure,
@@ -36,16 +36,14 @@ from votesync_cli.cluster.project.compose.differing_mounts import describe_diffe
 from votesync_cli.cluster.project.node_names import NodeNames
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
-from votesync_cli.errors import Inconclusive
 from votesync_cli.evidence.reading.connections import ServiceNetwork, build_service_table, find_obstacle
 from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.reading.missing_file import advise_on_writing, has_no_messages
 from votesync_cli.evidence.reading.networks import read_networks
 from votesync_cli.evidence.runs.extent import files_in
-from votesync_cli.evidence.runs.starts import advise_on_sending
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.evidence.votelog.text import format_duration
-from votesync_cli.notes import Note, Weight
+from votesync_cli.notes import FILE_HAS_STOPPED, Note, Weight
 from votesync_cli.result import plural
 
 MAX_SESSIONS = 5  # further ones are only counted
@@ -141,25 +139,13 @@ def describe_run(
     yield from notes
     is_explained = notes or any(has_ended(each.service) for each in failures)
     if not (is_explained or only_problems or pause.is_past) and (running := sum(map(is_running_client, services))):
-        yield make_run_note(
-            f"The run is not over: {plural(running, 'client')} {'is' if running == 1 else 'are'} still running."
-        )
+        sentence = f"The run is not over: {plural(running, 'client')} {'is' if running == 1 else 'are'} still running."
+        yield replace(make_run_note(sentence), is_in_outcome=True)
 
 
 def describe_stall(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessage]) -> list[str]:
     """Return the sentences of `describe_run` on problems, without quotes. Raises: OSError."""
     return [note.sentence for note in describe_run(run_evidence, unanswered, only_problems=True)]
-
-
-def explain_missing_file(
-    error: Inconclusive, run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessage]
-) -> Inconclusive:
-    """Return the error for a missing file with how the run stands, and without a hint that this state makes useless."""
-    notes = list(describe_run(run_evidence, unanswered))
-    project = run_evidence.project
-    is_explained = any(note.problem or note.explains_pause for note in notes) and not run_evidence.has_recorded_services
-    hint = "" if is_explained and project and has_no_messages(project) else error.hint
-    return Inconclusive("\n".join((error.message, *map(str, notes))), hint)
 
 
 def measure_quiet_seconds(file: Path, services: Iterable[ServiceState], now: float) -> float:
@@ -284,9 +270,9 @@ def _explain_empty_file(pause: Pause, project: ComposeProject) -> str:
     """Return what to do if all clients have finished. The file says nothing about a node that was started after them."""
     name = pause.file.name
     finished_at = max(each.ended_at or math.inf for each in pause.services if has_finished(each))
-    if any(each.role == "node" and (each.started_at or 0) > finished_at for each in pause.services):
-        advice = f"run {format_command('up')}" if pause.is_past else advise_on_sending(project)
-        return f"{name} has no messages, and no client has run since the last start of a node. To send them again, {advice}."
+    if any(each.role == "node" and (each.started_at or 0) > finished_at and not each.restarts for each in pause.services):
+        advice = advise_fresh_start(project.directory)
+        return f"{name} has no messages, and no client has run since the last start of a node. {advice}"
     return f"The clients have finished, but the nodes have put nothing into {name}: {advise_on_writing(project)}"
 
 
@@ -335,8 +321,7 @@ def _describe_duration(pause: Pause) -> Note:
         fact = f"When the run was recorded, {pause.file.name} had not grown for {duration}"
     if pause.has_waiting_messages:
         return make_run_note(f"{fact}.")
-    problem = "the file stopped growing while clients ran, so they are either done or stuck"
-    return make_run_note(f"{fact}, although clients {'ran' if pause.is_past else 'run'}.", problem=problem)
+    return make_run_note(f"{fact}, although clients {'ran' if pause.is_past else 'run'}.", problem=FILE_HAS_STOPPED)
 
 
 def _list_known_obstacles(pause: Pause, running: Sequence[ServiceState]) -> list[str]:

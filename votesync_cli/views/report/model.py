@@ -144,7 +144,11 @@ class RunReport:
             return self
         verdict = replace(self.verdict, is_brief=True)
         reworded = {self.verdict.summary.text: verdict.summary.text}
-        return replace(self, verdict=verdict, story=tuple(reworded.get(sentence, sentence) for sentence in self.story))
+        story = [reworded.get(sentence, sentence) for sentence in self.story]
+        if verdict.outcome:  # the headline says these things
+            repeated = {verdict.caveat, *(note.sentence for note in verdict.findings if note.is_in_outcome)}
+            story = [sentence for sentence in story if sentence not in repeated]
+        return replace(self, verdict=verdict, story=tuple(story))
 
     def to_json(self) -> Iterator[dict[str, Any]]:
         """Yield the report as one JSON object, without the diagrams."""

@@ -15,6 +15,7 @@ from typing import NamedTuple
 from votesync_cli.evidence.votelog.recording import session_sort_key
 from votesync_cli.evidence.votelog.text import format_duration, format_round_duration
 from votesync_cli.result import Table, plural
+from votesync_cli.verify.outcome import Outcome
 from votesync_cli.verify.promises import promise_of
 from votesync_cli.verify.verdict import Status, Verdict
 from votesync_cli.views.report.clients import ClientStats, Overtaken
@@ -54,12 +55,26 @@ class ShortenedTable(NamedTuple):
 
 # --- the verdict ---
 
+_OUTCOME_WORDS = {
+    Outcome.NOT_TESTED: "NOT TESTED",
+    Outcome.MISTAKE: "FAIL",
+    Outcome.NOT_FINISHED: "UNFINISHED",
+    Outcome.POSSIBLE_MISTAKE: "POSSIBLE MISTAKE",
+    Outcome.ORDER_NOT_TESTED: "ORDER NOT TESTED",
+    Outcome.NO_MISTAKE: "PASS",
+}
+
 
 def build_headline(model: RunReport) -> tuple[str, str]:
-    """Return PASS, UNFINISHED, FAIL or NOT CHECKED, and an explanation. A PASS says how many rules were not checked."""
+    """Return PASS, UNFINISHED, FAIL or NOT CHECKED, and an explanation. A PASS says how many rules were not checked.
+
+    For people, a run of the user's nodes gets its outcome instead, as from `verify`.
+    """
     verdict = model.shown_verdict
     if verdict is None:
         return "NOT CHECKED", model.missing.get("file", "Nothing was checked.")
+    if verdict.outcome and verdict.is_brief:
+        return _OUTCOME_WORDS[Outcome(verdict.outcome)], describe_outcome(model)
     word = {0: "PASS", 1: "FAIL"}.get(verdict.exit_code, "NOT CHECKED")
     if word == "PASS" and (verdict.unanswered or verdict.failed_clients):
         word = "UNFINISHED"
@@ -68,6 +83,12 @@ def build_headline(model: RunReport) -> tuple[str, str]:
     elif word == "PASS" and verdict.unchecked_bytes:
         word += f", {plural(verdict.unchecked_bytes, 'byte')} not checked"
     return word, verdict.sentence
+
+
+def describe_outcome(model: RunReport) -> str:
+    """Return what a run of the user's nodes has shown, and what to do next; "" for other nodes."""
+    verdict = model.verdict
+    return " ".join(filter(None, (verdict.outcome_sentence, verdict.older_lines, verdict.next_step))) if verdict else ""
 
 
 def rules_table(model: RunReport) -> Table:

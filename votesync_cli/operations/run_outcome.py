@@ -1,0 +1,109 @@
+"""Adds to a report what the run of the user's nodes has shown, and the one thing to do next."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+from math import inf
+
+from votesync_cli.advice import advise_fresh_start, format_command
+from votesync_cli.cluster.deploy.failures import has_crashed, has_ended, has_finished
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.errors import Inconclusive
+from votesync_cli.evidence.reading.earlier_starts import describe_older_lines, describe_untested_code
+from votesync_cli.evidence.reading.evidence import RunEvidence
+from votesync_cli.evidence.reading.missing_file import advise_on_missing_output, has_no_messages
+from votesync_cli.evidence.reading.stall import describe_run, is_running_client
+from votesync_cli.evidence.runs.starts import advise_on_sending
+from votesync_cli.notes import Note
+from votesync_cli.verify.check import Evidence
+from votesync_cli.verify.outcome import RunState, decide_outcome
+from votesync_cli.verify.unanswered import find_unanswered
+from votesync_cli.verify.verdict import Report, add_notes
+
+
+class MissingFile(Inconclusive):
+    """There is no file to check. The `report` says how the run stands; it has no verdicts."""
+
+    report: Report
+
+
+def explain_missing_file(error: Inconclusive, run_evidence: RunEvidence, evidence: Evidence) -> MissingFile:
+    """Return the error for a missing file with how the run stands, and without a hint that this state makes useless."""
+    unanswered = find_unanswered(evidence.histories, run_evidence.observed_at)
+    notes = list(describe_run(run_evidence, unanswered))
+    project = run_evidence.project
+    hint = "" if _is_explained(notes, run_evidence) and project and has_no_messages(project) else error.hint
+    explained = MissingFile("\n".join((error.message, *map(str, notes))), hint)
+    report = Report(str(run_evidence.file), size=0, blocks=0, rounds=0, sessions=0, seconds=0.0, verdicts=())
+    report = add_notes(replace(report, unanswered=len(unanswered)), Note(error.message, is_about_run=True), *notes)
+    # A run may have been recorded without its file, although the nodes wrote one.
+    explained.report = add_outcome(report, run_evidence, evidence) if project else report
+    return explained
+
+
+def _is_explained(notes: Iterable[Note], run_evidence: RunEvidence) -> bool:
+    """Return whether the notes say why the nodes that exist now write nothing."""
+    return any(note.problem or note.explains_pause for note in notes) and not run_evidence.has_recorded_services
+
+
+def describe_caveat(report: Report, run_evidence: RunEvidence, *, can_advise: bool) -> str:
+    """Return `Report.caveat`: that the current code has written none of the file, and how to test it. Raises: OSError."""
+    fact = describe_untested_code(report, run_evidence)
+    project = run_evidence.project
+    if not (fact and project and can_advise):
+        return fact
+    if not project.node_kind.is_built_in:
+        return f"{fact} {advise_fresh_start(project.directory)}"
+    # An operator of the installed node has no code to test, and wants no test messages in a permanent log.
+    if project.source_dir is None or not run_evidence.is_growing:
+        return fact
+    if report.failed:  # new lines would not take the place of the wrong ones
+        return f"{fact} To test the current code, run {format_command('down')} and {format_command('up --fresh')}."
+    if any(map(is_running_client, run_evidence.services)):
+        return f"{fact} Clients are still running; {format_command('wait')} waits for them."
+    return f"{fact} To test the current code, {advise_on_sending(project)}."
+
+
+def add_outcome(report: Report, run_evidence: RunEvidence, evidence: Evidence, *, can_advise: bool = True) -> Report:
+    """Return the report with its outcome, unless votesync's own nodes have written the file. Raises: OSError."""
+    if not evidence.may_be_custom:
+        return report
+    state = _read_state(report, run_evidence)
+    outcome, sentence = decide_outcome(report, state)
+    older_lines = "" if state.untested_code else describe_older_lines(report, run_evidence, evidence)
+    project = run_evidence.project if can_advise else None
+    advice = ""
+    if project and (state.untested_code or older_lines):
+        advice = advise_fresh_start(project.directory)
+    elif project and report.is_empty:
+        advice = _advise_on_empty_file(report, run_evidence, project)
+    if any(note.sentence.endswith(advice) for note in report.findings):
+        advice = ""
+    return replace(report, outcome=outcome.value, outcome_sentence=sentence, older_lines=older_lines, next_step=advice)
+
+
+def _advise_on_empty_file(report: Report, run_evidence: RunEvidence, project: ComposeProject) -> str:
+    """Return what to do if the nodes have written nothing. Starting over would only give the same result."""
+    if has_no_messages(project):
+        if _is_explained(report.findings, run_evidence):
+            return ""
+        if run_evidence.is_growing and any(map(is_running_client, run_evidence.services)):
+            return f"{format_command('wait')} waits for the clients, and shows where a run stops."
+    return advise_on_missing_output(project, is_running=run_evidence.is_growing)
+
+
+def _read_state(report: Report, run_evidence: RunEvidence) -> RunState:
+    services = sorted(run_evidence.services, key=lambda each: (each.role != "node", each.id, each.service))
+    clients = [each for each in services if each.role == "client"]
+    # One that ended before any node began has sent them nothing. It may be a job that prepares the directory.
+    began_at = min((each.started_at or 0 for each in services if each.role == "node"), default=0)
+    return RunState(
+        finished_clients=[each.service for each in clients if has_finished(each) and (each.ended_at or inf) > began_at],
+        running_clients=[each.service for each in clients if not has_ended(each)],
+        stopped_clients=[each.service for each in clients if each.exit_code and not has_crashed(each)],
+        crashed=[each.service for each in services if has_crashed(each)],
+        is_stalled=any(note.table for note in report.findings),
+        is_past=run_evidence.has_recorded_services,
+        untested_code=describe_untested_code(report, run_evidence),
+    )
