@@ -124,10 +124,12 @@ def _move_details_to_stderr(report: Report) -> Report:
         print_progress(str(table))
     if lines := list_separate_lines(report.findings):
         print_progress(f"The services printed:{format_quote(lines)}")
-    # The verdict itself says whether a rule is broken.
-    outcome = "" if report.outcome in (Outcome.MISTAKE, Outcome.NO_MISTAKE) else report.outcome_sentence
-    if ending := report.caveat or " ".join(filter(None, (outcome, report.older_lines, report.next_step))):
-        print_progress(ending)
+    if report.outcome in (Outcome.ORDER_NOT_TESTED, Outcome.POSSIBLE_MISTAKE):  # the verdict and the notes tell the others
+        print_progress(report.outcome_sentence)
+    if report.older_lines:
+        print_progress(f"{report.older_lines} {report.next_step}".rstrip())
+    if report.caveat:
+        print_progress(report.caveat)
     kept = [note for note in report.findings if note.weight is not Weight.DETAIL]
     return replace_notes(report, [replace(note, quote=()) if note.is_about_run else note for note in kept])
 

@@ -249,8 +249,8 @@ def test_a_run_that_has_only_exit_codes_still_names_its_nodes(lab):
     assert "Node 1 has ended with exit code 1. Node 1 printed NameError" in lab.run("verify", "--run", "latest")
 
 
-@pytest.mark.parametrize(("start", "since"), [(-1, None), (5, "1"), (15, "none")])
-def test_an_overlap_from_an_earlier_start_is_called_so(lab, start, since):
+@pytest.mark.parametrize(("start", "is_earlier"), [(-1, False), (5, True), (15, True)])
+def test_an_overlap_from_an_earlier_start_is_called_so(lab, start, is_earlier):
     lab.write(ROUNDS)
     base = time.time() - 60
     for node in range(2):
@@ -258,7 +258,7 @@ def test_an_overlap_from_an_earlier_start_is_called_so(lab, start, since):
         lab.printed[f"node{node}"] = [line for entry in entries for line in (f"ENTER {entry:.6f}", f"LEAVE {entry + 2:.6f}")]
         change(lab, f"node{node}", started_at=base + start)
     said = lab.run("verify", code=1)
-    assert ("earlier start" in said) == (f"they have had {since}." in said) == ("up --fresh" in said) == bool(since)
+    assert ("one-writer involves lines from an earlier start" in said) == is_earlier
 
 
 @pytest.mark.parametrize("is_earlier", [True, False])
@@ -268,4 +268,4 @@ def test_so_is_a_wrong_order(lab, is_earlier):
     recorder.open_run(lab.project, lab.name, {}, recorder.RunStart(store.now(), size))
     lab.project.output.unlink()  # as a node does that begins a new file at each start
     lab.write([ROUNDS[0][::-1]])
-    assert ("violation of order is in lines from an earlier start" in lab.run("verify", code=1)) == is_earlier
+    assert ("violation of order involves lines from an earlier start" in lab.run("verify", code=1)) == is_earlier

@@ -85,10 +85,12 @@ def test_so_it_does_after_each_kind_of_step(sequence, mode):
 def test_the_suggested_command_tests_the_new_code(sequence):
     sequence.play("up edit")
     command = sequence.cli("verify").partition("To test the current code, run `votesync ")[2].partition("`")[0]
-    sequence.cli(*command.split())
+    assert command == "up --fresh"
+    sequence.cli(*command.split(), "--no-wait")
     said = sequence.cli("verify")
     assert "session-order PASS" in said
     assert "none of the file" not in said
+    assert "--fresh" not in said
 
 
 def test_a_number_that_only_the_second_run_lacks_is_missing(sequence):
@@ -214,8 +216,11 @@ def test_verify_says_where_the_old_file_is_while_the_new_one_is_empty(sequence):
     assert "old file" not in sequence.cli("verify")
 
 
-def test_verify_names_no_run_of_which_nothing_is_left(sequence):
+def test_verify_names_no_run_of_which_nothing_is_left(sequence, engine):
     sequence.play("up edit")
+    assert "Vote logs" not in sequence.cli("verify")
+    event = '{"ts":1.0,"mono":1,"node":0,"term":1,"event":"leader"}'
+    engine.printed["node0"].append(LogLine("node0", event, time.time()))
     assert "Vote logs of earlier rounds" in sequence.cli("verify")
     sequence.file.write_bytes(file_of(good_rounds(3, sessions=2)))
     assert "earlier rounds" not in sequence.cli("verify")

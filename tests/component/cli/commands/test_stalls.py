@@ -196,7 +196,7 @@ def test_a_node_that_was_started_after_the_clients_is_not_blamed_for_an_empty_fi
     change(lab, "node1", started_at=time.time() - 100)
     lab.project.output.touch()
     said = lab.run(*command.split(), code=3 if command == "verify" else 0)
-    assert "To send them again, run `votesync start clients`." in said
+    assert said.count("To test the current code, run `votesync up --fresh`.") == 1
     assert "flush" not in said
 
 
@@ -221,5 +221,4 @@ def test_verify_names_a_mounted_script_that_is_newer_than_its_node(lab, tmp_path
     change(lab, "node1", container_facts=ContainerFacts(scripts=scripts))
     said = lab.run("verify")
     assert ("was changed after node1 had started" in said) == is_named
-    assert ("restart all`, and then `votesync start clients`" in said) == is_named
-    assert ("to begin an empty one, use `votesync down` and `votesync up --fresh" in said) == is_named
+    assert said.count("`votesync ") == said.count("`votesync up --fresh`") == 1

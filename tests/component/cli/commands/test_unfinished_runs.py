@@ -41,7 +41,7 @@ def test_an_error_that_has_ended_only_a_task_is_named(nodes):
 
 def test_the_verdict_stays_and_counts_the_messages(nodes):
     nodes.write(ROUNDS[:2], answered=2)
-    assert nodes.run("verify").endswith("(4 blocks in 2 rounds); 2 messages have no answer.")
+    assert nodes.run("verify").count("(4 blocks in 2 rounds); 2 messages have no answer.") == 1
     totals = json.loads(votesync(nodes.project.directory, "verify", "--json").stdout.splitlines()[-1])
     assert (totals["verdict"], totals["unanswered"]) == ("PASS", 2)
     nodes.run("report")
