@@ -32,6 +32,7 @@ COMMITS = {
     "0.11.0": "f3243ea",
     "0.12.0": "f8e57ff",
     "0.13.0": "edd60bc",
+    "0.14.0": "f29388f",
 }
 LAST_RELEASE = list(COMMITS)[-1]
 
