@@ -290,3 +290,8 @@ def test_a_port_in_time_wait_is_not_given_to_a_node_that_may_not_reuse_it():
 )
 def test_what_cannot_be_graded_is_said(tmp_path, words, error):
     assert error in votesync(tmp_path, "grade", *words, code=2).stderr
+
+
+def test_a_grading_without_a_command_says_first_whose_node_it_grades(tmp_path):
+    done = votesync(tmp_path, "grade", "--scenario", "resets", code=3)  # this scenario starts no built-in node
+    assert done.stderr.startswith("Grading votesync's own node. To grade yours,")
