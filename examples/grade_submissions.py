@@ -1,4 +1,4 @@
-"""Grade a folder of submissions, one subfolder per student, into a CSV file, and a report and Gradescope's JSON for each.
+"""Grade a folder of submissions, a subfolder or an archive per student, into a CSV file, reports and Gradescope's JSON.
 
     python grade_submissions.py submissions results --command "python node.py" --require answered,no-loss,one-writer --only calm
 
@@ -6,23 +6,27 @@ Other options go to `votesync grade`, as `--only` does. docs/guides/teaching.md 
 """
 
 import argparse
-import csv
 import json
 import os
-import shlex
 import shutil
 import subprocess
 import sys
-from concurrent.futures import ThreadPoolExecutor, as_completed
+import tempfile
+from functools import partial
 from pathlib import Path
+from threading import Event
 from typing import Any
 
+from votesync_cli.lab.classroom.folders import NotGraded, describe_files, prepare_copy
+from votesync_cli.lab.classroom.grading import NOT_GRADED, grade_class
+from votesync_cli.lab.classroom.program import guess_folder, has_program, place_copy
 from votesync_cli.lab.grade.promises import PROMISES, REPORT_ORDER
 from votesync_cli.lab.grade.scenarios import LEVELS, SCENARIOS, list_scenarios_testing, select_scenarios
 
 CLEANUP_SECONDS = 120  # for `grade` to remove its clusters and print its results after the time limit
 COLUMNS = ("student", "outcome", "runs", "runs_left", *PROMISES, "missing", "notes", "score")
 QUOTED_LINES = 5  # of the error message of `grade`
+STOPPED = "the grading was stopped before it had a result, for example by a limit on time or memory."
 SILENT_NODES_RULE = (
     "No promise earns a point, because the nodes never exchanged a message over the addresses in PEERS. "
     "The assignment is to coordinate them by such messages."
@@ -49,10 +53,6 @@ main()
 """
 
 Row = dict[str, Any]
-
-
-class NotGraded(Exception):
-    """`grade` has reported no grades. The message says why."""
 
 
 def run_grade(submission: Path, result: Path, arguments: list[str], minutes: float, user: str | None) -> list[Row]:
@@ -219,56 +219,54 @@ def write_results(result: Path, content: Row) -> None:
 
 def write_not_graded(result: Path, reason: str) -> None:
     write_results(result, {"score": 0, "output": f"Not graded: {reason}", "output_format": "text"})
+    (result / "report.txt").write_text(f"Not graded: {reason}\n", "utf-8", errors="replace")
 
 
-def write_table(path: Path, table: list[Row]) -> None:
-    with path.open("w", encoding="utf-8-sig", errors="replace", newline="") as file:  # Excel needs the mark to read UTF-8
-        writer = csv.DictWriter(file, COLUMNS)
-        writer.writeheader()
-        writer.writerows(table)
+def give_to_user(folder: Path, user: str) -> None:
+    """Make a user the owner of a folder and its content, but not of what its links lead to. Raises: LookupError, OSError."""
+    for parent, _, files in os.walk(folder, topdown=False):  # the user can enter it only when all is done
+        for path in [*(Path(parent, name) for name in files), Path(parent)]:
+            if not path.is_symlink():
+                shutil.chown(path, user)
 
 
-def is_clutter(path: Path) -> bool:
-    """Return whether a program has made this, and not a student."""
-    return path.name in ("__MACOSX", ".DS_Store", "Thumbs.db", "desktop.ini", ".git", ".votesync", "__pycache__")
-
-
-def find_program(submission: Path, command: str) -> Path:
-    """Return the folder in which the command runs. A zip file often unpacks into one more folder, which has everything."""
-    words = [word for word in shlex.split(command) if not os.path.isabs(word)]
-    words += [word.replace(".", "/") + ending for word in words for ending in ("", ".py", ".class")]  # modules and classes
-    folder = submission
-    while not any(os.path.lexists(folder / word) for word in words):
-        entries = [path for path in folder.iterdir() if not is_clutter(path) and not path.name.startswith(".")]
-        subfolders = [path for path in entries if path.is_dir() and not path.is_symlink()]
-        if len(subfolders) == 1:
-            (folder,) = subfolders
-        else:
-            return submission
-    return folder
+def grade_copy(
+    submission: Path, result: Path, stop: Event, arguments: list[str], minutes: float, user: str | None
+) -> list[Row]:
+    """Grade a copy of a submission, and return the lines of JSON. Raises: NotGraded, OSError, LookupError, ValueError."""
+    command = arguments[0]
+    with tempfile.TemporaryDirectory(prefix="votesync-class-") as scratch:
+        copy = place_copy(submission, Path(scratch))
+        found = prepare_copy(submission, copy, partial(has_program, command))
+        program = found or guess_folder(command, copy)
+        if program != copy:
+            print(f"{result.name}: the program is in {program.relative_to(copy)}")
+        if (program / "requirements.txt").exists():
+            print(f"{result.name}: requirements.txt is not installed; see docs/guides/teaching.md")
+        files = describe_files(copy)
+        if user is not None:
+            give_to_user(Path(scratch), user)
+        if stop.is_set():
+            raise NotGraded(STOPPED)
+        rows = run_grade(program, result, arguments, minutes, user)
+    if found is None and rows[-1]["outcome"] == "does not start":
+        problem = f"`{command}` does not start, and no folder has a file that it names. {files}"
+        raise NotGraded("\n".join([problem, *(breach["what"] for breach in rows[-1]["contract"])]))
+    return rows
 
 
 def grade_student(
-    submission: Path, result: Path, arguments: list[str], minutes: float, required: list[str], user: str | None
+    submission: Path, result: Path, stop: Event, *, arguments: list[str], minutes: float, required: list[str], user: str | None
 ) -> Row:
-    """Write a student's reports, and return the row of the table. `arguments` are those of `votesync grade`."""
-    result.mkdir(parents=True, exist_ok=True)
-    (result / "report.txt").unlink(missing_ok=True)
-    write_not_graded(result, "the grading was stopped before it had a result, for example by a limit on time or memory.")
-    student = submission.name
-    if student.startswith(("=", "+", "-", "@")):
-        student = f"'{student}"  # or else a spreadsheet would take it for a formula
+    """Write a student's reports, and return the cells of the table. `arguments` are those of `votesync grade`."""
+    write_not_graded(result, STOPPED)
+    (result / "progress.txt").write_bytes(b"")
     try:
-        program = find_program(submission, arguments[0])
-        if program != submission:
-            print(f"{submission.name}: the program is in {program.relative_to(submission)}")
-        if (program / "requirements.txt").exists():
-            print(f"{submission.name}: requirements.txt is not installed; see docs/guides/teaching.md")
-        rows = run_grade(program, result, arguments, minutes, user)
+        rows = grade_copy(submission, result, stop, arguments, minutes, user)
     except (NotGraded, OSError, LookupError, ValueError) as error:  # the last two: an unknown user, or a malformed command
         write_not_graded(result, str(error))
-        return {"student": student, "outcome": "not graded", "notes": " ".join(str(error).split())}
-    return {"student": student, **write_reports(result, rows, arguments, required)}
+        return {"outcome": NOT_GRADED, "notes": " ".join(str(error).split())}
+    return write_reports(result, rows, arguments, required)
 
 
 def write_reports(result: Path, rows: list[Row], arguments: list[str], required: list[str]) -> Row:
@@ -322,37 +320,8 @@ def main() -> int:
     required = list(dict.fromkeys(options.require))
     if problem := explain_untestable(required, arguments):
         parser.exit(2, f"{problem}\n")
-    results = options.results.resolve()
-    folders = []
-    for path in sorted(options.submissions.resolve().glob("*")):
-        if path.is_dir() and path != results and not is_clutter(path):
-            folders.append(path)
-        else:
-            print(f"{path.name}: left out, since it is not a student's folder")
-    if not folders:
-        parser.error(f"{options.submissions} has no subfolders. Unpack each submission into a folder of its own.")
-    table: dict[Path, Row] = {}
-    pool = ThreadPoolExecutor(options.jobs)
-    try:
-        tasks = {
-            pool.submit(
-                grade_student, folder, results / folder.name, arguments, options.minutes, required, options.user
-            ): folder
-            for folder in folders
-        }
-        for task in as_completed(tasks):
-            folder = tasks[task]
-            table[folder] = task.result()
-            write_table(results / "grades.csv", [table[graded] for graded in sorted(table)])
-            print(f"{folder.name}: {table[folder]['outcome']}", flush=True)
-            if table[folder]["outcome"] == "not graded":
-                print(f"{folder.name}: {table[folder]['notes']}", file=sys.stderr, flush=True)
-    finally:
-        pool.shutdown(cancel_futures=True)  # after Ctrl-C, which has reached the running gradings too
-    if any(row["outcome"] == "not graded" for row in table.values()):
-        print(f"For those that were not graded, {options.results}/<student>/results.json says why.", file=sys.stderr)
-        return 1
-    return 0
+    grade = partial(grade_student, arguments=arguments, minutes=options.minutes, required=required, user=options.user)
+    return grade_class(options.submissions, options.results.resolve() / "grades.csv", COLUMNS, grade, options.jobs)
 
 
 if __name__ == "__main__":

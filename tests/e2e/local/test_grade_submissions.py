@@ -2,6 +2,7 @@
 
 import json
 import runpy
+import shutil
 import subprocess
 import sys
 
@@ -34,6 +35,7 @@ def test_each_student_gets_an_outcome_and_a_report(tmp_path):
     submit(tmp_path, "_cy/__MACOSX")
     submit(tmp_path, "bo", "ricart_agrawala.py")
     (submit(tmp_path, "=empty") / "json.py").write_text("raise SystemExit('imported by grade')", "utf-8")
+    (tmp_path / "submissions/=empty/node.py").touch()
     done, rows = grade_folder(tmp_path, "--scenario", "dead-node", "--seed", "1", "--timeout", "5")
     outcomes = {student: row["outcome"] for student, row in rows.items()}
     assert (done.returncode, outcomes) == (
@@ -188,7 +190,23 @@ def test_every_entry_gets_a_row_or_a_message(tmp_path):
     submit(tmp_path, ".al")
     submit(tmp_path, "__MACOSX")
     (tmp_path / "submissions" / "bo.zip").touch()
+    (tmp_path / "submissions" / "_eve.zip").touch()
     done, rows = grade_folder(tmp_path, "--nodes", "2")
-    assert list(rows) == [".al", "_eve"]
-    for part in "__MACOSX: left out", "bo.zip: left out", "_eve: the program is in lab/src", "_eve: requirements.txt":
+    assert list(rows) == [".al", "_eve", "bo"]
+    assert "bo.zip cannot be unpacked" in rows["bo"]["notes"]
+    assert (tmp_path / "results/bo/progress.txt").exists()  # the autograder prints it
+    for part in "__MACOSX: left out", "_eve.zip: left out", "_eve: the program is in lab/src", "_eve: requirements.txt":
         assert part in done.stdout
+
+
+def test_a_mark_is_about_the_program_and_not_about_its_packing(tmp_path):
+    source = submit(tmp_path / "packed", "src", "ricart_agrawala.py")
+    (source / "run.sh").write_bytes(b"#!/bin/sh\r\nexec python node.py\r\n")
+    submit(tmp_path / "packed", "report")
+    shutil.make_archive(submit(tmp_path, "al") / "lab", "zip", source.parent)
+    submit(tmp_path, "bo", "ricart_agrawala.py")
+    (submit(tmp_path, "cy") / "run.sh").write_bytes(b"#!/bin/sh\nexit 1\n")
+    _, rows = grade_folder(tmp_path, "--command", "./run.sh", "--scenario", "one-client", "--seed", "1")
+    marks = [(row["outcome"], row["score"]) for row in rows.values()]
+    assert marks == [("passes", "5"), ("not graded", ""), ("does not start", "0")]
+    assert "The submission has node.py." in rows["bo"]["notes"]

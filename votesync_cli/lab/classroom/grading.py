@@ -1,0 +1,114 @@
+"""Grades the students of a class with a script's function, and keeps their rows and their reports in agreement."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor, as_completed
+from pathlib import Path
+from threading import Event
+from typing import Any
+
+from node_runtime.file_system import is_same_path
+from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.errors import Interrupted, UsageError, VotesyncError
+from votesync_cli.lab.classroom.folders import name_student
+from votesync_cli.lab.classroom.table import ClassTable
+from votesync_cli.progress import print_progress
+
+NOT_GRADED = "not graded"
+_EARLIER_RESULT = "This is an earlier result. The latest attempt was not graded:"
+
+# Takes a submission, the folder for its reports, and an event that Ctrl-C sets. Returns the cells, with `outcome` and `notes`.
+GradeStudent = Callable[[Path, Path, Event], Mapping[str, Any]]
+
+
+def grade_class(submissions: Path, table: Path, columns: Sequence[str], grade_student: GradeStudent, jobs: int = 1) -> int:
+    """Grade each submission into a folder beside the CSV file `table`, and return the exit code of the script."""
+    try:
+        students = _list_students(submissions.resolve(), table.parent)
+        ClassTable.read(table, columns)  # if that fails, nobody is graded in vain
+        are_all_graded = _grade_students(students, table, columns, grade_student, jobs)
+    except VotesyncError as error:
+        print_progress(f"{error.message} {error.hint}")
+        return error.exit_code
+    except KeyboardInterrupt:
+        log_suppressed_error()
+        print_progress("Stopped. The students who were not finished keep their earlier rows and reports.")
+        return Interrupted.exit_code
+    if not are_all_graded:
+        print_progress(f"For those that were not graded, the column `notes` of {table} says why.")
+    return 0 if are_all_graded else 1
+
+
+def _print_line(text: str) -> None:
+    sys.stdout.write(f"{text}\n")
+    sys.stdout.flush()
+
+
+def _list_students(submissions: Path, results: Path) -> dict[str, Path]:
+    """Return each student's folder, or else their archive, and name the other entries. Raises: UsageError."""
+    students: dict[str, Path] = {}
+    for path in sorted(submissions.glob("*")):
+        student = name_student(path)
+        if not student or is_same_path(path, results):
+            _print_line(f"{path.name}: left out, since it is not a student's folder")
+        elif student in students:
+            _print_line(f"{path.name}: left out, since {students[student].name} is graded")
+        else:
+            students[student] = path
+    if not students:
+        raise UsageError(f"{submissions} has no subfolders or archives.", "Put each submission into a folder of its own.")
+    return students
+
+
+def _grade_students(
+    students: Mapping[str, Path], table: Path, columns: Sequence[str], grade_student: GradeStudent, jobs: int
+) -> bool:
+    """Return whether all were graded. Whoever gets no new row gets their earlier reports back."""
+    earlier_reports: dict[str, dict[Path, bytes]] = {}
+    stop = Event()
+
+    def grade(student: str) -> Mapping[str, Any]:
+        result = table.parent / student
+        result.mkdir(parents=True, exist_ok=True)
+        earlier_reports[student] = {path: path.read_bytes() for path in result.iterdir() if path.is_file()}
+        return grade_student(students[student], result, stop)
+
+    are_all_graded = True
+    pool = ThreadPoolExecutor(jobs)
+    try:
+        tasks = {pool.submit(grade, student): student for student in students}
+        for task in as_completed(tasks):
+            student = tasks[task]
+            cells = task.result()
+            if _update_row(table, columns, student, cells):
+                del earlier_reports[student]
+            _print_line(f"{student}: {cells['outcome']}")
+            if cells["outcome"] == NOT_GRADED:
+                print_progress(f"{student}: {cells['notes']}")
+                are_all_graded = False
+    finally:
+        stop.set()
+        try:
+            pool.shutdown(cancel_futures=True)  # after Ctrl-C, which has reached the running commands too
+        finally:
+            for reports in earlier_reports.values():
+                for path, content in reports.items():
+                    path.write_bytes(content)
+    return are_all_graded
+
+
+def _update_row(path: Path, columns: Sequence[str], student: str, cells: Mapping[str, Any]) -> bool:
+    """Return whether a student's row was replaced. A failed attempt, as without Docker, only adds a note to an earlier mark."""
+    table = ClassTable.read(path, columns)
+    earlier = table.get_cells(student)
+    keeps_mark = cells["outcome"] == NOT_GRADED and earlier.get("outcome", "") not in ("", NOT_GRADED)
+    if keeps_mark:
+        notes = earlier["notes"].partition(_EARLIER_RESULT)[0].strip()
+        table.set_cells(student, {"notes": f"{notes} {_EARLIER_RESULT} {cells['notes']}".strip()})
+        print_progress(f"{student} keeps the earlier result: {earlier['outcome']}.")
+    else:
+        table.set_cells(student, {column: cells.get(column, "") for column in columns})
+    table.write(path)
+    return not keeps_mark
