@@ -1,0 +1,110 @@
+"""examples/check_projects.py gives each compose project its row, and leaves nothing for the next one."""
+
+import csv
+import os
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from tests.e2e.docker.docker_cluster import docker
+from tests.support.cli import ROOT
+from tests.support.ports import free_port
+from votesync_cli.programs import find_compose
+
+# All students use the same names and port. votesync gives `store` no role.
+COMPOSE = """
+services:
+  node:
+    build: .
+    image: {name}
+    container_name: {name}-node
+    command: python3 /node.py
+    init: true
+    ports: ["127.0.0.1:{port}:5000"]
+    volumes: ["./shared_data:/shared", "state:/state"]
+  client: {{build: ., command: python3 /client.py, init: true}}
+  store: {{image: "{base_image}", container_name: {name}-store, command: sleep 9999, init: true}}
+volumes:
+  state: {{name: {name}}}
+"""
+NODE = """
+import os, socket
+os.mkdir("/state/used")  # fails with the volume of an earlier student
+server = socket.create_server(("", 5000))
+while True:
+    connection, _ = server.accept()
+    if connection.recv(1):
+        with open("/shared/output.txt", "a") as file:
+            file.write({text!r})
+        connection.sendall({answer!r})
+"""
+CLIENT = """
+import socket
+connection = socket.create_connection(("node", 5000))
+connection.sendall(b"1")
+connection.recv(1)
+"""
+FIRST = "Container 0 \nMensagem: client 0 time: 100 - message: 1\n"
+SECOND = "Container 0 \nMensagem: client 1 time: 200 - message: 1\n"
+END = "#" * 56 + "\n"
+
+
+@pytest.fixture
+def submit(tmp_path, base_image):
+    """Hands in a project whose node writes a text and sends an answer. It comes with a correct output.txt."""
+    if not find_compose()[0]:
+        pytest.skip("Docker Compose is not installed")
+    name = f"vst{os.getpid()}-class"
+    compose = COMPOSE.format(name=name, port=free_port(), base_image=base_image)
+
+    def write_project(student, text, answer=b"1", step=""):
+        folder = tmp_path / "submissions" / student
+        (folder / "shared_data").mkdir(parents=True)
+        files = {
+            "docker-compose.yml": compose,
+            "Dockerfile": f"FROM {base_image}\nCOPY *.py /\n{step}\n",
+            "node.py": NODE.format(text=text, answer=answer),
+            "client.py": CLIENT,
+            "shared_data/output.txt": FIRST + SECOND + END,
+        }
+        for file, content in files.items():
+            (folder / file).write_text(content, "utf-8")
+        return folder
+
+    yield write_project
+    assert name not in docker("ps", "--all") + docker("volume", "ls") + docker("images")
+
+
+def check_class(directory, *options):
+    """Run a copy of the script by itself. Return its exit code and the outcomes, and then all feedback."""
+    script = shutil.copy(ROOT / "examples/check_projects.py", directory)
+    done = subprocess.run([sys.executable, script, "submissions", "results", *options], cwd=directory)
+    with (directory / "results/outcomes.csv").open(encoding="utf-8-sig", newline="") as file:
+        outcomes = {row["student"]: row["outcome"] for row in csv.DictReader(file)}
+    return (done.returncode, outcomes), "".join(path.read_text("utf-8") for path in directory.glob("results/*/feedback.txt"))
+
+
+def test_a_project_is_judged_by_its_own_run(tmp_path, submit):
+    submit("al", "", step="RUN exit 7")
+    original = submit("Inês Sá/lab 3", FIRST + END + SECOND + END)
+    (tmp_path / "submissions/cy").mkdir()
+    result, feedback = check_class(tmp_path)
+    assert result == (1, {"Inês Sá": "order-not-tested", "al": "does-not-build", "cy": "not graded"}), feedback
+    assert "RUN exit 7" in feedback
+    assert (tmp_path / "results/Inês Sá/output.txt").read_text("utf-8") == FIRST + END + SECOND + END
+    assert (original / "shared_data/output.txt").read_text("utf-8") == FIRST + SECOND + END
+    assert not (original / ".votesync").exists()
+
+
+@pytest.mark.long
+def test_no_project_disturbs_the_next(tmp_path, submit):
+    submit("al", FIRST + SECOND + END, answer=b"")
+    submit("bo", SECOND + FIRST + END)
+    submit("cy", "")
+    submit("di", "", step="RUN echo typo >/node.py")
+    submit("ed", FIRST + SECOND + END)
+    result, feedback = check_class(tmp_path, "--seconds", "20")
+    outcomes = {"al": "not-finished", "bo": "mistake", "cy": "not-tested", "di": "does-not-start", "ed": "no-mistake"}
+    assert result == (0, outcomes), feedback
