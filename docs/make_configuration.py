@@ -59,6 +59,7 @@ NODE_VARIABLES = {
     "PEERS": ("required", "the peer addresses of [the first members](limits.md#members)"),
     "FRESH_PEERS": ("", "the first members of a new cluster, if they differ from `PEERS`"),
     "ADDRESSES": ("", "the members' current addresses, if they differ from those in the log"),
+    "LOCAL_ENGINE_DIR": ("", "set by the local engine: the node dials only the ports that are recorded there"),
     "CLUSTER": ("`votesync`", "the cluster's name"),
     "CLUSTER_ID": ("", "its [identity](../internals/project-states.md#identity)"),
     "GENERATION": ("`0`", "how often it was [recovered](../guides/recovery.md)"),

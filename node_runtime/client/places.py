@@ -17,6 +17,7 @@ from node_runtime.client.credentials import NO_CREDENTIALS, Access, parse_access
 from node_runtime.client.history import shared_dir
 from node_runtime.errors import ClientError, ConfigError, NodeError
 from node_runtime.file_system import is_same_path
+from node_runtime.port_owners import find_other_owner
 from node_runtime.protocol.config import HISTORY_DIR, parse_peers
 from node_runtime.state_paths import LOCAL_STATE_FILE, StatePaths
 
@@ -146,6 +147,8 @@ def _read_local_engine_state(path: Path) -> ClusterLocation | None:
         data_dir = Path(nodes[0]["DATA_DIR"])
         if not is_same_path(data_dir.parent, StatePaths.of(path).data) or not is_same_path(data_dir.parents[2], path):
             return None  # the directory may be a copy, which has the state file of the original, or a link to it
+        if any(find_other_owner(int(node["PORT"]), state_files[0].parent) for node in nodes):
+            return None  # it may be a backup in the place of an original that runs elsewhere now
         identity = {"cluster": nodes[0]["CLUSTER"], "cluster_id": nodes[0].get("CLUSTER_ID")}
         commands = [service["command"] for service in services if service["role"] == "node"]
         tell_id = all("CLUSTER_ID" in node for node in nodes) and all("node_runtime" in command for command in commands)

@@ -65,7 +65,6 @@ WELCOME = 1
 REFUSAL = 2
 _VERSION_RANGE = struct.Struct("<BB")  # of a hello: the oldest and the newest version
 _WELCOME = struct.Struct("<B16sB")  # the newest version, the id of the journal, the highest level of the log format
-_IDENTITY_BYTES = 8  # they follow in a welcome if the node has an identity
 MAX_REASON = 400  # bytes of the text in a refusal
 
 _U32 = struct.Struct("<I")
@@ -129,7 +128,6 @@ class HelloAnswer(NamedTuple):
     journal: bytes = ANY_JOURNAL
     problem: str = ""
     level: int = 0
-    identity: bytes = b""  # the node's `NodeConfig.identity_tag`
 
 
 def encode_hello_answer(
@@ -163,7 +161,7 @@ def read_hello_answer(data: bytes, tag: bytes) -> HelloAnswer | None:
     if cluster != tag:
         raise PeerProtocolError("a node of another cluster answers there")
     _, journal, level = _WELCOME.unpack_from(payload.ljust(_WELCOME.size, b"\0"))  # older versions send fewer fields
-    return HelloAnswer(sender, journal, level=level, identity=payload[_WELCOME.size :][:_IDENTITY_BYTES])
+    return HelloAnswer(sender, journal, level=level)
 
 
 def read_header(data: bytes | bytearray, start: int, tag: bytes) -> tuple[int, int, int]:

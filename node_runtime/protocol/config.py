@@ -145,9 +145,8 @@ class NodeConfig:
     generation: int = 0  # how often the cluster was recovered after the loss of its majority
     cluster_id: str | None = None  # distinguishes this cluster from others of the same name, such as its copies
     open_reads: bool = False  # whether clients at any address may read without a token; otherwise only those on loopback may
-    # The log stores the address of each member. If a port is taken at a later start, the local engine chooses another one, and
-    # passes the current addresses here.
-    addresses: Mapping[NodeId, Address] | None = None
+    addresses: Mapping[NodeId, Address] | None = None  # of the present members; those in the log may be of another engine
+    local_engine_dir: str | None = None  # the state file there has the only addresses that this node dials (invariant 122)
     fresh_peers: Mapping[NodeId, Address] | None = None  # the first members of a new cluster, if they differ from `peers`
 
     @property
@@ -177,7 +176,7 @@ class NodeConfig:
 
     @property
     def identity_tag(self) -> bytes:
-        """Eight bytes that stand for `cluster_id` among the nodes, or no bytes if there is none (invariant 122)."""
+        """Eight bytes for `cluster_id`, if there is one. Only nodes of 0.14.0 read them, to avoid a copy of their project."""
         return hashlib.blake2b(self.cluster_id.encode(errors="replace"), digest_size=8).digest() if self.cluster_id else b""
 
     @classmethod
@@ -215,6 +214,7 @@ class NodeConfig:
             open_reads=_read_boolean(env, "OPEN_READS"),
             marks_dir=_read_path(env, "MARKS_DIR", "") if env.get("MARKS_DIR") else None,
             addresses=parse_peers("ADDRESSES", env["ADDRESSES"]) if env.get("ADDRESSES") else None,
+            local_engine_dir=env.get(LOCAL_ENGINE_DIR) or None,
             fresh_peers=parse_peers(FRESH_PEERS, env[FRESH_PEERS]) if env.get(FRESH_PEERS) else None,
         )
 
@@ -243,6 +243,8 @@ class NodeConfig:
             env["MARKS_DIR"] = self.marks_dir
         if self.addresses is not None:
             env["ADDRESSES"] = format_peers(self.addresses)
+        if self.local_engine_dir is not None:
+            env[LOCAL_ENGINE_DIR] = self.local_engine_dir
         if self.faults_allowed:
             env["FAULTS"] = "1"
         if self.open_reads:
@@ -261,6 +263,7 @@ class NodeConfig:
 
 
 FRESH_PEERS = "FRESH_PEERS"
+LOCAL_ENGINE_DIR = "LOCAL_ENGINE_DIR"
 TLS_VARIABLES = "TLS_CA", "TLS_CERT", "TLS_KEY"  # in the order of TlsFiles
 OUTPUT_NAME = "output.txt"  # in the shared directory
 KEPT_LOG_FILE = "votes.log"  # in the data directory of a node, or of the links, with LOGS=text

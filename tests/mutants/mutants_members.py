@@ -7,6 +7,7 @@ from tests.mutants.mutant import Mutant
 MEMBERS = "core/members.py"
 TESTS = ("tests/scenarios/test_members.py",)
 TWO_LEADERS = ("tests/simulation/test_two_leaders.py",)
+LOCAL_ADDRESSES = ("tests/component/node/net/peers/test_local_addresses.py",)
 
 MUTANTS = (
     Mutant(
@@ -67,5 +68,21 @@ MUTANTS = (
         "if not has_heard_majority(core, leader, remaining):",
         "if False:",
         TESTS,
+    ),
+    Mutant(
+        "a local node also dials the address in its log",
+        "122",
+        "net/peers/outbound.py",
+        "        return (address,)\n",
+        "        return (address, *self.addresses)\n",
+        LOCAL_ADDRESSES,
+    ),
+    Mutant(
+        "a local node dials a port that its project has given up",
+        "122",
+        "net/peers/local_addresses.py",
+        'if port in state["ports"].get(name, {}).values():',
+        "if True:",
+        LOCAL_ADDRESSES,
     ),
 )

@@ -43,14 +43,12 @@ class Peer:
         cluster: str = CLUSTER,
         tls: TlsFiles | None = None,
         journal: bytes = ANY_JOURNAL,
-        cluster_id: str | None = None,
+        **settings: Any,
     ) -> None:
         self.node = node
         self.address = peers[node]
         self.others = sorted(set(peers) - {node})
-        self.config = NodeConfig(
-            node, cluster, Address("127.0.0.1", 0), self.address, peers, "", "", tls=tls, cluster_id=cluster_id
-        )
+        self.config = NodeConfig(node, cluster, Address("127.0.0.1", 0), self.address, peers, "", "", tls=tls, **settings)
         self.messages: list[tuple[NodeId, PeerMessage]] = []
         self.links: list[tuple[NodeId, bool]] = []
         self.busy: list[tuple[NodeId, bool]] = []

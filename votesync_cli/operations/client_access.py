@@ -40,7 +40,7 @@ def list_access_addresses(
         ports = services[service.service].ports if service.service in services else ()
         published = next((f"127.0.0.1:{port.published}" for port in ports if port.published), None)
         address = service.client_address or published
-        if service.role != "node" or address is None:
+        if service.role != "node" or address is None or service.has_lost_port:
             continue
         public_hosts = [port.host for port in ports if not port.is_local]
         name, _, port = address.rpartition(":")

@@ -13,19 +13,20 @@ import asyncio
 import contextlib
 import socket
 import ssl
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Any, cast
 
 from node_runtime.clock import steady_ticks
 from node_runtime.errors import PeerProtocolError
 from node_runtime.net.peers.inbound import CertificateChecker, EventReporter, configure_socket
+from node_runtime.net.peers.local_addresses import LocalAddresses
 from node_runtime.net.resolver import resolve
 from node_runtime.net.tls_transport import TlsTransport
 from node_runtime.platform import find_tcp_option
 from node_runtime.protocol.budget import LINK
 from node_runtime.protocol.codec import encode_hello, encode_legacy_hello, read_hello_answer, to_legacy_frame
-from node_runtime.protocol.config import Address, is_loopback
+from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import ANY_JOURNAL, NodeId
 
 MAX_QUEUE = LINK  # bytes queued for one connection
@@ -59,8 +60,7 @@ class LinkContext:
     early_peers: set[NodeId]  # peers whose last hello used the early version of the protocol
     peers: set[NodeId]  # all other nodes that this one knows of
     is_member: MemberTest
-    identity: bytes  # this node's `NodeConfig.identity_tag`
-    configured_addresses: Mapping[NodeId, Address]  # from the environment; any other address is from the log
+    local_addresses: LocalAddresses | None  # on the local engine, they replace the `addresses` of each link
     lookup_slots: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(LOOKUPS_PER_PAUSE))
 
 
@@ -122,7 +122,8 @@ class PeerLink:
 
     async def maintain(self) -> None:
         """Keep the link up until cancelled: reconnect whenever it goes down, with exponential backoff."""
-        await self._wait_for_peer_to_start()
+        if self.context.local_addresses is None:
+            await self._wait_for_peer_to_start()
         pause = 0.0
         while True:
             connections = await self._dial_after(pause)
@@ -230,24 +231,16 @@ class PeerLink:
     def _is_replaced(self, journal: bytes) -> bool:
         return ANY_JOURNAL not in (journal, self._expected_journal) and journal != self._expected_journal
 
-    def _is_of_another_copy(self, address: Address, identity: bytes) -> bool:
-        """Return whether the node with this address and identity belongs to another copy of the project (invariant 122).
-
-        A copy has the same name and journal ids, and its log has the original's addresses. On loopback, they lead to the
-        original's nodes. An older version names no identity, so nothing is known about it.
-        """
-        if address == self.context.configured_addresses.get(self.peer) or not is_loopback(address.host):
-            return False
-        return b"" not in (identity, self.context.identity) and identity != self.context.identity
-
-    def _describe_wrong_node(self, address: Address, connection: OutboundConnection) -> str:
-        """Return why the node that has answered at this address is not taken for the peer, or "" if it is."""
-        if self._is_of_another_copy(address, connection.identity):
-            return f"the node at {address} does not have this cluster's identity"
-        # It may be the node that was replaced, or its successor, of which this node has not heard yet.
-        if self._is_replaced(connection.journal):
-            return f"the node at {address} has another journal than the list of members names"
-        return ""
+    def _list_addresses(self) -> tuple[Address, ...]:
+        """Return where to look for the peer. On the local engine, any other port may be that of a copy (invariant 122)."""
+        local = self.context.local_addresses
+        if local is None:
+            return self.addresses
+        address = local.find_address(self.peer)
+        if address is None:
+            self.error = "the project has no such node now"
+            return ()
+        return (address,)
 
     def _record_error(self, error: Exception) -> None:
         """Keep the text of an error. The error itself would hold the failed connections in a cycle (invariant 121)."""
@@ -265,16 +258,19 @@ class PeerLink:
             self.hello = encode_legacy_hello(self.context.tag, self.context.me)
         else:
             self.hello = encode_hello(self.context.tag, self.context.me)
-        for address in self.addresses:
+        addresses = self._list_addresses()
+        for address in addresses:
             pair = await self._dial_at(address)
             if pair is None:
                 continue
             journal = pair[0].journal
-            if problem := self._describe_wrong_node(address, pair[0]):
+            if self._is_replaced(journal):
+                # It may be the node that was replaced, or its successor, of which this node has not heard yet.
+                problem = f"the node at {address} has another journal than the list of members names"
                 _abort_all(pair)
                 self._record_error(ConnectionRefusedError(problem))
                 self.report_refusal(problem)
-            elif journal == self._expected_journal or len(self.addresses) == 1:
+            elif journal == self._expected_journal or len(addresses) == 1:
                 _abort_all(best or ())
                 best = pair
                 self._connected_journal = journal
@@ -358,7 +354,6 @@ class OutboundConnection(asyncio.Protocol):
     def __init__(self, link: PeerLink, *, bulk: bool) -> None:
         self.answer: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         self.journal = ANY_JOURNAL  # of the node that answered
-        self.identity = b""
         self.level = 0
         self._is_paused = False  # the kernel's buffer is full
         self._link = link
@@ -488,7 +483,6 @@ class OutboundConnection(asyncio.Protocol):
                 raise PeerProtocolError(f"is at another address: node {answer.node} answers there")
             self.check_certificate()
             self.journal = answer.journal
-            self.identity = answer.identity
             self.level = answer.level
         except PeerProtocolError as error:
             self.refuse(str(error))

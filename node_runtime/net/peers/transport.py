@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from node_runtime.net.peers.inbound import CertificateChecker, EventReporter, PeerEvents, PeerServer
+from node_runtime.net.peers.local_addresses import open_local_addresses
 from node_runtime.net.peers.outbound import LinkContext, MemberTest, OutboundConnection, PeerLink
 from node_runtime.protocol.codec import encode_frame
 from node_runtime.protocol.config import Address, NodeConfig
@@ -75,9 +76,10 @@ class Transport:
             self._server.early_peers,
             self._server.peers,
             is_member,
-            config.identity_tag,
-            {**(config.addresses or {}), **config.peers},
+            open_local_addresses(config.local_engine_dir),
         )
+        # Under plain Compose, only FRESH_PEERS names the nodes that were added.
+        self._configured_addresses = {**(config.addresses or config.fresh_peers or {}), **config.peers}
         self._links = {peer: self._new_link(peer, config.peers[peer]) for peer in sorted(config.peers) if peer != config.node}
         self._tasks: list[asyncio.Task[None]] = []
         self._sweep_timer: asyncio.TimerHandle | None = None
@@ -114,7 +116,7 @@ class Transport:
         for peer, address in sorted(addresses.items()):
             if peer == self._me:
                 continue
-            configured = self._context.configured_addresses.get(peer, address)
+            configured = self._configured_addresses.get(peer, address)
             if peer not in self._links:
                 self._links[peer] = self._new_link(peer, configured)
                 self._start_link(self._links[peer])
@@ -195,6 +197,8 @@ class Transport:
         for link in self._links.values():
             link.close()
         self._server.close()
+        if self._context.local_addresses is not None:
+            self._context.local_addresses.close()
 
     def _sweep(self) -> None:
         self._sweep_timer = self._loop.call_later(self._sweep_seconds, self._sweep)

@@ -31,20 +31,22 @@ def test_a_running_cluster_grows_and_shrinks_and_nobody_restarts(make_cluster):
     assert [row["text"] for row in report["events"] if "another journal" in row["text"]] == []
 
 
-def test_a_copy_of_a_project_does_not_take_the_replaced_node_of_the_original_for_its_own(make_cluster):
-    original, copy = make_cluster("original", 3), make_cluster("copy", 3)
+def test_a_copy_with_the_same_identity_does_not_take_the_added_node_of_the_original_for_its_own(make_cluster):
+    original, copy = make_cluster("original", 2), make_cluster("copy", 3)
     original.up("--clients", "0")
-    original.cli("replace", "2")
+    original.cli("up", "--nodes", "3")
     original.cli("stop", "all")
     shutil.copytree(original.directory, copy.directory, dirs_exist_ok=True, ignore=shutil.ignore_patterns("*.sock"))
     original.cli("start", "all")
+    original.project.paths.cluster_id.unlink()
     copy.up()
+    assert copy.seen("cluster_sync_1").cluster_id == original.seen("cluster_sync_1").cluster_id
     copy.cli("stop", "2")
-    until(lambda: "identity" in str(copy.events(0, "refused")), "the copy has tried the address in its log")
     for cluster in copy, original:
         cluster.cli("send", f"sent to the {cluster.directory.name}")
         assert cluster.cli("file", "--messages").stdout == f"sent to the {cluster.directory.name}\n"
         cluster.cli("verify")
+    assert [copy.status(node)["peers"]["2"]["connected"] for node in (0, 1)] == [False, False]
 
 
 def test_a_replaced_node_gets_the_identity_of_the_others_although_its_record_is_lost(make_cluster):

@@ -16,8 +16,9 @@ from votesync_cli.cluster.engines.node_report import decode_report
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL, poll_for, wait_until
 from votesync_cli.cluster.project.certificates import authority_of
+from votesync_cli.cluster.project.peer_addresses import list_peer_addresses
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.cluster.project.spec import PEER_PORT, node_service_name
+from votesync_cli.cluster.project.spec import node_service_name
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import CommandFailed, TimedOut, VotesyncError
 from votesync_cli.progress import print_progress
@@ -118,7 +119,7 @@ def change_members(
 
     Raises: TimedOut.
     """
-    wanted = {node.id: f"{node.name}:{node.environment.get('CLUSTER_PORT') or PEER_PORT + node.id}" for node in project.nodes}
+    wanted = {node: str(address) for node, address in list_peer_addresses(project).items()}
     progress = ""
     problem = ""
     still_lost = set(lost)

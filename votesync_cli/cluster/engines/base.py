@@ -103,6 +103,7 @@ class ServiceState:
     log_offset: int = 0
     restarts: int = 0
     is_address_assumed: bool = False  # the port of `client_address` is neither declared nor seen in use
+    has_lost_port: bool = False  # it is stopped, and its port for clients now leads to a copy of the project
 
     @property
     def may_use_other_files(self) -> bool:

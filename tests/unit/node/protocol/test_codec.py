@@ -183,14 +183,14 @@ def test_an_answer_is_read_once_it_is_complete(problem):
         ANY_JOURNAL,
         problem.encode()[: codec.MAX_REASON].decode(),
         0 if problem else 1,
-        b"",
     )
 
 
 def test_a_welcome_says_whose_journal_answers():
     welcome = codec.encode_hello_answer(TAG, 3, journal=b"j" * 16, identity=b"identity")
-    assert codec.read_hello_answer(welcome, TAG) == (3, b"j" * 16, "", 1, b"identity")
-    assert codec.read_hello_answer(codec._frame(TAG, 3, codec.WELCOME, b"\x04", 0), TAG) == (3, ANY_JOURNAL, "", 0, b""), (
+    assert codec.read_hello_answer(welcome, TAG) == (3, b"j" * 16, "", 1)
+    assert welcome.endswith(b"identity"), "nodes of 0.14.0 read it"
+    assert codec.read_hello_answer(codec._frame(TAG, 3, codec.WELCOME, b"\x04", 0), TAG) == (3, ANY_JOURNAL, "", 0), (
         "an older one"
     )
     with pytest.raises(PeerProtocolError, match="another cluster"):

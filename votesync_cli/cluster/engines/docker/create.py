@@ -22,6 +22,7 @@ from votesync_cli.cluster.engines.docker.security import has_security_option, se
 from votesync_cli.cluster.engines.open_ports import choose_port_to_show, declares_port
 from votesync_cli.cluster.project.node_kinds import role_of_command
 from votesync_cli.cluster.project.path_text import decode_path, encode_path
+from votesync_cli.cluster.project.peer_addresses import make_address_variables
 from votesync_cli.cluster.project.services import (
     LOG_DRIVER,
     LOG_OPTIONS,
@@ -72,7 +73,7 @@ def create_request(
 
     Raises: UsageError.
     """
-    environment = {**service.environment, **cluster_id_variables(project)}
+    environment = {**make_address_variables(project, service), **service.environment, **cluster_id_variables(project)}
     request: dict[str, Any] = {
         "Image": service.image,
         "Env": [f"{name}={value}" for name, value in environment.items()],

@@ -43,7 +43,12 @@ from votesync_cli.cluster.engines.local import CAPABILITIES, services
 from votesync_cli.cluster.engines.local.lifecycle import Lifecycle, as_user
 from votesync_cli.cluster.engines.local.links import separate_links
 from votesync_cli.cluster.engines.local.listening import read_process_ports
-from votesync_cli.cluster.engines.local.ports import PortReservations, address_rewriter, check_open_file_limit
+from votesync_cli.cluster.engines.local.ports import (
+    PortReservations,
+    address_rewriter,
+    check_open_file_limit,
+    find_copy_on_port,
+)
 from votesync_cli.cluster.engines.local.state import (
     DamagedStateFile,
     LocalState,
@@ -98,8 +103,8 @@ class LocalEngine(Engine):
                 f"The local engine listens on {LOOPBACK} only, so other machines cannot connect. Use --engine docker for that."
             )
         with self._locked_lifecycle(project) as lifecycle:
-            previous = lifecycle.state.ports if lifecycle.state.records else {}
-            lifecycle.state.ports = self._assign_ports(project, previous)
+            previous = self._keep_ports(project, lifecycle)
+            self._assign_ports(project, lifecycle.state, previous)
             save_state(_engine_dir(project), lifecycle.state)
             if moved := services.describe_moved_ports(project, previous, lifecycle.state.ports):
                 print_note(moved)
@@ -110,7 +115,7 @@ class LocalEngine(Engine):
             if service.name in lifecycle.state.records:
                 raise already_exists_error(service.name)
             if any(node.name not in lifecycle.state.ports for node in project.nodes):
-                lifecycle.state.ports = self._assign_ports(project, lifecycle.state.ports)
+                self._assign_ports(project, lifecycle.state, lifecycle.state.ports)
             directory = service.host_path(service.working_dir) if service.working_dir else None
             if directory is None and not project.node_kind.has_admin_socket:  # the files that its image would have
                 directory = service.build.context if service.build else project.directory
@@ -132,7 +137,8 @@ class LocalEngine(Engine):
             if service.runs_votesync and service.data_dir is not None:
                 for fault_file in service.data_dir.glob(f"{FAULTS_FILE}*"):  # left by a service that was removed
                     fault_file.unlink(missing_ok=True)
-            lifecycle.start(record, self._reserve_ports(project, lifecycle.state, service.name))
+            record = services.add_engine_dir(project, record, _engine_dir(project))
+            lifecycle.start(record, self._reserve_ports(project, lifecycle, service.name))
             _record_line_times(project, lifecycle.state, record)
 
     def start(self, project: ComposeProject, name: str) -> None:
@@ -146,7 +152,8 @@ class LocalEngine(Engine):
                 lifecycle.require_state(name, "running")
             else:
                 record = dataclasses.replace(services.replace_missing_votesync(record), user=_user_for(project, record))
-                lifecycle.restart(record, self._reserve_ports(project, lifecycle.state, name))
+                record = services.add_engine_dir(project, record, _engine_dir(project))  # an older version's record lacks it
+                lifecycle.restart(record, self._reserve_ports(project, lifecycle, name))
                 _record_line_times(project, lifecycle.state, record)
 
     def stop(self, project: ComposeProject, name: str, timeout: float = 10.0) -> None:
@@ -175,6 +182,8 @@ class LocalEngine(Engine):
             lifecycle = self._load_lifecycle(project)
             lifecycle.stop(name)
             if (record := lifecycle.state.records.pop(name, None)) is not None:
+                if all(service.name != name for service in project.services):
+                    lifecycle.state.ports.pop(name, None)
                 save_state(directory, lifecycle.state)
                 if data_dir := record.environment.get("DATA_DIR"):  # a node that was killed has left its socket
                     shutil.rmtree(admin_client.socket_directory(data_dir), ignore_errors=True)
@@ -300,7 +309,7 @@ class LocalEngine(Engine):
         lifecycle = self._load_lifecycle(project, strict=True)
         record = lifecycle.get_record(name)
         lifecycle.require_state(name, "running")
-        if "add" in request:  # it names a node's address
+        if "add" in request:  # nodes before 0.15.0 dial the address that it puts into the log
             request = json.loads(address_rewriter(lifecycle.state.ports)(json.dumps(request)))
         try:
             return admin_client.send_request(record.environment["DATA_DIR"], request, timeout)
@@ -312,15 +321,37 @@ class LocalEngine(Engine):
                 message, f"It may still be starting. See {format_command('ps')} and the log of the node."
             ) from None
 
-    def _assign_ports(self, project: ComposeProject, previous: PortMap) -> PortMap:
-        take = partial(self._reservations.choose, str(_engine_dir(project)), avoid_time_wait=not project.node_kind.is_built_in)
-        return services.assign_ports([separate_links(project, service) for service in project.services], previous, take)
+    def _keep_ports(self, project: ComposeProject, lifecycle: Lifecycle) -> PortMap:
+        """Return the ports that stay as they are.
 
-    def _reserve_ports(self, project: ComposeProject, recorded: LocalState, name: str) -> list[int]:
+        A stopped project that was moved or copied recreates all its services, so it keeps only those that it can reserve.
+        """
+        state = lifecycle.state
+        if not state.records:
+            return {}
+        records = [state.records[service.name] for service in project.services if service.name in state.records]
+        if not all(_is_misplaced(project, record) for record in records) or _has_processes(lifecycle):
+            return state.ports
+        reserve = partial(self._reservations.reserve, str(_engine_dir(project)))
+        kept = {}
+        for name, ports in state.ports.items():
+            kept[name] = {port: mapped for port, mapped in ports.items() if reserve(mapped)}
+        return kept
+
+    def _assign_ports(self, project: ComposeProject, state: LocalState, previous: PortMap) -> None:
+        """Give each service its ports. A node that is no longer in the compose file keeps its own until it is removed."""
+        take = partial(self._reservations.choose, str(_engine_dir(project)), avoid_time_wait=not project.node_kind.is_built_in)
+        assigned = services.assign_ports([separate_links(project, service) for service in project.services], previous, take)
+        state.ports = {name: ports for name, ports in previous.items() if ports and name in state.records} | assigned
+
+    def _reserve_ports(self, project: ComposeProject, lifecycle: Lifecycle, name: str) -> list[int]:
         """Return the descriptors that reserve the project's ports. A service inherits them and keeps them while it runs.
 
-        Raises: EnvironmentFault if another program has taken one of the service's ports.
+        Raises: EnvironmentFault if another program has taken one of the service's ports, or a copy has any of the project's.
         """
+        recorded = lifecycle.state
+        for other in recorded.ports:
+            self._reserve_idle_ports(project, lifecycle, other)
         for port in recorded.ports.get(name, {}).values():
             if not self._reservations.reserve(str(_engine_dir(project)), port):
                 raise EnvironmentFault(
@@ -332,6 +363,22 @@ class LocalEngine(Engine):
         for ports in recorded.ports.values():
             descriptors += [held[port] for port in ports.values() if port in held]
         return descriptors
+
+    def _reserve_idle_ports(self, project: ComposeProject, lifecycle: Lifecycle, name: str) -> None:
+        """Reserve the ports of a service that does not run, if possible, because the others keep dialing them.
+
+        Raises: EnvironmentFault if they would reach a copy of the project there (invariant 123).
+        """
+        ports = [port for port in lifecycle.state.ports[name].values() if port not in self._reservations.held]
+        if not ports or (name in lifecycle.state.records and lifecycle.inspect(name).main is not None):
+            return
+        for port in ports:
+            is_reserved = self._reservations.reserve(str(_engine_dir(project)), port)
+            if not is_reserved and (copy := find_copy_on_port(lifecycle.state, port)):
+                raise EnvironmentFault(
+                    f"Port {port} of {name} is now in use by the project in {copy.parent.parent.parent}.",
+                    f"Run {format_command('down')} and {format_retry()} to get new ports.",
+                )
 
     def _load_lifecycle(self, project: ComposeProject, *, strict: bool = False) -> Lifecycle:
         """Load the project's services. A damaged state file counts as empty, or with `strict` raises DamagedStateFile."""
@@ -353,7 +400,7 @@ class LocalEngine(Engine):
         with self._hold_state_lock(project):
             lifecycle = self._load_lifecycle(project, strict=True)
             was_moved = not is_same_path(lifecycle.state.directory, _engine_dir(project))
-            if was_moved and not any(lifecycle.inspect(name).main for name in lifecycle.service_names()):
+            if was_moved and not _has_processes(lifecycle):
                 lifecycle.state.directory = str(_engine_dir(project))  # running processes have the old path in their markers
             yield lifecycle
 
@@ -362,6 +409,10 @@ class LocalEngine(Engine):
         # Supervisors write there, so it belongs to the services' user. With a broken compose file, there are no services.
         make_directory(directory, service_user(project.services[0]) if project.services else None)
         return hold_lock(directory / "state.lock", _LOCK_WAIT, f"Another votesync is changing project {project.name}")
+
+
+def _has_processes(lifecycle: Lifecycle) -> bool:
+    return any(lifecycle.inspect(name).main for name in lifecycle.service_names())
 
 
 def _record_line_times(project: ComposeProject, state: LocalState, started: ServiceRecord) -> None:
@@ -391,6 +442,7 @@ def _observe_service(project: ComposeProject, lifecycle: Lifecycle, name: str) -
         health = _query_health(record)
     pid = current.main.pid if current.main else None
     port, is_assumed = _find_client_port(project, record, pid) if record.role == "node" else (None, False)
+    has_lost_port = pid is None and port is not None and find_copy_on_port(lifecycle.state, port) is not None
     return ServiceState(
         service=name,
         role=record.role,
@@ -400,8 +452,9 @@ def _observe_service(project: ComposeProject, lifecycle: Lifecycle, name: str) -
         config_hash=record.config_hash,
         pid=pid,
         exit_code=current.exit_code,
-        client_address=None if port is None else f"{LOOPBACK}:{port}",
+        client_address=None if port is None or has_lost_port else f"{LOOPBACK}:{port}",
         is_address_assumed=is_assumed,
+        has_lost_port=has_lost_port,
         is_misplaced=_is_misplaced(project, record),
         cluster_id=record.environment.get("CLUSTER_ID"),
         started_at=record.started_at,

@@ -17,8 +17,9 @@ from pathlib import Path
 
 from node_runtime import platform
 from node_runtime.file_system import is_same_path
+from node_runtime.port_owners import MAX_OWNER_BYTES, RESERVATIONS_DIR, find_other_owner
 from votesync_cli import system
-from votesync_cli.cluster.engines.local.state import PortMap, load_state
+from votesync_cli.cluster.engines.local.state import LocalState, PortMap, load_state
 from votesync_cli.cluster.engines.polling import wait_until
 from votesync_cli.cluster.project.spec import LOOPBACK
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
@@ -26,9 +27,7 @@ from votesync_cli.errors import OPEN_FILES_HINT, EnvironmentFault
 from votesync_cli.progress import print_note
 
 LAST_PORT = 65535
-_SHARED_LOCK_DIR = Path("/tmp/votesync-ports")  # every user finds it, whatever the TMPDIR
 _GUARD_TIMEOUT = 2.0  # seconds; a program that takes longer to reserve a port is assumed to be suspended
-_MAX_OWNER_BYTES = 8192  # the owner of a reservation is the path of a project
 _FILES_PER_PORT = 5  # the relay has a port's reservation, a TCP and a UDP socket on it, and both ends of a connection
 
 
@@ -63,14 +62,14 @@ class PortReservations:
     def _take(self, owner: str, port: int, is_published: bool, *, reuse: bool) -> bool:
         fd = _open_lock_file(str(port))
         has_lock = platform.try_lock(fd)
-        previous_owner = os.fsdecode(platform.read_at(fd, _MAX_OWNER_BYTES, 0))
+        previous_owner = os.fsdecode(platform.read_at(fd, MAX_OWNER_BYTES, 0))
         was_ours = bool(previous_owner) and is_same_path(previous_owner, owner)
         if not has_lock:  # running services have reserved the port
             os.close(fd)
             return was_ours and is_port_free(port)
         is_usable = is_port_free(port, reuse=reuse)
         if is_usable and not is_published and previous_owner and not was_ours:
-            is_usable = not _is_port_of(Path(previous_owner), port)
+            is_usable = not _has_port(_load_other_state(Path(previous_owner)), port)
         if not is_usable:
             os.close(fd)
             return False
@@ -86,13 +85,33 @@ class PortReservations:
         self.held.clear()
 
 
-def _is_port_of(project: Path, port: int) -> bool:
-    """Return whether this project still exists and has the port. False if this user cannot read its state."""
+def find_copy_on_port(state: LocalState, port: int) -> Path | None:
+    """Return the engine's directory of another project that now has a port of `state`, unless its cluster has another name."""
+    owner = find_other_owner(port, Path(state.directory))
+    if owner is None:
+        return None
+    other = _load_other_state(owner)
+    if not other.records:  # it was removed or moved, or it is another user's
+        return None if is_port_free(port) else owner
+    has_same_name = bool(_list_cluster_names(state) & _list_cluster_names(other))
+    return owner if has_same_name and _has_port(other, port) else None
+
+
+def _list_cluster_names(state: LocalState) -> set[str | None]:
+    return {record.environment.get("CLUSTER") for record in state.records.values() if record.role == "node"}
+
+
+def _has_port(state: LocalState, port: int) -> bool:
+    return any(port in mapped.values() for mapped in state.ports.values())
+
+
+def _load_other_state(directory: Path) -> LocalState:
+    """Return the state of another project. It is empty if that project is gone, or if this user cannot read it."""
     try:
-        return any(port in mapped.values() for mapped in load_state(project).ports.values())
+        return load_state(directory)
     except EnvironmentFault:
         log_suppressed_error()
-        return False
+        return LocalState(str(directory))
 
 
 def is_port_free(port: int, *, reuse: bool = True) -> bool:
@@ -151,7 +170,7 @@ def address_rewriter(ports: Mapping[str, Mapping[int, int]]) -> Callable[[str], 
 def _open_lock_file(name: str) -> int:
     """Open a lock file that all users of this machine share. If that fails, open one for this user only."""
     with suppress_and_log(OSError):
-        return _open_shared_lock_file(_SHARED_LOCK_DIR / name)
+        return _open_shared_lock_file(RESERVATIONS_DIR / name)
     try:
         return os.open(_private_lock_dir() / name, os.O_RDWR | os.O_CREAT, 0o600)
     except OSError as error:

@@ -10,6 +10,7 @@ import contextlib
 import io
 import signal
 from collections.abc import Iterable, Iterator
+from pathlib import Path
 from typing import NamedTuple
 
 import psutil
@@ -163,6 +164,14 @@ def make_marker(directory: str, service: str, nonce: str) -> str:
 def service_of(process: MarkedProcess) -> str:
     """Return the service that a process belongs to."""
     return process.marker.rsplit("|", 2)[1]
+
+
+def find_log_directories(process: MarkedProcess) -> list[Path]:
+    """Return where the open logs with the name of a process's service are now. The system follows a file that is moved."""
+    with suppress_exited(), suppress_and_log(psutil.AccessDenied):
+        files = [Path(file.path) for file in psutil.Process(process.pid).open_files()]
+        return [file.parent for file in files if file.name == f"{service_of(process)}.log"]
+    return []
 
 
 def _read_marker(process: psutil.Process) -> tuple[str, bool]:

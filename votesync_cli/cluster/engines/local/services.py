@@ -12,14 +12,16 @@ import shutil
 import sys
 import tempfile
 from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
 
 from node_runtime import platform
-from node_runtime.protocol.config import TLS_VARIABLES, Address, format_peers, parse_links
+from node_runtime.protocol.config import LOCAL_ENGINE_DIR, TLS_VARIABLES, parse_links
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.cluster_id import cluster_id_variables
 from votesync_cli.cluster.engines.local.ports import LAST_PORT, address_rewriter
 from votesync_cli.cluster.engines.local.state import PortMap, ServiceRecord
 from votesync_cli.cluster.project.node_kinds import is_runtime_command
+from votesync_cli.cluster.project.peer_addresses import has_direct_peers, make_address_variables
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import LOOPBACK
 from votesync_cli.debug_log import log_suppressed_error
@@ -135,8 +137,7 @@ def local_environment(project: ComposeProject, service: Service, ports: Mapping[
     if service.role == "node":
         variables["BIND"] = LOOPBACK
         variables |= cluster_id_variables(project)
-    if service.role == "node" and project.members_changed:
-        variables["ADDRESSES"] = _format_peer_addresses(project, ports)
+    variables |= {name: rewrite(value) for name, value in make_address_variables(project, service).items()}
     mounted = {"SHARED_DIR": service.shared_dir, "DATA_DIR": service.mounted_data_dir}
     if marks := service.environment.get("MARKS_DIR"):
         mounted["MARKS_DIR"] = service.host_path(marks)
@@ -155,14 +156,15 @@ def local_environment(project: ComposeProject, service: Service, ports: Mapping[
     return variables
 
 
-def _format_peer_addresses(project: ComposeProject, ports: Mapping[str, Mapping[int, int]]) -> str:
-    """Return where each node listens for its peers now.
+def add_engine_dir(project: ComposeProject, record: ServiceRecord, directory: Path) -> ServiceRecord:
+    """Return the record of a node that takes its peers' addresses from the state file in `directory` (invariant 122).
 
-    The log has the address that a later member had when it was added, and its port may be another one after `down` and `up`.
+    Other services stay as they are, and so does a node for which the user has chosen other addresses.
     """
-    addresses = {node.id: Address(LOOPBACK, ports[node.name][node_ports(node)["CLUSTER_PORT"]]) for node in project.nodes}
-    has_gaps = sorted(addresses) != list(range(len(addresses)))  # only in an edited file; nodes refuse such a list
-    return "" if has_gaps else format_peers(addresses)
+    node = next((node for node in project.nodes if node.name == record.service), None)
+    if node is None or not project.node_kind.is_built_in or not has_direct_peers(project, node):
+        return record
+    return dataclasses.replace(record, environment={**record.environment, LOCAL_ENGINE_DIR: str(directory)})
 
 
 def local_command(words: Sequence[str], rewrite: Callable[[str], str], *, needs_votesync: bool = True) -> tuple[str, ...]:

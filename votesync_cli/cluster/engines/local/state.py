@@ -2,6 +2,8 @@
 
 A record is written before its process is started and again right after, with the pids. A crash in between leaves a record
 without pids, whose processes are then found by their marker.
+
+Running nodes read their peers' addresses from this file, whichever version has written it (invariant 122).
 """
 
 from __future__ import annotations
@@ -17,6 +19,7 @@ from typing import Any
 from node_runtime.file_system import is_same_path
 from node_runtime.state_paths import LOCAL_STATE_FILE
 from votesync_cli.advice import format_command, format_retry
+from votesync_cli.cluster.engines.local.processes import find_log_directories, find_marked_processes, make_marker
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, file_error, translate_os_errors
 from votesync_cli.cluster.project.services import Role
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
@@ -82,10 +85,20 @@ def load_state(directory: Path) -> LocalState:
         ) from None
     except OSError as error:
         raise file_error(directory, error) from None
-    original_state_dir = Path(state.directory).parent.parent  # it remains after `down` in the original
-    if not is_same_path(state.directory, directory) and os.path.exists(original_state_dir):
-        return LocalState(str(directory))
-    return state
+    return LocalState(str(directory)) if _is_copied(state, directory) else state
+
+
+def _is_copied(state: LocalState, directory: Path) -> bool:
+    """Return whether the project that wrote a state is known to be elsewhere: in its old place, or where its processes log."""
+    if is_same_path(state.directory, directory):
+        return False
+    if os.path.exists(Path(state.directory).parent.parent):  # the original's `.votesync` remains after `down`
+        return True
+    for process in find_marked_processes(make_marker(state.directory, "", "")):
+        for log_directory in find_log_directories(process):
+            if os.path.exists(log_directory / LOCAL_STATE_FILE):
+                return not is_same_path(log_directory, directory)
+    return False
 
 
 def save_state(directory: Path, state: LocalState) -> None:

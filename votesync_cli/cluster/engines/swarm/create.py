@@ -19,6 +19,7 @@ from votesync_cli.cluster.engines.docker.create import SECOND
 from votesync_cli.cluster.engines.docker.labels import votesync_labels
 from votesync_cli.cluster.engines.swarm import labels
 from votesync_cli.cluster.project.node_source import read_installed_source, read_source
+from votesync_cli.cluster.project.peer_addresses import make_address_variables
 from votesync_cli.cluster.project.services import ComposeProject, Service
 
 STATE_DIR = "/var/lib/votesync"
@@ -57,7 +58,8 @@ def hash_settings(service: Service) -> str:
 
 def _environment(project: ComposeProject, service: Service, placement: Placement, run: str) -> dict[str, str]:
     """Return the container's environment. All its directories are in one volume, whatever the compose file mounts."""
-    variables = {name: value for name, value in service.environment.items() if name not in _ONE_HOST_VARIABLES}
+    variables = make_address_variables(project, service)
+    variables |= {name: value for name, value in service.environment.items() if name not in _ONE_HOST_VARIABLES}
     if service.role == "node":
         variables["START_IF"] = "data/state"
     return variables | {

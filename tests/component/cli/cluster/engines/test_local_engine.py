@@ -273,7 +273,7 @@ def test_the_ports_of_a_project_are_its_own_even_while_nothing_of_it_runs(local,
 
 
 def test_an_unusable_directory_for_port_reservations_is_reported(local, tmp_path, monkeypatch):
-    monkeypatch.setattr(ports, "_SHARED_LOCK_DIR", tmp_path / "missing" / "ports")
+    monkeypatch.setattr(ports, "RESERVATIONS_DIR", tmp_path / "missing" / "ports")
     (tmp_path / f"votesync-{os.getuid()}").write_text("somebody else's")
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     with pytest.raises(EnvironmentFault, match="belongs to another user"):

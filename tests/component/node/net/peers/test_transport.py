@@ -217,29 +217,14 @@ async def test_invariant_88_a_former_node_at_the_old_address_is_passed_over():
         assert one.closed == [1], "it has closed the link to the former node, and lost the successor"
 
 
-@pytest.mark.parametrize(
-    ("own_id", "other_id", "configured", "is_accepted"),
-    [
-        ("copy", "original", "another address", False),
-        ("copy", "original", "no address", False),
-        ("same", None, "another address", True),  # the cluster goes back to an older release
-        ("same", "same", "another address", True),  # the node was added again, with a new port
-        ("same", "same", "no address", True),
-        ("same", None, "no address", True),  # an older release has added the node
-        (None, "same", "another address", True),
-        ("new", "old", "this address", True),
-    ],
-)
-async def test_invariant_122_an_address_in_the_log_does_not_lead_to_another_copy(own_id, other_id, configured, is_accepted):
-    own, stored, unused = free_addresses(3).values()
-    peers = {0: own} | {"this address": {1: stored}, "another address": {1: unused}, "no address": {}}[configured]
-    other = Peer(1, {1: stored}, journal=b"j" * 16, cluster_id=other_id)
-    async with other, Peer(0, peers, cluster_id=own_id) as one:
-        one.transport.connect({1: stored}, {1: b"j" * 16})
-        await eventually(
-            lambda: one.links or f"node 1: the node at {stored} does not have this cluster's identity" in one.refused
-        )
-        assert one.links == ([(1, True)] if is_accepted else [])
+@pytest.mark.parametrize("setting", ["addresses", "fresh_peers"])
+async def test_a_node_that_was_added_on_another_engine_is_found_at_its_present_address(setting):
+    present = free_addresses(3)
+    stored = present.pop(2)
+    async with Peer(1, present), Peer(0, {0: present[0]}, **{setting: present}) as one:
+        one.transport.connect({1: stored})
+        await eventually(lambda: one.transport.links()[1].dials > 2 or one.linked(1))
+        assert one.linked(1)
 
 
 async def test_the_connections_to_an_older_version_are_closed_if_another_address_has_the_expected_journal():
