@@ -8,6 +8,7 @@ from node_runtime.protocol.layout import STATE_DIR_NAME, STATE_NAME
 
 LOCAL_STATE_FILE = "state.json"  # in a project's directory in `local`
 _ENGINE_PREFIX = "engine-"
+_LAST_ENGINE_PREFIX = "last-engine-"
 
 
 def name_old_directory(stamp: str) -> str:
@@ -26,6 +27,7 @@ class StatePaths:
         self.generation = root / "generation"  # raised by each recovery
         self.recovery = root / "recovery"  # where `recover` prepares the new cluster
         self.tls = root / "tls"
+        self.operator_keys = self.tls / "operator"  # created for the first connection to a service of a swarm
         self.image = root / "image"  # the build context that votesync writes
         self.image_record = root / "images.json"
         self.runs = root / "runs"
@@ -56,7 +58,7 @@ class StatePaths:
 
     def locate_last_engine_record(self, project: str) -> Path:
         """Return the file that names a project's engine after `down`."""
-        return self.root / f"last-engine-{project}"
+        return self.root / f"{_LAST_ENGINE_PREFIX}{project}"
 
     def locate_container_record(self, project: str) -> Path:
         """Return the file that lists the containers which Compose has created for votesync."""
@@ -81,6 +83,13 @@ class StatePaths:
     def list_recorded_projects(self) -> set[str]:
         """Return the names of the projects that have a record of their engine."""
         return {path.name.removeprefix(_ENGINE_PREFIX) for path in self.root.glob(f"{_ENGINE_PREFIX}*")}
+
+    def list_engine_records(self) -> list[Path]:
+        """Return for each project the file that names its engine, whether it has services or not."""
+        records = {}
+        for prefix in (_LAST_ENGINE_PREFIX, _ENGINE_PREFIX):
+            records |= {path.name.removeprefix(prefix): path for path in self.root.glob(f"{prefix}*")}
+        return sorted(records.values())
 
     def list_node_dirs(self) -> list[Path]:
         """Return the data directories of generated nodes, also of those that are no longer in the compose file."""

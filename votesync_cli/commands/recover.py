@@ -22,9 +22,9 @@ from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.context import open_engine, warn_of_project_above
 from votesync_cli.cluster.project.ownership import require_own_data
 from votesync_cli.cluster.project.project_files import HISTORY_DIR, relative_to_cwd
-from votesync_cli.cluster.project.recovery import RecoveryDir
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.state import ORDINARY_STATES, RECOVERABLE_STATES, Intent, ProjectDiagnosis, ProjectState
+from votesync_cli.cluster.project.uploads import are_all_waiting
 from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.jsonlines import pick_attributes
@@ -42,7 +42,7 @@ from votesync_cli.operations.recovery.phases import (
 from votesync_cli.operations.recovery.remains import Remains, convert_recovery_errors, read_remains
 from votesync_cli.operations.saving import save_draft
 from votesync_cli.operations.survey import diagnose_project
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_progress, print_warning
 from votesync_cli.result import CommandResult, PagePart, Table, plural
 from votesync_cli.verify.findings import printable_text
 
@@ -80,7 +80,9 @@ def recover(global_options: GlobalOptions, yes: YesOption = False) -> CommandRes
         plan = read_plan(project)
         with open_engine(replace(global_options, engine=plan.engine) if plan else global_options, project) as engine:
             if plan is None or not yes:
-                remains = _read_recoverable(engine, project)
+                remains, state = _read_recoverable(engine, project)
+                if state is ProjectState.JOURNALS_ON_HOSTS:
+                    print_warning("This uses only what was copied from the swarm. Any later message stays on its hosts.")
             if not yes:
                 return _preview(project, remains)
             if not project.file.exists():
@@ -88,8 +90,8 @@ def recover(global_options: GlobalOptions, yes: YesOption = False) -> CommandRes
             return _resume(global_options, engine, project, plan) if plan else _recover(global_options, engine, project)
 
 
-def _read_recoverable(engine: Engine, project: ComposeProject) -> Remains:
-    """Return what is left of a cluster that cannot continue without a recovery.
+def _read_recoverable(engine: Engine, project: ComposeProject) -> tuple[Remains, ProjectState]:
+    """Return what is left of a cluster that cannot continue without a recovery, and its state.
 
     Raises: CheckFailed for any other cluster (invariant 112); VotesyncError.
     """
@@ -100,9 +102,9 @@ def _read_recoverable(engine: Engine, project: ComposeProject) -> Remains:
     if diagnosis.state is ProjectState.RECOVERY_UNFINISHED or diagnosis.is_serving:
         raise _refusal(diagnosis)
     if not observed and engine.capabilities.has_remote_files:
-        if RecoveryDir(project).uploads.exists():
+        if are_all_waiting(project):
             raise CheckFailed("The cluster is already recovered.", f"Start it with {format_command('up')}.")
-        if diagnosis.state not in RECOVERABLE_STATES:  # otherwise no host has a journal, and this machine has all that is left
+        if diagnosis.state not in RECOVERABLE_STATES and engine.has_remote_journals(project):
             raise CheckFailed(
                 "The journals on other hosts can only be examined through their services, and there are none.",
                 f"Run {format_command('up --no-wait')}, then {format_command('recover')} again.",
@@ -111,7 +113,9 @@ def _read_recoverable(engine: Engine, project: ComposeProject) -> Remains:
     diagnosis = diagnose_project(engine, project, observed=observed, remains=remains)
     if diagnosis.state not in RECOVERABLE_STATES or diagnosis.is_serving:
         raise _refusal(diagnosis)
-    return remains
+    if diagnosis.state is ProjectState.JOURNALS_ON_HOSTS and not remains.has_messages and remains.most_advanced is None:
+        raise _refusal(diagnosis)
+    return remains, diagnosis.state
 
 
 def _refusal(diagnosis: ProjectDiagnosis) -> CheckFailed:
@@ -129,6 +133,8 @@ def _preview(project: ComposeProject, remains: Remains) -> CommandResult:
     alternative = "If the other nodes can come back, wait for them: then nothing is lost."
     if remains.newer:
         alternative = "If you still have the newer journals, put them back."
+    elif remains.quorum.is_reached:
+        alternative = "If the cluster stays on this machine, it needs no recovery."
     advice = f"Nothing was changed. {alternative} Otherwise run {format_command('recover --yes')}."
     page: tuple[PagePart, ...] = (_survivor_table(remains), *_describe_losses(project, remains, salvage, lost_acks), advice)
     return CommandResult(page, [_remains_facts(project, remains, salvage, lost_acks) | {"recovered": False}])
@@ -137,7 +143,7 @@ def _preview(project: ComposeProject, remains: Remains) -> CommandResult:
 def _recover(global_options: GlobalOptions, engine: Engine, project: ComposeProject) -> CommandResult:
     require_movable_journals(project)
     stop_all(engine, project, engine.observe(project))
-    remains = _read_recoverable(engine, project)  # again, now that nothing changes any more
+    remains, _ = _read_recoverable(engine, project)  # again, now that nothing changes any more
     print_progress(f"Writing the journals of {plural(len(project.nodes), 'new node')}")
     plan, salvage = prepare_recovery(engine, project, remains)
     project = install_recovery(global_options, engine, project, plan)
@@ -183,7 +189,7 @@ def _describe_losses(project: ComposeProject, remains: Remains, salvage: Salvage
     voters = f"{len(remains.quorum.able_to_vote)} of {plural(len(remains.quorum.voters), 'node')} can still vote"
     if remains.newer:
         yield f"{voters}, but with journals that are older than {relative_to_cwd(Path(remains.newer))}."
-    else:
+    elif not remains.quorum.is_reached:
         yield f"{voters}, which is not a majority."
     source = "the file alone" if remains.most_advanced is None else f"the journal of node {remains.most_advanced.node}"
     yield f"Kept: {plural(size, 'byte')} of the file and {plural(len(salvage.log.sessions), 'session')}, from {source}."

@@ -20,12 +20,12 @@ from votesync_cli.cluster.deploy.recreation import Cause, find_recreations
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, NodeStatus, ServiceState, State
 from votesync_cli.cluster.engines.node_status import query_node_statuses
-from votesync_cli.cluster.project import journals, ownership, recovery
+from votesync_cli.cluster.project import journals, ownership, recovery, uploads
 from votesync_cli.cluster.project.compose.file import authorship, read_text
 from votesync_cli.cluster.project.node_kinds import names_custom_node
 from votesync_cli.cluster.project.project_files import describe_broken_link, find_broken_link, relative_to_cwd
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
-from votesync_cli.cluster.project.state import Intent, ProjectDiagnosis, Survey, decide_state
+from votesync_cli.cluster.project.state import EngineChange, Intent, ProjectDiagnosis, Survey, decide_state
 from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import VotesyncError
 from votesync_cli.operations.draft import read_last_run_settings
@@ -65,6 +65,14 @@ def diagnose_project(
     survey = _survey_other_users(survey, engine, project, observed, statuses)
     survey = _survey_services(survey, project, observed, statuses)
     survey = _survey_faults(survey, project, observed, statuses)
+    if survey.foreign_data or survey.broken_link:
+        return decide_state(survey)
+    if engine.capabilities.has_remote_files:
+        return decide_state(_survey_for_hosts(survey, engine, project, observed, remains))
+    if not observed and project.node_kind.is_built_in:
+        if remains is None and uploads.are_all_waiting(project):  # `up` takes them back
+            return decide_state(survey)
+        survey = _survey_former_hosts(survey, engine, project)
     return decide_state(_survey_journals(survey, engine, project, observed, remains, thorough=thorough))
 
 
@@ -203,6 +211,54 @@ def _reaches_majority(node: NodeStatus) -> bool:
     return 2 * reachable > 1 + len(node.report.peers)
 
 
+def _survey_former_hosts(survey: Survey, engine: Engine, project: ComposeProject) -> Survey:
+    """Add what a swarm still has, if the project has run on one last, and has no journals on this machine."""
+    last = selection.find_last_engine(project)
+    if last is None or not selection.find_capabilities(last).has_remote_files or uploads.find_local_journals(project):
+        return survey
+    change = EngineChange(
+        is_to_hosts=False,
+        local_engine=engine.name,
+        hosts_have_journals=selection.has_journals_on_engine(last, project),
+        has_only_copies=survey.has_journals and not uploads.are_all_waiting(project),
+    )
+    return replace(survey, engine_change=change)
+
+
+def _survey_for_hosts(
+    survey: Survey, engine: Engine, project: ComposeProject, observed: Sequence[ServiceState], remains: Remains | None
+) -> Survey:
+    """Add the journals for an engine with other hosts. Those on this machine count unless they are copies of the hosts'."""
+    if observed and remains is not None:
+        return _survey_journals(survey, engine, project, observed, remains, thorough=True)
+    last = selection.find_last_engine(project)
+    has_local_journals = bool(uploads.find_local_journals(project))
+    is_on_hosts = bool(observed) or engine.has_remote_journals(project)
+    if is_on_hosts:
+        unread = replace(survey, file_size=0, lost=(), has_majority=True)  # the copies on this machine may be partial
+        is_recovered_here = (has_local_journals or not observed) and engine.has_older_generation(project)
+        # Versions up to 0.14.0 left the old state files here when they started a cluster on a swarm.
+        has_started_it = selection.recorded_engine(project) is not None if observed else project.paths.swarm.exists()
+        needs_reading = is_recovered_here or (has_local_journals and not (last == engine.name and has_started_it))
+    else:
+        unread = survey
+        needs_reading = not uploads.are_all_waiting(project) and (survey.has_journals or remains is not None)
+    if not needs_reading or not project.node_kind.is_built_in or survey.is_recovery_unfinished:
+        return unread
+    from votesync_cli.operations.recovery.remains import read_remains  # imported late: most starts read no journal
+
+    remains = remains or read_remains(engine, project, (), quick=True)
+    if not remains.has_messages and (is_on_hosts or not has_local_journals):
+        return unread
+    change = EngineChange(
+        is_to_hosts=True,
+        local_engine=last if last is not None and last != engine.name else "docker",
+        hosts_have_journals=is_on_hosts,
+        has_only_copies=survey.has_journals and not has_local_journals,
+    )
+    return _survey_journals(replace(survey, engine_change=change), engine, project, (), remains, thorough=True)
+
+
 def _survey_journals(
     survey: Survey,
     engine: Engine,
@@ -213,12 +269,8 @@ def _survey_journals(
     thorough: bool,
 ) -> Survey:
     """Add what the journals contain, if they have to be read."""
-    if survey.foreign_data or survey.broken_link:
-        return survey
     thorough = thorough or remains is not None
     refused = {service.id for service in observed if service.role == "node" and service.exit_code == _REFUSED_DATA}
-    if remains is None and engine.capabilities.has_remote_files and (observed or engine.has_remote_journals(project)):
-        return replace(survey, file_size=0, lost=(), has_majority=True)  # this machine has only copies, which may be partial
     if remains is None and not can_read_journals(engine, project):
         return survey
     if survey.is_compacted and not survey.healthy:

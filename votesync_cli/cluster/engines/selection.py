@@ -7,6 +7,7 @@ to `ENGINES`.
 from __future__ import annotations
 
 import contextlib
+import os
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from importlib import import_module
@@ -14,12 +15,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from node_runtime import platform
+from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.capabilities import Capabilities
 from votesync_cli.cluster.engines.docker.podman import advise_on_podman
 from votesync_cli.cluster.project.project_files import hold_lock, make_directory, translate_os_errors, write_file
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import EnvironmentFault, UsageError, VotesyncError, importing
-from votesync_cli.progress import print_progress, report_activity
+from votesync_cli.progress import print_progress, print_warning, report_activity
 
 if TYPE_CHECKING:
     from votesync_cli.cluster.engines.base import Engine
@@ -111,7 +113,7 @@ def find_engine(project: ComposeProject) -> str | None:
 
 def _select_automatically(project: ComposeProject) -> Engine:
     """Connect to the engine that has services of the project, or else to the first one that is available."""
-    last = _read_engine_name(project.paths.locate_last_engine_record(project.name))
+    last = find_last_engine(project)
     candidates = dict.fromkeys(filter(None, (last, *AUTOMATIC)))
     available: list[Engine] = []
     reason = ""
@@ -140,6 +142,11 @@ def _select_automatically(project: ComposeProject) -> Engine:
         print_progress(f"Using the {selected.name} engine{reason}")
     elif selected.name != last:
         report_activity("", f"Using the {selected.name} engine.")  # on a terminal, the summary names the engine
+    if selected.name != last and find_capabilities(last).has_remote_files:
+        print_warning(
+            f"This project has run on a swarm, but the {selected.name} engine has all nodes on this machine. For the swarm,"
+            f" set DOCKER_HOST to one of its managers, and run {format_command('up --engine swarm')}."
+        )
     return selected
 
 
@@ -179,6 +186,36 @@ def _remove_if_empty(directory: Path) -> None:
 def recorded_engine(project: ComposeProject) -> str | None:
     """Return the engine that `up` recorded for the project, or None."""
     return _read_engine_name(project.paths.locate_engine_record(project.name))
+
+
+def find_last_engine(project: ComposeProject) -> str | None:
+    """Return the engine on which the project runs or has run last, also before it was copied or backed up; or None."""
+    paths = project.paths
+    if own := recorded_engine(project) or _read_engine_name(paths.locate_last_engine_record(project.name)):
+        return own
+    if not project.nodes or project.node_kind.is_hand_written:  # the other records may be those of another compose file
+        return None
+    with suppress_and_log(OSError):  # `down` has just renamed a record
+        if records := paths.list_engine_records():  # in a directory with another name, the project has another name too
+            return _read_engine_name(max(records, key=os.path.getmtime))
+    # A swarm's backup may have nothing but the compose file and the keys.
+    is_from_swarm = project.has_copies and os.path.isdir(paths.operator_keys) and not paths.list_journal_owners()
+    return "swarm" if is_from_swarm else None
+
+
+def record_last_engine(project: ComposeProject, name: str) -> None:
+    """Record the engine that the next `up` prefers, for a project without services.
+
+    Raises: EnvironmentFault.
+    """
+    write_file(project.paths.locate_last_engine_record(project.name), name + "\n")
+
+
+def has_journals_on_engine(name: str, project: ComposeProject) -> bool | None:
+    """Return whether the hosts of the engine of this name have journals of the project, or None if it does not answer."""
+    with suppress_and_log(VotesyncError), contextlib.closing(connect_engine(name)) as engine:
+        return engine.has_remote_journals(project)
+    return None
 
 
 def other_projects(project: ComposeProject) -> list[str]:

@@ -36,6 +36,9 @@ class ProjectState(Enum):
     RECOVERY_UNFINISHED = "recovery unfinished", Intent.START
     OTHER_IMPLEMENTATION = "other implementation", Intent.START
     CUSTOM_DATA_LOST = "custom data lost", Intent.START
+    JOURNALS_ON_HOSTS = "journals on hosts", Intent.START
+    TWO_CLUSTERS = "two clusters", Intent.START
+    CANNOT_MOVE = "cannot move", Intent.START
     BACKUP_NEEDED = "backup needed", Intent.START
     FILE_ONLY = "file only", Intent.START
     MAJORITY_LOST = "majority lost", Intent.START
@@ -60,8 +63,22 @@ class ProjectState(Enum):
         self.prevents = prevents
 
 
-RECOVERABLE_STATES = frozenset({ProjectState.FILE_ONLY, ProjectState.MAJORITY_LOST, ProjectState.JOURNALS_OLDER})
+MOVE_STATES = frozenset({ProjectState.JOURNALS_ON_HOSTS, ProjectState.TWO_CLUSTERS, ProjectState.CANNOT_MOVE})
+RECOVERABLE_STATES = MOVE_STATES | {ProjectState.FILE_ONLY, ProjectState.MAJORITY_LOST, ProjectState.JOURNALS_OLDER}
 ORDINARY_STATES = frozenset({ProjectState.RUNNING, ProjectState.STOPPED, ProjectState.NEW})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EngineChange:
+    """A start on a swarm with the data of this machine, or a start on this machine after a swarm.
+
+    `local_engine` is the engine of this machine in either case. `hosts_have_journals` is None if the swarm does not answer.
+    """
+
+    is_to_hosts: bool
+    local_engine: str
+    hosts_have_journals: bool | None
+    has_only_copies: bool = False  # the journals here were fetched from hosts, so no node can vote with them
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -94,6 +111,7 @@ class Survey:
     are_elections_held: bool = False  # there is no leader, and no node will ask for votes
 
     # the data
+    engine_change: EngineChange | None = None  # if it is set, the rest describes the data on this machine
     foreign_data: tuple[str, str] | None = None  # the problem and its solution, if a path leads to another project's data
     broken_link: tuple[str, str] | None = None  # the same, if one leads nowhere
     is_hard_linked: bool = False  # whether the journals have other names too
@@ -176,6 +194,7 @@ def decide_state(survey: Survey) -> ProjectDiagnosis:
     rules: Sequence[Callable[[Survey, _Advice], Iterator[ProjectDiagnosis]]]
     rules = (
         _find_conflicts,
+        _find_obstacles_to_move,
         _find_lost_data,
         _find_wrong_settings,
         _find_obstacles,
@@ -228,6 +247,46 @@ def _find_custom_data_problems(survey: Survey, advice: _Advice) -> Iterator[Proj
         explanation = f"The nodes' data belongs to a cluster of {survey.members} nodes, not {survey.nodes}."
         step = f"Run {advice.up(nodes=survey.members)}. {advice.start_over}"
         yield ProjectDiagnosis(ProjectState.OTHER_SIZE, explanation, step)
+
+
+def _find_obstacles_to_move(survey: Survey, advice: _Advice) -> Iterator[ProjectDiagnosis]:
+    """Yield the states in which the messages cannot follow the project to a swarm, or from one to this machine."""
+    change = survey.engine_change
+    if change is None or survey.file_size < survey.compacted_bytes:  # then a recovery needs a backup first
+        return
+    engine = "swarm" if change.is_to_hosts else change.local_engine
+    recover = f"{format_command(f'recover --yes --engine {engine}')}, then {format_command(f'up --engine {engine}')}"
+    up_on_swarm = format_command("up --engine swarm")
+    if change.is_to_hosts and change.hosts_have_journals:
+        explanation = f"The swarm has another cluster named {survey.name} than the one whose messages are in this directory."
+        step = f"To keep both, run {format_command(f'up --engine {change.local_engine}')}, or choose another name with -p NAME."
+        if survey.has_services:
+            yield ProjectDiagnosis(ProjectState.IN_USE, explanation, step)
+        step += f" To replace the swarm's, whose data stays in its old volumes, run {recover}. {advice.start_over}"
+        yield ProjectDiagnosis(ProjectState.TWO_CLUSTERS, explanation, step)
+    if survey.has_services:  # they have their data
+        return
+    if change.hosts_have_journals:
+        yield ProjectDiagnosis(
+            ProjectState.JOURNALS_ON_HOSTS,
+            "The journals are on the swarm's hosts, and this machine may lack some of their messages.",
+            f"To fetch them all, run {up_on_swarm}, then {format_command('down --engine swarm')}."
+            f" To continue with them here, run {recover}. {advice.start_over}",
+        )
+    if change.hosts_have_journals is None and change.has_only_copies:
+        yield ProjectDiagnosis(
+            ProjectState.JOURNALS_ON_HOSTS,
+            "The journals are on the hosts of a swarm that does not answer, and this machine may lack some of their messages.",
+            f"Set DOCKER_HOST to one of its managers, and run {up_on_swarm}."
+            f" If the swarm is gone, continue with the copy here: run {recover}. {advice.start_over}",
+        )
+    step = f"To continue with the messages in this directory, run {recover}. {advice.start_over}"
+    if change.has_only_copies:
+        explanation = f"No host of this swarm has a journal of {survey.name}, and this directory has only copies of them."
+        yield ProjectDiagnosis(ProjectState.CANNOT_MOVE, explanation, step)
+    if change.is_to_hosts and survey.has_journals and survey.lost:
+        explanation = f"The journal of {_name_nodes(survey.lost)} is missing or unusable, so it cannot move to the swarm."
+        yield ProjectDiagnosis(ProjectState.CANNOT_MOVE, explanation, step)
 
 
 def _find_lost_data(survey: Survey, advice: _Advice) -> Iterator[ProjectDiagnosis]:

@@ -43,7 +43,7 @@ from votesync_cli.cluster.project.project_files import (
 from votesync_cli.cluster.project.recovery import RecoveryDir
 from votesync_cli.cluster.project.services import JOURNAL_DIR, ComposeProject, Service
 from votesync_cli.cluster.project.state import Intent
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.cluster.project.uploads import link_or_copy
 from votesync_cli.errors import CheckFailed
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.draft import draft_compose_file
@@ -117,8 +117,8 @@ def prepare_recovery(engine: Engine, project: ComposeProject, remains: Remains) 
         rebuilt = rebuild(remains.survivors, remains.files, nodes, LOCAL_DISK, str(staging.output), find_sent)
         for node in project.nodes:
             if is_remote:  # this machine has copies of the journals, as after any `verify`
-                journal = staging.uploads / node.name / JOURNAL_DIR
-                _link_or_copy_files(journal, _staged_dir(project, node) / JOURNAL_DIR)
+                for file in (staging.uploads / node.name / JOURNAL_DIR).iterdir():
+                    link_or_copy(file, _staged_dir(project, node) / JOURNAL_DIR / file.name)
             _chown_tree(_staged_dir(project, node), service_user(node))
         lost_acks = _stage_histories(project, rebuilt.salvage)
     identities = {node.name: rebuilt.identities[node.id].hex() for node in project.nodes}
@@ -126,17 +126,6 @@ def prepare_recovery(engine: Engine, project: ComposeProject, remains: Remains) 
     plan = RecoveryPlan(engine.name, generation, journals.timestamp(), size, lost_acks, identities, old_keys)
     write_file(staging.plan, json.dumps(asdict(plan), indent=1) + "\n")
     return plan, rebuilt.salvage
-
-
-def _link_or_copy_files(source: Path, target: Path) -> None:
-    """Put the files of one directory into a new one as hard links, or as copies if the file system has no hard links."""
-    target.mkdir(parents=True)
-    for file in source.iterdir():
-        try:
-            os.link(file, target / file.name)
-        except OSError:
-            log_suppressed_error()
-            shutil.copyfile(file, target / file.name)
 
 
 def _clear_staging(project: ComposeProject) -> None:
@@ -200,6 +189,9 @@ def install_recovery(
     """
     staging = RecoveryDir(project)
     remove_cluster(engine, project)
+    is_requested = global_options.engine == plan.engine  # one that only stands in for the project's engine is not recorded
+    if next_engine := plan.engine if is_requested else selection.find_last_engine(project):
+        selection.record_last_engine(project, next_engine)
     for line in engine.discard_remote_data(project):  # with no service left, this only forgets the volumes on other hosts
         print_progress(line)
     diagnose_project(engine, project).require(Intent.DISCARD)

@@ -70,7 +70,7 @@ def convert_recovery_errors(project: ComposeProject) -> Iterator[None]:
 
 
 def read_remains(engine: Engine, project: ComposeProject, observed: Sequence[ServiceState], *, quick: bool = False) -> Remains:
-    """Examine all journals and copies. With `quick`, the journals are read only from their newest checkpoints on.
+    """Examine all journals and copies. With `quick`, only those on this machine, from their newest checkpoints on.
 
     Raises: VotesyncError.
     """
@@ -78,8 +78,8 @@ def read_remains(engine: Engine, project: ComposeProject, observed: Sequence[Ser
     configs = {node.id: _config_of(project, node) for node in project.nodes}
     first_config = configs[project.nodes[0].id]
     with tempfile.TemporaryDirectory(prefix="votesync-recover-") as directory, convert_recovery_errors(project):
-        states = engine.fetch_states(project, Path(directory))
-        for problem in engine.fetch_files(project):
+        states = engine.fetch_states(project, Path(directory)) if observed else None
+        for problem in () if quick else engine.fetch_files(project):
             print_progress(problem)
         # The files are measured first, so that nodes which still write cannot make them look newer than the journals.
         files = [OldFile(LOCAL_DISK, str(path), path.stat().st_size) for path in find_outputs(project)]

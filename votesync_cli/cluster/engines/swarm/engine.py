@@ -47,7 +47,7 @@ from votesync_cli.cluster.engines.swarm.supervisors import Supervisors, local_di
 from votesync_cli.cluster.engines.tunnels import start_tunnel
 from votesync_cli.cluster.project.certificates import authority_of
 from votesync_cli.cluster.project.node_kinds import is_runtime_command
-from votesync_cli.cluster.project.recovery import generation_of
+from votesync_cli.cluster.project.recovery import current_generation, generation_of
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import node_service_name
 from votesync_cli.debug_log import suppress_and_log
@@ -89,6 +89,7 @@ class SwarmEngine(Engine):
         """
         preflight.check_swarm_project(project)
         self.restore_records(project)
+        self.first_starts.mark_former_members(project)
         self.manager.set_heartbeat(project, os.environ.get(HEARTBEAT_VARIABLE, ""))
         placement.place_services(self.manager, self.supervisors, project)
         self.manager.ensure_network(project)
@@ -115,6 +116,11 @@ class SwarmEngine(Engine):
 
     def has_remote_journals(self, project: ComposeProject) -> bool:
         return bool(self.manager.list_markers(project))
+
+    def has_older_generation(self, project: ComposeProject) -> bool:
+        records = preflight.read_records(self.manager, project, self.supervisors.list_services(project).values())
+        generations = [int(record[labels.GENERATION]) for record in records if labels.GENERATION in record]
+        return bool(generations) and max(generations) < current_generation(project)
 
     def describe_placement(self, project: ComposeProject) -> Mapping[str, str]:
         return placement.describe_placement(self.manager, self.supervisors, project)

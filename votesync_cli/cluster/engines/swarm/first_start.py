@@ -13,7 +13,10 @@ from votesync_cli.cluster.engines.swarm.connection import SupervisorConnection
 from votesync_cli.cluster.engines.swarm.manager import SwarmManager
 from votesync_cli.cluster.engines.swarm.mirror import remote_files
 from votesync_cli.cluster.engines.swarm.supervisors import Supervisors
+from votesync_cli.cluster.project.recovery import RecoveryDir
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.project.spec import node_service_name
+from votesync_cli.cluster.project.uploads import are_all_waiting
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
 
@@ -41,11 +44,19 @@ class FirstStarts:
         is_starting = name in self._futures and not self._futures[name].done()
         return not is_starting and name in self._manager.list_markers(project)
 
+    def mark_former_members(self, project: ComposeProject) -> None:
+        """Record which initial members have left a resized cluster whose journals are about to be uploaded."""
+        first = project.settings.get("first")
+        if isinstance(first, int) and are_all_waiting(project) and not self._manager.list_markers(project):
+            for name in map(node_service_name, range(first)):
+                if not (RecoveryDir(project).uploads / name).is_dir():
+                    self._manager.add_marker(project, name, labels.MEMBER_REMOVED)
+
     def start(self, project: ComposeProject, name: str, link: SupervisorConnection) -> None:
         """Start a node for the first time: as an initial member, or as a joining node if it takes a removed member's id."""
         joins = name in self._manager.list_markers(project, labels.MEMBER_REMOVED)
         if not joins:
-            recovery.upload_recovered(project, name, link)
+            recovery.upload_journal(project, name, link)
         self._manager.add_marker(project, name)  # recorded first: from now on, an empty volume means a lost journal
         recovery.delete_upload(project, name)
         link.ask("start", timeout=10.0, joins=joins)

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from votesync_cli.advice import format_command, format_retry, quote_word
 from votesync_cli.cluster.engines.swarm import labels
+from votesync_cli.cluster.engines.swarm.deployed import SwarmService
 from votesync_cli.cluster.engines.swarm.manager import SwarmManager
 from votesync_cli.cluster.engines.swarm.supervisors import Supervisors
 from votesync_cli.cluster.project import journals, recovery
@@ -36,12 +39,17 @@ def check_swarm_project(project: ComposeProject) -> None:
         raise EnvironmentFault("Nodes on several hosts always use TLS and a token.", hint)
 
 
-def restore_records(manager: SwarmManager, supervisors: Supervisors, project: ComposeProject, *, takes_over: bool) -> bool:
-    """See `Engine.restore_records`. The services say what the nodes run with, and markers say it while there are none."""
-    nodes = [service for service in supervisors.list_services(project).values() if service.role == "node"]
+def read_records(manager: SwarmManager, project: ComposeProject, services: Iterable[SwarmService]) -> list[dict[str, str]]:
+    """Return what the nodes run with, the latest last. The services say that, and markers say it while there are none."""
     records = manager.read_markers(f"{labels.HAS_JOURNAL}={project.name}")
     records += manager.read_markers(f"{labels.RECORD}={project.name}")
-    records += [{labels.AUTHORITY: node.authority, **node.record} for node in nodes]
+    return records + [{labels.AUTHORITY: each.authority, **each.record} for each in services if each.role == "node"]
+
+
+def restore_records(manager: SwarmManager, supervisors: Supervisors, project: ComposeProject, *, takes_over: bool) -> bool:
+    """See `Engine.restore_records`."""
+    nodes = [service for service in supervisors.list_services(project).values() if service.role == "node"]
+    records = read_records(manager, project, nodes)
     if not records:
         return False
     recorded = journals.initial_member_count(project.state_dir)  # None unless this directory has operated a cluster
@@ -49,14 +57,14 @@ def restore_records(manager: SwarmManager, supervisors: Supervisors, project: Co
     first = int(records[-1].get(labels.FIRST) or recorded or stored.get("first") or stored.get("nodes") or len(project.nodes))
     founders = set(map(node_service_name, range(first))) - manager.list_markers(project, labels.MEMBER_REMOVED)
     count = len(founders | manager.list_markers(project))
+    has_other_cluster = bool(project.paths.list_journal_owners())  # its nodes run on this machine
     if not takes_over:
         _check_credentials(project, records, is_running=bool(nodes), is_restored=recorded is None)
-        has_other_size = first != recorded and count not in {stored.get("nodes"), len(project.nodes)}
+        has_other_size = not has_other_cluster and first != recorded and count not in {stored.get("nodes"), len(project.nodes)}
         if has_other_size or (first == recorded and count > len(project.nodes) and not project.members_changed):
             problem = f"The cluster has {plural(count, 'node')}, which {project.file.name} does not describe."
             raise CheckFailed(problem, f"Run {format_command(f'up --nodes {count}')}.")
     generation = max(int(records[-1].get(labels.GENERATION, 0)), recovery.current_generation(project))
-    has_other_cluster = bool(project.paths.list_journal_owners())  # its nodes run on this machine
     if has_other_cluster or (first, generation) == (recorded, recovery.current_generation(project)):
         return False
     recovery.record_generation(project, generation)

@@ -1,4 +1,4 @@
-"""Moves the files of `votesync recover` between this machine and the hosts."""
+"""Moves the journals between this machine and the hosts, for `recover` and for a cluster that comes from this machine."""
 
 from __future__ import annotations
 
@@ -11,10 +11,9 @@ from votesync_cli.cluster.engines.swarm.connection import SupervisorConnection
 from votesync_cli.cluster.engines.swarm.supervisors import Supervisors
 from votesync_cli.cluster.project.project_files import translate_os_errors
 from votesync_cli.cluster.project.recovery import RecoveryDir
-from votesync_cli.cluster.project.services import JOURNAL_DIR, ComposeProject
+from votesync_cli.cluster.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject
+from votesync_cli.cluster.project.uploads import VOTER_FILES
 
-_STATE = "state"
-_PROMISED = "promised"
 _CHUNK = 4 * 1024 * 1024
 
 
@@ -24,14 +23,14 @@ def fetch_states(supervisors: Supervisors, project: ComposeProject, target: Path
     def fetch(name: str) -> None:
         with supervisors.connect(project, name) as link:
             for file in mirror.remote_files(link):
-                if file.name in {f"data/{_STATE}", f"data/{_PROMISED}"}:
+                if file.name in {f"data/{each}" for each in VOTER_FILES}:
                     mirror.fetch_file(link, file, target / name / file.name.removeprefix("data/"))
 
     query_in_parallel([name for name, service in supervisors.list_services(project).items() if service.role == "node"], fetch)
 
 
-def upload_recovered(project: ComposeProject, name: str, link: SupervisorConnection) -> None:
-    """Send a new node the journal and the file that `recover` prepared for it, if it did.
+def upload_journal(project: ComposeProject, name: str, link: SupervisorConnection) -> None:
+    """Send a new node the journal and the file that are set aside for it, if there are any.
 
     Raises: VotesyncError.
     """
@@ -39,9 +38,11 @@ def upload_recovered(project: ComposeProject, name: str, link: SupervisorConnect
     data_dir = staging.uploads / name
     if not data_dir.is_dir():
         return
-    _upload(link, staging.output, mirror.REMOTE_OUTPUT)
+    for output in filter(Path.exists, (data_dir / OUTPUT_FILE, staging.output)):  # its own copy, or the recovered file
+        _upload(link, output, mirror.REMOTE_OUTPUT)
+    voter_files = filter(Path.exists, (data_dir / each for each in VOTER_FILES))
     # The state file comes last: the supervisor starts a node by itself as soon as that exists.
-    for path in (*sorted((data_dir / JOURNAL_DIR).iterdir()), data_dir / _PROMISED, data_dir / _STATE):
+    for path in (*sorted((data_dir / JOURNAL_DIR).iterdir()), *voter_files):
         _upload(link, path, f"data/{path.relative_to(data_dir).as_posix()}")
 
 

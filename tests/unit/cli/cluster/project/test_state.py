@@ -7,7 +7,16 @@ from pathlib import Path
 import pytest
 
 from votesync_cli.advice import ProjectFlags, advise_for
-from votesync_cli.cluster.project.state import ORDINARY_STATES, RECOVERABLE_STATES, Intent, ProjectState, Survey, decide_state
+from votesync_cli.cluster.project.state import (
+    MOVE_STATES,
+    ORDINARY_STATES,
+    RECOVERABLE_STATES,
+    EngineChange,
+    Intent,
+    ProjectState,
+    Survey,
+    decide_state,
+)
 
 ROOT = Path(__file__).resolve().parents[5]
 COMMAND = re.compile(r"`votesync (\w+)")
@@ -39,6 +48,10 @@ SHARING = [
     {"file_in_use": "output.txt"},
     {"refusing": (0,)},
     {"is_hard_linked": True},
+    *(
+        {"engine_change": EngineChange(is_to_hosts=to, local_engine="local", hosts_have_journals=there, has_only_copies=True)}
+        for to, there in ((True, True), (True, False), (False, True), (False, False), (False, None))
+    ),
 ]
 
 
@@ -84,8 +97,11 @@ def test_invariant_112_only_a_cluster_that_cannot_continue_is_recovered(decision
     for survey, diagnosis in decisions:
         if diagnosis.state in RECOVERABLE_STATES:
             assert survey.keeps_journals, survey
-            assert not survey.has_majority or survey.newer or not survey.has_journals, survey
             assert survey.file_size >= survey.compacted_bytes, survey
+        if diagnosis.state in MOVE_STATES:  # it cannot continue on this engine
+            assert survey.engine_change is not None, survey
+        elif diagnosis.state in RECOVERABLE_STATES:
+            assert not survey.has_majority or survey.newer or not survey.has_journals, survey
             assert survey.file_size or survey.has_journals, survey
 
 
@@ -123,3 +139,60 @@ def test_custom_nodes_are_told_nothing_of_journals_leaders_or_recovery(decisions
     for survey, diagnosis in decisions:
         if not survey.keeps_journals:
             assert not re.search("journal|leader|majority|recover", str(diagnosis)), survey
+
+
+# --- from each engine to each engine ---
+
+JOURNALS = {"has_journals": True, "members": 3, "file_size": 100}
+FILE = {"file_size": 100}
+HERE = "docker", "local"
+RECOVER = "recover --yes --engine TO", "up --engine TO"
+FETCH = "up --engine swarm", "down --engine swarm"
+# The directory's data, whether its journals are copies, whether the swarm has journals, the state, and the advised commands.
+WITHOUT_CHANGE = {
+    "journals, also after recover": (JOURNALS, False, False, ProjectState.STOPPED, None),
+    "only the file": (FILE, False, False, ProjectState.FILE_ONLY, ("recover --engine TO",)),
+    "nothing": ({}, False, False, ProjectState.NEW, None),
+}
+TO_HOSTS = WITHOUT_CHANGE | {
+    "a lost journal": (JOURNALS | {"lost": (1,)}, False, False, ProjectState.CANNOT_MOVE, RECOVER),
+    "old journals there": (JOURNALS, False, True, ProjectState.TWO_CLUSTERS, ("up --engine FROM", *RECOVER)),
+    "a running cluster there": (JOURNALS | {"has_services": True}, False, True, ProjectState.IN_USE, ("up --engine FROM",)),
+}
+TO_OTHER_HOSTS = WITHOUT_CHANGE | {"copies of lost journals": (JOURNALS, True, False, ProjectState.CANNOT_MOVE, RECOVER)}
+FROM_HOSTS = TO_OTHER_HOSTS | {
+    "copies": (JOURNALS, True, True, ProjectState.JOURNALS_ON_HOSTS, (*FETCH, *RECOVER)),
+    "a copy of the file": (FILE, False, True, ProjectState.JOURNALS_ON_HOSTS, (*FETCH, *RECOVER)),
+    "no copy": ({}, False, True, ProjectState.JOURNALS_ON_HOSTS, (*FETCH, *RECOVER)),
+    "copies, no answer": (JOURNALS, True, None, ProjectState.JOURNALS_ON_HOSTS, (FETCH[0], *RECOVER)),
+    "the file, no answer": (FILE, False, None, ProjectState.FILE_ONLY, ("recover --engine TO",)),
+}
+MOVES = [
+    pytest.param(source, target, case, id=f"{source} to {target}, {name}")
+    for sources, targets, cases in (
+        (HERE, HERE, WITHOUT_CHANGE),
+        (HERE, ["swarm"], TO_HOSTS),
+        (["swarm"], HERE, FROM_HOSTS),
+        (["swarm"], ["swarm"], TO_OTHER_HOSTS),
+    )
+    for source, target, (name, case) in itertools.product(sources, targets, cases.items())
+]
+
+
+@pytest.mark.parametrize(("source", "target", "case"), MOVES)
+def test_messages_follow_a_project_to_any_engine_or_it_is_refused(source, target, case):
+    data, has_only_copies, hosts_have_journals, state, commands = case
+    change = EngineChange(
+        is_to_hosts=target == "swarm",
+        local_engine=next(engine for engine in (target, source, "docker") if engine in HERE),
+        hosts_have_journals=hosts_have_journals,
+        has_only_copies=has_only_copies,
+    )
+    survey = Survey(name="lab", nodes=3, available=3, engine_change=change if "swarm" in (source, target) else None, **data)
+    with advise_for(ProjectFlags(engine=target)):
+        diagnosis = decide_state(survey)
+    assert diagnosis.state is state
+    assert diagnosis.prevents(Intent.START) == (commands is not None)
+    assert diagnosis.prevents(Intent.DISCARD) == (state is ProjectState.IN_USE), "--fresh starts empty"
+    advised = re.findall("`votesync ([^`]+)`", diagnosis.next_step.partition("To start over")[0])
+    assert advised == [each.replace("FROM", source).replace("TO", target) for each in commands or ["up --engine TO"]]

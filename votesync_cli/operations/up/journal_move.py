@@ -1,0 +1,41 @@
+"""Brings the journals of this directory to the engine on which `up` starts the nodes."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+
+from votesync_cli.cluster.engines.base import Engine
+from votesync_cli.cluster.project import uploads
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import suppress_and_log
+from votesync_cli.errors import VotesyncError
+from votesync_cli.progress import print_progress
+from votesync_cli.result import plural
+
+
+@contextlib.contextmanager
+def move_journals(engine: Engine, project: ComposeProject) -> Iterator[None]:
+    """Put the journals where the nodes that start in the block find them. The project's state has to allow that start.
+
+    If the block fails before any host has a journal, they stay on this machine. Raises: VotesyncError.
+    """
+    is_remote = engine.capabilities.has_remote_files
+    is_leaving = is_remote and bool(uploads.find_local_journals(project)) and not engine.has_remote_journals(project)
+    if (is_leaving or not is_remote) and uploads.are_all_waiting(project):
+        uploads.take_back_journals(project)
+    if not is_leaving:
+        yield
+        return
+    print_progress(f"Moving the journals of {plural(len(uploads.find_local_journals(project)), 'node')} to the swarm's hosts")
+    if not engine.observe(project):
+        for line in engine.discard_remote_data(project):  # an earlier attempt may have left older journals in the volumes
+            print_progress(line)
+    uploads.stage_journals(project)
+    try:
+        yield
+    except VotesyncError:
+        with suppress_and_log(VotesyncError):  # the first error matters more, and the next `up` finds them either way
+            if not engine.observe(project) and not engine.has_remote_journals(project) and uploads.are_all_waiting(project):
+                uploads.take_back_journals(project)
+        raise
