@@ -193,7 +193,7 @@ def _move_output_aside(project: Path) -> None:
     except OSError as error:
         sys.exit(
             f"votesync: The journals of an earlier run are missing, and its output cannot be moved aside: {error.strerror}. "
-            f"Move these out of {SHARED_DIR_NAME}, or delete them: {', '.join(sorted(path.name for path in paths))}."
+            f"Move these out of {SHARED_DIR_NAME}: {', '.join(sorted(path.name for path in paths))}."
         )
     sys.stderr.write(
         f"note: The journals of an earlier run are missing, so its output was moved to {SHARED_DIR_NAME}/{target.name}.\n"

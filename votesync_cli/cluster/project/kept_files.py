@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 
 from node_runtime.file_system import file_size
 from node_runtime.protocol.blocks import KEPT_PREFIX
 from votesync_cli.cluster.project.project_files import relative_to_cwd
-from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
+from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.progress import Notice
 
@@ -29,9 +30,11 @@ def describe_kept_files(project: ComposeProject) -> Notice | None:
     if len(paths) > _MAX_NAMED_FILES:
         names += f" and {len(paths) - _MAX_NAMED_FILES:,} more {KEPT_PREFIX}* files"
     repair = f"The nodes repaired the file with the messages that their journals hold. What they replaced is kept in {names}."
-    lines = _find_other_lines(paths)
+    lines = _find_other_lines(paths, project.output)
     if lines is None:
-        return Notice("warning", f"{repair} That was not compared with the file: delete it if you do not need it.")
+        return Notice(
+            "warning", f"{repair} That was not compared with the file, so it may have the only copy of messages."
+        )
     if not lines:
         return Notice("note", f"{repair} Every line of that is in the file, so you can delete it.")
     first = lines[0].decode(errors="replace")
@@ -39,13 +42,13 @@ def describe_kept_files(project: ComposeProject) -> Notice | None:
     count = "one line" if len(lines) == 1 else f"{len(lines):,} lines, such as"
     return Notice(
         "note",
-        f"{repair} It differs from the file in {count}: {quoted}. That is an edit or damage, and no message is lost, so"
-        " you can delete it. Only after restoring a backup could it be a message that these journals never had.",
+        f"{repair} It differs from the file in {count}: {quoted}. That may be an edit or damage, or the only copy of messages"
+        " that this cluster does not have, so keep it until you know.",
     )
 
 
-def _find_other_lines(paths: Sequence[Path]) -> list[bytes] | None:
-    """Return the lines of kept files that the file beside each does not have near the same offset. None if that is unknown."""
+def _find_other_lines(paths: Sequence[Path], file: Path) -> list[bytes] | None:
+    """Return the lines of kept files that the cluster's `file` does not have near the same offset. None if that is unknown."""
     if sum(file_size(path) + 2 * _MARGIN_BYTES for path in paths) > _MAX_COMPARED_BYTES:
         return None
     lines = []
@@ -55,7 +58,7 @@ def _find_other_lines(paths: Sequence[Path]) -> list[bytes] | None:
             return None
         try:
             kept = path.read_bytes()
-            with path.with_name(OUTPUT_FILE).open("rb") as output:
+            with file.open("rb") as output:
                 output.seek(max(0, int(offset[1]) - _MARGIN_BYTES))
                 nearby = output.read(len(kept) + 2 * _MARGIN_BYTES)
         except OSError:
@@ -66,8 +69,12 @@ def _find_other_lines(paths: Sequence[Path]) -> list[bytes] | None:
 
 
 def _subtract_lines(kept: bytes, nearby: bytes) -> list[bytes]:
-    """Return the lines of `kept` that `nearby` lacks. Its first and its last may be parts of lines."""
-    known = set(nearby.splitlines())
+    """Return the lines that `kept` has more often than `nearby`. It may begin and end in the middle of a line."""
     lines = [line for line in kept.splitlines() if line.strip(b"\0")]
-    known.update(line for line in (*lines[:1], *lines[-1:]) if line in nearby)
-    return [line for line in lines if line not in known]
+    missing = Counter(lines)
+    if lines and not kept.endswith((b"\n", b"\r")) and lines[-1] in nearby:
+        missing[lines[-1]] -= 1
+    known = Counter(nearby.splitlines())
+    if lines and lines[0] not in known and lines[0] + b"\n" in nearby:
+        missing[lines[0]] -= 1
+    return list(missing - known)
