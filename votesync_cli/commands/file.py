@@ -22,12 +22,14 @@ from votesync_cli.cluster.engines.log_files import lines_from_chunks
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands.options import parse_point_in_time
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed, Inconclusive, TimedOut, VotesyncError
 from votesync_cli.escapes import escape_codes
 from votesync_cli.evidence.reading.missing_file import advise_on_missing_output
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.jsonlines import pick_attributes
-from votesync_cli.progress import print_note
+from votesync_cli.operations.stale_copy import HostsFile, check_hosts_file
+from votesync_cli.progress import print_warning
 from votesync_cli.streams import stop_if_output_is_closed
 
 Chunks = Generator[bytes, None, None]
@@ -150,18 +152,20 @@ def _read_project_file(global_options: GlobalOptions, project: ComposeProject, c
     """Yield the project's file. Where one copy ends another can continue, since each is a prefix of the longest."""
     with contextlib.ExitStack() as stack:
         engine = None
-        is_mirror = is_remote(global_options, project)  # then the local file may lag behind
-        if is_mirror:
-            try:
+        hosts = check_hosts_file(global_options, project)
+        is_mirror = hosts.size > 0 or is_remote(global_options, project)  # then the local file may lag behind
+        if is_mirror and (follow or hosts.size):
+            with suppress_and_log(VotesyncError):  # what could not be read is reported below
                 engine = stack.enter_context(open_engine(global_options, project))
-            except VotesyncError as error:
-                print_note(f"this is only what was copied to this machine: {error.message}")
         complete_at = time.monotonic()
         while True:
             end = yield from _read_local_file(project, cursor, whole_lines=follow)
             if engine is not None:
                 yield from _read_from_hosts(engine, project, cursor, wait=1.0 if follow else 0.0)
                 end = cursor.position
+            if end < hosts.size:
+                print_warning(f"The swarm's file has {hosts.size:,} bytes, but only {end:,} could be read.")
+                hosts = HostsFile()
             if not follow:
                 break
             if cursor.is_within(end) or is_mirror:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from node_runtime.protocol.fault_tracker import list_faults
-from votesync_cli.advice import add_project_flags
+from votesync_cli.advice import add_project_flags, format_command
 from votesync_cli.cluster.engines.base import NodeStatus, name_nodes
 from votesync_cli.cluster.project.kept_files import describe_kept_files
 from votesync_cli.cluster.project.state import ORDINARY_STATES, Intent, ProjectState
@@ -15,6 +15,7 @@ from votesync_cli.evidence.votelog.text import describe_damaged_part, describe_r
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.inspection import STATUS_TIMEOUT, query_cluster
 from votesync_cli.operations.rows import build_status_row
+from votesync_cli.progress import print_warning
 from votesync_cli.result import CommandResult, Table
 from votesync_cli.views.cluster_advice import advise_on_cluster
 
@@ -31,6 +32,8 @@ def status(global_options: GlobalOptions, timeout: TimeoutOption = STATUS_TIMEOU
       votesync status
     """
     project, nodes, diagnosis = query_cluster(global_options, timeout)
+    if unlisted := describe_unlisted_members(project.file.name, nodes):
+        print_warning(unlisted)
     warnings = [str(describe_kept_files(project) or ""), project.insecure_warning]
     problem = ""
     if diagnosis.state is ProjectState.ELECTIONS_HELD and any(node.has_answered for node in nodes):
@@ -40,6 +43,22 @@ def status(global_options: GlobalOptions, timeout: TimeoutOption = STATUS_TIMEOU
     elif diagnosis.state not in ORDINARY_STATES:
         warnings.append(str(diagnosis))
     return status_table(project.name, nodes, "\n".join(filter(None, warnings)), problem)
+
+
+def describe_unlisted_members(file: str, nodes: Sequence[NodeStatus]) -> str:
+    """Return a warning if the most advanced node has peers that the compose `file` lacks, or else ""."""
+    answers = [node for node in nodes if node.kind.is_built_in and node.has_answered]
+    if not answers:
+        return ""
+    furthest = max(answers, key=lambda node: node.report.decided or 0)
+    members = {furthest.node, *(int(peer) for peer in furthest.report.peers if peer.isdecimal())}
+    unlisted = sorted(members.difference(node.node for node in nodes))
+    if not unlisted:
+        return ""
+    return (
+        f"The cluster has {len(members)} nodes, but {file} lacks {format_nodes(unlisted)}, so this is only a part of it."
+        f" If that file is outdated, get the current one, or run {format_command(f'up --nodes {max(members) + 1}')}."
+    )
 
 
 def status_table(project: str, nodes: Sequence[NodeStatus], warning: str = "", problem: str = "") -> CommandResult:

@@ -14,6 +14,7 @@ from typing import Literal, NamedTuple
 from node_runtime.state_paths import StatePaths
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.node_source import find_source_edits
+from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import Inconclusive
 from votesync_cli.evidence.reading.checking import add_earlier_failures, check_with_own_votes, read_for_checker
 from votesync_cli.evidence.reading.earlier_starts import describe_lost_beginning
@@ -31,6 +32,8 @@ from votesync_cli.evidence.runs.verdicts import Row, RunVerdict, hash_checked_by
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.notes import Note, Weight
 from votesync_cli.operations.run_outcome import add_outcome, describe_caveat, explain_missing_file
+from votesync_cli.operations.stale_copy import HostsFile, check_hosts_file
+from votesync_cli.progress import print_warning
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.edited_source import explain_failure
 from votesync_cli.verify.normalize import normalized_file
@@ -85,8 +88,13 @@ def verify_run(
     With `is_about_run`, the user has named a run, so the report includes the failures that earlier checks of it have found.
     Otherwise it is about the file as it is now, and only a note mentions them.
     """
+    hosts = check_hosts_file(global_options, subject) if isinstance(subject, ComposeProject) else HostsFile()
     with open_run_evidence(global_options, subject, overrides, options.target, ROUND_END_WAIT_SECONDS) as found:
         report, run_evidence, evidence, run_verdict = check_run(found, options)
+    is_behind = options.target is None and run_evidence.size < hosts.size
+    if is_behind:
+        print_warning(f"The swarm's file has {hosts.size:,} bytes, but only {run_evidence.size:,} could be copied here.")
+    report = replace(report, may_be_stale=hosts.is_copy_unconfirmed or is_behind)
     if is_about_run:
         report = add_earlier_failures(report, run_verdict)
     elif run_evidence.run is not None and run_verdict.word == "FAIL" and not report.failed:

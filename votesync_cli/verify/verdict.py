@@ -24,6 +24,7 @@ from votesync_cli.verify.wording import (
 )
 
 STRICT_HINT = "--strict requires every rule to be fully checked."
+_STALE_COPY = "This copy may be stale: it could not be brought up to date from the swarm."
 MAX_SHOWN = 3  # causes, and repairs
 
 
@@ -259,6 +260,7 @@ class Report:
         outcome_sentence: The same in words, with the facts that it rests on.
         older_lines: A sentence if a part of the file is from an earlier start of the user's nodes, or may be.
         next_step: The advice that follows the outcome; it may be empty.
+        may_be_stale: Whether the file is a copy that could not be brought up to date from the hosts of a swarm.
     """
 
     file: str
@@ -290,6 +292,7 @@ class Report:
     outcome_sentence: str = ""
     older_lines: str = ""
     next_step: str = ""
+    may_be_stale: bool = False
 
     def __post_init__(self) -> None:
         given = Sentences(*(getattr(self, name) for name in Sentences._fields))
@@ -328,7 +331,8 @@ class Report:
     @property
     def sentence(self) -> str:
         """The result in one sentence that names the file."""
-        return describe_report(self._list_shown_rows(), self.file, self._terminal_facts)
+        sentence = describe_report(self._list_shown_rows(), self.file, self._terminal_facts)
+        return f"{sentence} {_STALE_COPY}" if self.may_be_stale and (self.is_empty or not self.is_brief) else sentence
 
     @property
     def summary(self) -> Summary:
@@ -372,6 +376,8 @@ class Report:
         parts.append(self.sentence)
         if self.is_brief and (last_line := _describe_reservations(self)):
             parts.append(last_line)
+        if self.is_brief and self.may_be_stale:
+            parts.append(_STALE_COPY)
         return tuple(parts)
 
     @property
@@ -404,6 +410,7 @@ class Report:
             "verdict": {0: "PASS", 1: "FAIL", 3: "INCONCLUSIVE"}[self.exit_code],
             **pick_attributes(self, "file", "size", "blocks", "rounds", "sessions", "unchecked_bytes", "unanswered"),
             **({"failed_clients": self.failed_clients} if self.failed_clients else {}),
+            **({"may_be_stale": True} if self.may_be_stale else {}),
             "seconds": round(self.seconds, 3),
             "failed": [verdict.rule for verdict in self.failed],
             "not_checked": [verdict.rule for verdict in self.unchecked],

@@ -273,6 +273,10 @@ class Engine(Protocol):
         """Return whether other hosts are recorded to have journals of the project, even if it has no services."""
         return False
 
+    def has_older_generation(self, project: ComposeProject) -> bool:
+        """Return whether the journals on other hosts are known to be from before the project's last recovery."""
+        return False
+
     def discard_remote_data(self, project: ComposeProject, names: Collection[str] | None = None) -> Sequence[str]:
         """Erase the data that these services (default: all) have on other hosts, so that `create` starts them empty.
 
@@ -300,6 +304,10 @@ class Engine(Protocol):
 
         Returns None if they are in the data directories on this machine.
         """
+        return None
+
+    def measure_remote_output(self, project: ComposeProject) -> int | None:
+        """Return the size of the longest copy of the file on other hosts, or None if none can be reached."""
         return None
 
     def read_remote_output(self, project: ComposeProject, offset: int, wait: float) -> bytes:

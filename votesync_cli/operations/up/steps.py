@@ -33,6 +33,7 @@ from votesync_cli.operations.file_watch import FileWatch
 from votesync_cli.operations.remove import describe_recorded_run, remove_cluster, sort_for_removal
 from votesync_cli.operations.up.backend import Backend, UpOptions
 from votesync_cli.operations.up.data_check import check_data, choose_intent
+from votesync_cli.operations.up.journal_move import move_journals
 from votesync_cli.operations.up.run import UpRun, choose_backend
 from votesync_cli.progress import print_note, print_progress, report_activity
 
@@ -94,8 +95,9 @@ def start_cluster(
             moves = check_data(engine, draft.project, backend.before, Intent.DISCARD)  # the nodes wrote until they stopped
         run = UpRun(backend, up_options)
         run.write_files(draft, moves)
-        run.plan_steps()
-        nodes = run.start_services(draft.old_text)
+        with move_journals(engine, draft.project):
+            run.plan_steps()
+            nodes = run.start_services(draft.old_text)
         engine.remove_replaced_images(draft.project)
         return _report_result(backend, nodes, run.file_watch, is_first=is_first)
 

@@ -199,6 +199,9 @@ class SwarmEngine(Engine):
         recovery.fetch_states(self.supervisors, project, target)
         return target
 
+    def measure_remote_output(self, project: ComposeProject) -> int | None:
+        return mirror.measure_output(self.supervisors, project)
+
     def read_remote_output(self, project: ComposeProject, offset: int, wait: float) -> bytes:
         """Read from the first copy that has bytes at `offset`. Any copy will do, since each is a prefix of the longest."""
         for node in project.nodes:

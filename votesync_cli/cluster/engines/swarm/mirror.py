@@ -47,6 +47,21 @@ def remote_files(connection: SupervisorConnection) -> list[RemoteFile]:
     return [RemoteFile(*row) for row in connection.ask("files", timeout=30.0).header["files"]]
 
 
+def measure_output(supervisors: Supervisors, project: ComposeProject) -> int | None:
+    """Return the size of the longest output file of the project's nodes. None if no node that has one answers.
+
+    Raises: EnvironmentFault.
+    """
+
+    def measure(name: str) -> list[int]:
+        with supervisors.connect(project, name) as connection:
+            return [file.size for file in remote_files(connection) if file.name == REMOTE_OUTPUT]
+
+    existing = supervisors.list_services(project)
+    answers, _ = query_in_parallel([node.name for node in project.nodes if node.name in existing], measure)
+    return max((size for sizes in answers.values() for size in sizes), default=None)
+
+
 def fetch_all(supervisors: Supervisors, project: ComposeProject) -> Mapping[str, VotesyncError]:
     """Copy histories, then journals, then output files. Return the errors by service.
 

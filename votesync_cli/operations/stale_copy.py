@@ -1,0 +1,51 @@
+"""Finds out whether the copy of a swarm's file on this machine can be taken for the cluster's file."""
+
+from __future__ import annotations
+
+import contextlib
+from typing import NamedTuple
+
+from node_runtime.file_system import file_size
+from votesync_cli.advice import format_command
+from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.project import uploads
+from votesync_cli.cluster.project.ownership import require_own_state
+from votesync_cli.cluster.project.project_files import relative_to_cwd
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.errors import VotesyncError
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.progress import print_warning
+
+
+class HostsFile(NamedTuple):
+    """The `size` of the longest file on the hosts that answered, and whether they could not confirm the copy here."""
+
+    size: int = 0
+    is_copy_unconfirmed: bool = False
+
+
+def check_hosts_file(global_options: GlobalOptions, project: ComposeProject) -> HostsFile:
+    """Ask other hosts for the size of their files, if they have the cluster. Warn if they cannot confirm the copy here."""
+    name = None if global_options.engine == "auto" else global_options.engine
+    name = name or selection.find_engine(project)
+    if name is None and not uploads.find_local_journals(project):
+        name = selection.find_last_engine(project)
+    if name is None or not selection.find_capabilities(name).has_remote_files:
+        return HostsFile()
+    copy = relative_to_cwd(project.output)
+    copied = file_size(copy)  # measured first, because another command may be fetching more
+    try:
+        require_own_state(project)
+        with contextlib.closing(selection.connect_engine(name)) as engine:
+            size = engine.measure_remote_output(project)
+            if size is None and selection.recorded_engine(project) is None and not engine.has_remote_journals(project):
+                return HostsFile()  # as after `down -v`: this machine has all that is left
+        reason = f"See {format_command('ps')}."
+    except VotesyncError as error:
+        size = None
+        reason = error.message
+    if size is None:
+        print_warning(f"No node of the swarm was reached, so this is only what was copied to this machine. {reason}")
+    elif size < copied:
+        print_warning(f"{copy} has {copied:,} bytes, but the nodes that answered have only {size:,}. {reason}")
+    return HostsFile(size or 0, is_copy_unconfirmed=size is None or size < copied)
