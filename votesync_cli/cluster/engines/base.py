@@ -310,6 +310,14 @@ class Engine(Protocol):
         """Return the size of the longest copy of the file on other hosts, or None if none can be reached."""
         return None
 
+    def list_remote_files(self, project: ComposeProject, name: str) -> Mapping[str, int]:
+        """Return the sizes of the files that a service has on another host, by paths such as `data/state`."""
+        return {}
+
+    def read_remote_file(self, project: ComposeProject, name: str, path: str, offset: int, minimum: int) -> bytes:
+        """Return one of these files from `offset` on: at least `minimum` bytes, unless it ends before."""
+        return b""
+
     def read_remote_output(self, project: ComposeProject, offset: int, wait: float) -> bytes:
         """Return the shared file from byte `offset` on, if it is on other hosts. Wait up to `wait` seconds for new bytes."""
         return b""

@@ -44,6 +44,7 @@ from votesync_cli.cluster.engines.swarm.first_start import JOURNAL_LOST, FirstSt
 from votesync_cli.cluster.engines.swarm.logs import keep_logs_in_sync, log_copy_path, sync_logs
 from votesync_cli.cluster.engines.swarm.manager import HEARTBEAT_VARIABLE, SwarmManager
 from votesync_cli.cluster.engines.swarm.supervisors import Supervisors, local_directory
+from votesync_cli.cluster.engines.swarm.volumes import read_range
 from votesync_cli.cluster.engines.tunnels import start_tunnel
 from votesync_cli.cluster.project.certificates import authority_of
 from votesync_cli.cluster.project.node_kinds import is_runtime_command
@@ -201,6 +202,14 @@ class SwarmEngine(Engine):
 
     def measure_remote_output(self, project: ComposeProject) -> int | None:
         return mirror.measure_output(self.supervisors, project)
+
+    def list_remote_files(self, project: ComposeProject, name: str) -> Mapping[str, int]:
+        with self.supervisors.connect(project, name) as link:
+            return {file.name: file.size for file in mirror.remote_files(link)}
+
+    def read_remote_file(self, project: ComposeProject, name: str, path: str, offset: int, minimum: int) -> bytes:
+        with self.supervisors.connect(project, name) as link:
+            return read_range(link, path, offset, minimum)
 
     def read_remote_output(self, project: ComposeProject, offset: int, wait: float) -> bytes:
         """Read from the first copy that has bytes at `offset`. Any copy will do, since each is a prefix of the longest."""
