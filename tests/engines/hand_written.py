@@ -334,7 +334,7 @@ def test_a_job_completes_before_the_nodes_start_and_does_not_run_again_beside_th
         services = {"a": node, "b": node, "job": job | {"command": command}}
         (project.directory / "compose.yml").write_text(json.dumps({"services": services}), "utf-8")
         assert ("job | boom" in project.cli(*UP, code=code).stderr) == bool(code)
-    assert "run it again" not in project.cli(*UP).stdout
+    assert "has ended" not in project.cli(*UP).stdout
     if role == "other":
         project.compose("up", "--detach", "--no-deps", "--force-recreate", "b")  # its label no longer names the job
         docker("rm", "lab-job-1")

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import re
 import subprocess
 import termios
 
@@ -37,6 +38,20 @@ class Terminal:
             while chunk := os.read(self._main, 65536):
                 self._written += chunk
         return self._written.decode(errors="replace")
+
+    def list_lines(self):
+        """Return the lines that stay on the screen, without those that were erased. A long one takes several."""
+        lines = [""]
+        for part in re.split(r"(\n|\x1b\[[\d;?]*\w)", self.read().replace("\r", "")):
+            if part == "\n":
+                lines.append("")
+            elif part == "\x1b[1A":
+                lines.pop()
+            elif part == "\x1b[2K":
+                lines[-1] = ""
+            elif not part.startswith("\x1b"):
+                lines[-1] += part
+        return [line[start : start + 80] for line in "\n".join(lines).splitlines() for start in range(0, len(line) or 1, 80)]
 
     def wait(self):
         """Wait until the command has ended, and return its exit code."""

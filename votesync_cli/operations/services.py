@@ -120,7 +120,7 @@ def apply_action(global_options: GlobalOptions, command: str, nodes: Sequence[st
                 del outcomes[service.service]
                 errors[service.service] = explain_exit(engine, project, service, command)
     if action.starts and not errors and watch.has_older_lines:
-        print_note(f"{describe_older_lines(project)} {advise_fresh_start(project.directory)}")
+        print_note(f"{describe_older_lines(project)}\n{advise_fresh_start(project.directory)}")
     if not errors and not any(outcomes.values()):
         raise CommandFailed(f"There is nothing to {command}.", f"See {format_command('ps')}.")
     return _report_outcomes(project, command, filter(None, outcomes.values()), list(errors.values()), typed)

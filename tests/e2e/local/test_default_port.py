@@ -167,7 +167,6 @@ def test_up_names_fresh_if_the_file_continues_an_earlier_run(tmp_path):
         summary = workspace.cli("up", "--engine", "local").stdout
         assert "output.txt continues an earlier run" in summary
         assert "`votesync up --fresh --engine local`" in summary
-        workspace.cli("down")
         assert "earlier run" not in workspace.cli("up", "--fresh", "--engine", "local").stdout
         workspace.cli("down")
         output.write_text("earlier\n", "utf-8")

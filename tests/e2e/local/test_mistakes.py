@@ -30,13 +30,11 @@ def test_the_advice_runs_an_edit_and_repeats_a_fresh_start(make_cluster):
     insert_line(node, MAIN, 'print("the edit")')
     said = cluster.cli("up").stdout
     assert "up to date" not in said
-    advice, _, on_clients = " ".join(said.split()).partition(" have ended with exit code 0. ")
-    assert on_clients == "To run them again: `votesync start clients`."  # pasted too, it could send a third batch
-    paste_commands(cluster, advice)
+    assert re.findall("`votesync (.*?)`", said) == ["up --fresh"]
+    paste_commands(cluster, said)
     assert cluster.cli("tail", "--no-follow").stdout.count("the edit") == 2
-    assert cluster.data().count(b"Mensagem") == 8
+    assert cluster.data().count(b"Mensagem") == 4
 
-    cluster.cli("down")
     source = node.read_bytes()
     node.write_bytes(b"typo(")
     advice = cluster.cli("up", "--fresh", *LOCAL, code=1).stderr.splitlines()[-1]

@@ -51,7 +51,7 @@ def describe_untested_nodes(project: ComposeProject, observed: Sequence[ServiceS
     ended_at = max(client.ended_at or math.inf for client in clients)
     if any(node.restarts or (node.started_at or 0) <= ended_at for node in nodes):
         return ""
-    return f"No client has run since the nodes were started. {advise_fresh_start(project.directory)}"
+    return f"No client has run since the nodes were started.\n{advise_fresh_start(project.directory)}"
 
 
 def idle_clients_hint(engine: Engine, project: ComposeProject) -> str:

@@ -278,4 +278,16 @@ def test_up_says_how_to_run_a_client_that_has_ended(tmp_path):
     project = read(tmp_path)
     client = replace(project.nodes[0], name="load", role="client")
     started = StartResult(replace(project, services=(*project.nodes, client)), "docker", [], None, False, ["load"])
-    assert "load has ended with exit code 0. To run it again: `votesync start load`." in summarize_start(started).text
+    assert (
+        "load has ended with exit code 0.\nTo test the current code, run `votesync up --fresh`."
+        in summarize_start(started).text
+    )
+    built_in = started._replace(project=replace(started.project, node_kind=BUILT_IN))
+    assert "load has ended with exit code 0. To run it again: `votesync start load`." in summarize_start(built_in).text
+
+
+def test_up_gives_one_advice_for_all_its_reasons(tmp_path):
+    reasons = {"has_older_lines": True, "outdated_jobs": ["init"], "edit_note": "node.py was changed after n0 had started."}
+    text = summarize_start(StartResult(read(tmp_path), "docker", [], None, False, **reasons)).text
+    assert all(reason in text for reason in ("continues an earlier run", "The job init", "node.py was changed"))
+    assert text.count("`votesync") == text.count("`votesync up --fresh`") == 1
