@@ -34,6 +34,7 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.typed_names import join_display_names
 from votesync_cli.errors import CommandFailed, UsageError
 from votesync_cli.evidence.votelog.text import format_nodes
+from votesync_cli.majority import count_majority
 from votesync_cli.result import CommandResult, PagePart, Table
 
 T = TypeVar("T")
@@ -232,7 +233,7 @@ def allows_faults(project: ComposeProject) -> bool:
 
 def _describe_partition(partition: ParsedFault, titles: Mapping[int, str], down: set[int]) -> Iterator[str]:
     """Yield a line for each side of a partition, and a warning if none has a majority of running nodes."""
-    quorum = len(titles) // 2 + 1
+    quorum = count_majority(len(titles))
     running_counts = [len({*group} - down) for group in partition.groups]
     for group, running_count in zip(partition.groups, running_counts, strict=True):
         names = ", ".join(titles[node] for node in group)
@@ -442,7 +443,7 @@ def nodes_with_role(role: str, nodes: Sequence[NodeStatus]) -> list[int]:
     leader = max(leaders, key=lambda node: node.report.term or 0, default=None)
     # The leader first, then the others in their order.
     ranked = sorted((node.node for node in nodes), key=lambda node: leader is None or node != leader.node)
-    quorum = len(nodes) // 2 + 1
+    quorum = count_majority(len(nodes))
     match role:
         case "all":
             return sorted(ranked)

@@ -11,6 +11,7 @@ from random import Random
 
 from node_runtime.protocol.fault_kinds import FAULT_KINDS, LOCAL_KINDS, Amount
 from votesync_cli.chaos.fault_parser import Request
+from votesync_cli.majority import count_majority, count_minority
 from votesync_cli.result import Table
 
 NODE_KINDS = ("kill", "pause", "stop")
@@ -102,7 +103,7 @@ def select_targets(fault: PlannedFault, roles: Mapping[str, int], count: int) ->
         if node is None or node >= count:  # it may have joined after the plan was drawn
             return ()
         return (node,)
-    sizes = {"one": 1, "minority": max(1, (count - 1) // 2), "majority": count // 2 + 1, "all": len(fault.order)}
+    sizes = {"one": 1, "minority": max(1, count_minority(count)), "majority": count_majority(count), "all": len(fault.order)}
     return tuple(sorted(fault.order[: sizes[fault.target]]))
 
 

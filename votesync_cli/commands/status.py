@@ -13,6 +13,7 @@ from votesync_cli.commands.options import TimeoutOption
 from votesync_cli.evidence.lag import count_lag
 from votesync_cli.evidence.votelog.text import describe_damaged_part, describe_role, format_nodes
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.majority import is_majority
 from votesync_cli.operations.inspection import STATUS_TIMEOUT, query_cluster
 from votesync_cli.operations.rows import build_status_row
 from votesync_cli.progress import print_warning
@@ -72,7 +73,7 @@ def status_table(project: str, nodes: Sequence[NodeStatus], warning: str = "", p
     rules = ((node.node, rule) for node in nodes for rule in node.faults)
     notes += [f"Active fault: {fault}." for fault, _ in list_faults(rules)]
     healthy = sum(1 for node in nodes if node.is_healthy)
-    has_majority = 2 * healthy > len(nodes)
+    has_majority = is_majority(healthy, len(nodes))
     if any(node.has_answered and node.report.role_name is None for node in nodes):
         notes.append(
             "These nodes report no details. To see their roles and progress, "

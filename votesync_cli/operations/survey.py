@@ -28,6 +28,7 @@ from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.cluster.project.state import EngineChange, Intent, ProjectDiagnosis, Survey, decide_state
 from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import VotesyncError
+from votesync_cli.majority import is_majority
 from votesync_cli.operations.draft import read_last_run_settings
 from votesync_cli.operations.hard_links import has_hard_linked_journals
 from votesync_cli.progress import print_warning
@@ -208,7 +209,7 @@ def _survey_faults(
 def _reaches_majority(node: NodeStatus) -> bool:
     """Return whether a node is connected to a majority. It still reports itself healthy for a moment after losing one."""
     reachable = 1 + node.report.connections  # including the node itself
-    return 2 * reachable > 1 + len(node.report.peers)
+    return is_majority(reachable, 1 + len(node.report.peers))
 
 
 def _survey_former_hosts(survey: Survey, engine: Engine, project: ComposeProject) -> Survey:

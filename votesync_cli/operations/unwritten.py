@@ -18,6 +18,7 @@ from votesync_cli.cluster.project.project_files import (
 )
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
+from votesync_cli.majority import count_minority
 from votesync_cli.operations.recovery.remains import Remains, convert_recovery_errors, read_remains
 from votesync_cli.progress import print_progress, print_warning
 from votesync_cli.result import plural
@@ -51,7 +52,7 @@ def _find_acknowledged_size(remains: Remains) -> int:
     ends = sorted(survivor.last.end for survivor in remains.survivors if survivor.is_readable)
     if not ends:
         return 0
-    minority = (len(remains.quorum.voters) - 1) // 2
+    minority = count_minority(len(remains.quorum.voters))
     return max(ends[min(minority, len(ends) - 1)], *(survivor.last_decided.end for survivor in remains.survivors))
 
 

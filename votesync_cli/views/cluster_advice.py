@@ -11,6 +11,7 @@ from node_runtime.errors import RECOVER_HINT
 from votesync_cli.advice import add_project_flags, format_command
 from votesync_cli.cluster.engines.base import EXITED_STATES, NodeStatus, State
 from votesync_cli.evidence.lag import find_leader
+from votesync_cli.majority import is_majority
 
 _BLOCKING_KINDS = frozenset({"cut", "drop", "delay", "rate"})  # these faults can keep nodes from electing a leader
 
@@ -18,11 +19,11 @@ _BLOCKING_KINDS = frozenset({"cut", "drop", "delay", "rate"})  # these faults ca
 def advise_on_cluster(nodes: Sequence[NodeStatus]) -> str:
     """Return what to do about a cluster in which no majority works. Return nothing if one works, or is electing a leader."""
     leader, _ = find_leader(nodes)
-    if not nodes or leader is not None or _is_majority([node for node in nodes if node.is_healthy], nodes):
+    if not nodes or leader is not None or is_majority(sum(node.is_healthy for node in nodes), len(nodes)):
         return ""
     rules = [rule for node in nodes for rule in node.faults]
     cuts = {frozenset(link) for rule in rules if rule.kind == "cut" for link in rule.links}
-    can_elect = _is_majority([node for node in nodes if _reaches_majority(node, nodes, cuts)], nodes)
+    can_elect = is_majority(sum(_reaches_majority(node, nodes, cuts) for node in nodes), len(nodes))
     steps = [] if can_elect else list(_advise_on_idle_nodes({node.state for node in nodes}))
     steps += _advise_on_faults({rule.kind for rule in rules})
     if steps or can_elect or not _may_need_recovery(nodes):
@@ -54,8 +55,5 @@ def _reaches_majority(node: NodeStatus, nodes: Sequence[NodeStatus], cuts: Conta
     if not node.has_answered or node.report.role == "recovering":
         return False
     peers = [peer for peer in nodes if peer.has_answered and node.report.link_to(peer.node).is_connected]
-    return _is_majority([node, *(peer for peer in peers if frozenset((node.node, peer.node)) not in cuts)], nodes)
-
-
-def _is_majority(part: Sequence[NodeStatus], nodes: Sequence[NodeStatus]) -> bool:
-    return 2 * len(part) > len(nodes)
+    reached = [node, *(peer for peer in peers if frozenset((node.node, peer.node)) not in cuts)]
+    return is_majority(len(reached), len(nodes))

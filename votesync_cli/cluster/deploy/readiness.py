@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Literal, get_args
 
 from votesync_cli.cluster.engines.base import NodeStatus
+from votesync_cli.majority import is_majority
 
 ReadyCondition = Literal["answer", "leader", "agreement", "majority", "health"]  # later ones depend on earlier ones
 
@@ -83,8 +84,7 @@ def unrepairable_nodes(nodes: Sequence[NodeStatus]) -> list[str]:
         return []
     damaged = [node.service for node in nodes if node.report.role == "recovering"]
     intact = len(nodes) - len(damaged)
-    has_majority = 2 * intact > len(nodes)
-    return [] if has_majority else damaged
+    return [] if is_majority(intact, len(nodes)) else damaged
 
 
 def agreed_leader(nodes: Sequence[NodeStatus]) -> int | None:
@@ -103,6 +103,6 @@ def _first_unmet_condition(node: NodeStatus, count: int, *, leaders_differ: bool
     if leaders_differ:
         return "agreement"
     connected = 1 + node.report.connections  # including the node itself
-    if node.report.reports_connections and 2 * connected <= count:
+    if node.report.reports_connections and not is_majority(connected, count):
         return "majority"
     return None if node.is_healthy else "health"

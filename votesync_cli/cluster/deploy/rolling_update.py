@@ -14,6 +14,7 @@ from votesync_cli.cluster.deploy.rollout import Rollout
 from votesync_cli.cluster.engines.base import NodeStatus, ServiceState
 from votesync_cli.cluster.engines.polling import poll_for
 from votesync_cli.errors import TimedOut, VotesyncError
+from votesync_cli.majority import is_majority
 from votesync_cli.progress import print_progress
 
 REJOIN_SECONDS = 5.0  # how long an updated node may run without getting closer to rejoining the cluster
@@ -42,7 +43,7 @@ def _find_working_nodes(monitor: StartMonitor, observed: Sequence[ServiceState])
     for _ in poll_for(REJOIN_SECONDS):
         statuses = [node for node in monitor.query_nodes() if node.service in connected]
         healthy = {node.service for node in statuses if node.is_healthy}
-        if 2 * len(healthy) > len(statuses) or 2 * len(connected) <= len(nodes):
+        if is_majority(len(healthy), len(statuses)) or not is_majority(len(connected), len(nodes)):
             break
     return healthy
 
@@ -106,7 +107,7 @@ def _wait_for_members(rollout: Rollout, working: Set[str], absent: set[str], *, 
             continue
         names = {member.service for member in lagging}
         left_count = len(awaited) - len(lagging) - 1  # the nodes that work while the next one is recreated
-        if names.isdisjoint(working) and 2 * left_count > len(members):
+        if names.isdisjoint(working) and is_majority(left_count, len(members)):
             _report_absences(lagging, members)
             absent.update(names)
         elif not monitor.wait or not any(member.faults for member in members):

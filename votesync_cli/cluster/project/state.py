@@ -14,6 +14,7 @@ from typing import NamedTuple
 from votesync_cli.advice import format_command, quote_word
 from votesync_cli.cluster.project.spec import node_service_name
 from votesync_cli.errors import CheckFailed, CommandFailed, EnvironmentFault
+from votesync_cli.majority import is_majority
 
 
 class Intent(IntEnum):
@@ -339,7 +340,7 @@ def _find_wrong_settings(survey: Survey, advice: _Advice) -> Iterator[ProjectDia
     if not survey.is_resized and members != survey.nodes:
         explanation = f"The journals belong to a cluster of {members} nodes, not {survey.nodes}."
         yield ProjectDiagnosis(ProjectState.OTHER_SIZE, explanation, f"Run {advice.up(nodes=members)}. {advice.start_over}")
-    if 2 * survey.available <= members:
+    if not is_majority(survey.available, members):
         yield ProjectDiagnosis(
             ProjectState.TOO_FEW_NODES,
             f"The cluster has {members} nodes, and only a majority of them can change that: {survey.available} are not enough.",

@@ -17,6 +17,7 @@ from votesync_cli.evidence.votelog.active_faults import ActiveFault, ActiveFault
 from votesync_cli.evidence.votelog.events import Event
 from votesync_cli.evidence.votelog.lost_nodes import LostNodes
 from votesync_cli.evidence.votelog.text import PRE_CANDIDATE
+from votesync_cli.majority import count_majority, includes_majority
 
 ProcessState = Literal["running", "paused", "down", "unknown"]
 Terms = tuple[tuple[int, int], ...]  # (first round, term) for the newest terms of a log
@@ -90,7 +91,7 @@ class ClusterState:
     @property
     def majority(self) -> int:
         """How many votes a decision needs."""
-        return len(self.voters) // 2 + 1
+        return count_majority(len(self.voters))
 
     @property
     def leaders(self) -> list[int]:
@@ -161,7 +162,7 @@ class ClusterState:
         cuts = self.cuts
         for node in {*side} & {*answering}:
             reachable = [other for other in answering if (node, other) not in cuts]
-            if len(reachable) >= self.majority:
+            if includes_majority(reachable, self.voters):
                 return True
         return False
 

@@ -19,6 +19,7 @@ from votesync_cli.evidence.votelog.fault_intervals import FaultPeriod, find_faul
 from votesync_cli.evidence.votelog.recording import ChaosFault, ManualAction, Recording, find_downtimes, find_stops
 from votesync_cli.evidence.votelog.text import format_nodes
 from votesync_cli.evidence.votelog.vote_stats import CONNECTION_LOST, LeadershipPeriod
+from votesync_cli.majority import includes_majority
 
 SAME_COMMAND_US = 1_500_000  # nodes that go down and come back within this time of each other are one incident
 COMMAND_DELAY_US = 200_000  # the effect of a command and its recorded time may be this far apart
@@ -266,4 +267,4 @@ def _reaches_majority(node: int, voters: frozenset[int], t: int, incidents: Sequ
     stopped = {downtime.node for incident in incidents for downtime in incident.downtimes if t < downtime.end}
     cuts = {frozenset(link) for incident in incidents if incident.period for link in incident.period.fault.links}
     reached = [peer for peer in voters - stopped if frozenset((node, peer)) not in cuts]
-    return node not in stopped and 2 * len(reached) > len(voters)
+    return node not in stopped and includes_majority(reached, voters)

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from votesync_cli.evidence.votelog.text import spell_number
 from votesync_cli.lab.demo.steps import Command, Focus, Scenario, Setup, Step, is_healthy
+from votesync_cli.majority import count_minority
 from votesync_cli.views.timeline.captions import can_decide, capitalize
 
 _WRITTEN = r"#1: round \d+"
@@ -64,7 +65,7 @@ def _plan_dead_leader(setup: Setup) -> list[Step]:
 
 def _plan_split_brain(setup: Setup) -> list[Step]:
     leader = setup.leader
-    smaller = (setup.size - 1) // 2
+    smaller = count_minority(setup.size)
     larger = setup.size - smaller
     minority = [leader, *setup.followers[: smaller - 1]]
     partition = Command(

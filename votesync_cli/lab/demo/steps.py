@@ -10,6 +10,7 @@ from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli.cluster.engines.node_report import NodeReport
 from votesync_cli.evidence.votelog.cluster_state import ClusterState
 from votesync_cli.evidence.votelog.text import spell_number
+from votesync_cli.majority import count_majority
 
 StateCheck = Callable[[ClusterState], bool]
 StatusCheck = Callable[[Mapping[str, NodeReport]], bool]  # gets the status of each node, by id
@@ -90,7 +91,7 @@ class Setup:
     @property
     def majority(self) -> int:
         """How many votes a decision needs."""
-        return self.size // 2 + 1
+        return count_majority(self.size)
 
     def describe_share(self, count: int) -> str:
         """Return a share of the nodes, such as `two of five`."""

@@ -22,6 +22,7 @@ from votesync_cli.lab.grade.traffic import LEADER_MESSAGES, Link, Traffic, find_
 from votesync_cli.lab.grade.trial_cluster import TrialCluster
 from votesync_cli.lab.grade.waiting import Waiter
 from votesync_cli.lab.testbed import LinksRequest
+from votesync_cli.majority import count_majority
 
 LEADER_CHANGES = 5
 POLL = 0.05  # seconds between two looks at the traffic
@@ -89,7 +90,7 @@ class Steering:
         The logs decide who wins each election, so only the first leader has to be found.
         """
         first, second, *others = self._find_leader()
-        majority = len(self._nodes) // 2 + 1
+        majority = count_majority(len(self._nodes))
         voters = others[-(majority - 1) :]
         self._connect_only([first, second, *others[: majority - 2]])
         self._offer_message(first, self._setup.timeout)  # the voters miss this one, so none of them can beat `second`
@@ -176,7 +177,7 @@ class Steering:
         what it has applied in memory would hide that.
         """
         leader, *others = self._find_leader()
-        followers = others[: len(self._nodes) // 2]
+        followers = others[: count_majority(len(self._nodes)) - 1]
         with self._trial_cluster.cluster.open_links() as request:
             self._probe_connections(request, leader, followers[0])
             self._connect_only([leader, *followers])

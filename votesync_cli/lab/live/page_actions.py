@@ -14,6 +14,7 @@ from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed
 from votesync_cli.evidence.votelog.text import format_nodes
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.majority import includes_majority
 from votesync_cli.operations.faults import heal_faults, heal_one_fault, start_fault
 from votesync_cli.operations.services import apply_action
 
@@ -76,7 +77,7 @@ def _split_cluster(global_options: GlobalOptions) -> str:
     minority = choose_minority(nodes, running, agreed_leader(statuses))
     start_fault(global_options, ["partition", ",".join(map(str, minority))])
     text = f"Cut off {format_nodes(minority)}."
-    if len(running.difference(minority)) <= len(nodes) // 2:
+    if not includes_majority(running.difference(minority), nodes):
         text += f" With {len(running)} of {len(nodes)} nodes running, no split leaves a majority."
     return text
 
@@ -89,7 +90,7 @@ def choose_minority(nodes: Sequence[int], running: set[int], leader: int | None)
     first = nodes.index(leader if leader in running else min(running or nodes))
     ring = [*nodes[first:], *nodes[:first]]
     size = 1
-    while len(running.intersection(ring[size + 1 :])) > len(nodes) // 2:
+    while includes_majority(running.intersection(ring[size + 1 :]), nodes):
         size += 1
     return sorted(ring[:size])
 

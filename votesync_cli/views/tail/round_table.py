@@ -18,6 +18,7 @@ from votesync_cli.evidence.votelog.blocks import Block
 from votesync_cli.evidence.votelog.rounds import RoundView
 from votesync_cli.evidence.votelog.text import format_duration, format_nodes
 from votesync_cli.evidence.votelog.voters import VoterHistory
+from votesync_cli.majority import is_majority
 from votesync_cli.result import escape_text, plural
 from votesync_cli.views.page import row_in_words
 from votesync_cli.views.rounds import describe_outcome
@@ -183,12 +184,12 @@ def _count_votes(view: RoundView, yes_count: int, voters: Sequence[int] | None) 
             return Text(f"{count}: majority", "good")
         return Text(count)
     count = f"{yes_count} of {len(voters)}"
-    is_majority = 2 * yes_count > len(voters)
-    if is_decided and is_majority:
+    has_majority = is_majority(yes_count, len(voters))
+    if is_decided and has_majority:
         return Text(f"{count}: majority", "good")
     if is_decided:
         return Text(f"{count} in the logs")
-    if is_majority:
+    if has_majority:
         return Text(count)
     return Text(f"{count}: too few", "bad")
 

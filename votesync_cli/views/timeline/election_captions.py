@@ -8,6 +8,7 @@ from votesync_cli.evidence.votelog import events
 from votesync_cli.evidence.votelog.cluster_state import ClusterState
 from votesync_cli.evidence.votelog.events import Event
 from votesync_cli.evidence.votelog.text import PRE_CANDIDATE, format_nodes, spell_number
+from votesync_cli.majority import count_majority
 from votesync_cli.views.timeline.captions import capitalize, list_running_nodes
 from votesync_cli.views.timeline.election_messages import label_refusal
 
@@ -21,7 +22,7 @@ def describe_win(win: events.Leader, state: ClusterState) -> str:
         return f"Node {win.node} has won term {win.term}, but no longer leads."
     votes = len(win.votes)
     voters = len(winner.voters or state.voters)
-    if 0 < votes <= voters < 2 * votes:
+    if count_majority(voters) <= votes <= voters:
         return f"Node {win.node} has {spell_number(votes)} of {spell_number(voters)} votes, and leads term {win.term}."
     return f"Node {win.node} leads term {win.term}."
 

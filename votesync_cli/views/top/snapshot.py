@@ -19,6 +19,7 @@ from votesync_cli.evidence.votelog.rounds import RoundView, StreamItem, VoteView
 from votesync_cli.evidence.votelog.text import describe_role
 from votesync_cli.evidence.votelog.voters import VoterHistory
 from votesync_cli.jsonlines import pick_attributes
+from votesync_cli.majority import is_majority
 from votesync_cli.result import CommandResult
 from votesync_cli.views.cluster_advice import advise_on_cluster
 from votesync_cli.views.stats import Distribution, compute_distribution
@@ -167,7 +168,7 @@ class ClusterSnapshot:
     @property
     def exit_code(self) -> int:
         """1 unless a majority of the nodes is healthy."""
-        return 0 if 2 * self.healthy > len(self.nodes) else 1
+        return 0 if is_majority(self.healthy, len(self.nodes)) else 1
 
     def turn_json(self) -> dict[str, Any]:
         """Return the current writer, the next writers and the last written round as JSON."""

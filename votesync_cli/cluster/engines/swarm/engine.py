@@ -53,6 +53,7 @@ from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import node_service_name
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed, EnvironmentFault, VotesyncError
+from votesync_cli.majority import count_minority, is_majority
 from votesync_cli.progress import print_note, print_warning
 from votesync_cli.result import plural
 
@@ -144,15 +145,15 @@ class SwarmEngine(Engine):
         left = len(project.nodes) - sum(node.state in {"dead", "unreachable"} for node in nodes)
         outcome = "repeat this command if it has failed by then" if self._has_created else "its node starts by itself"
         rest = f"is left: {left} of {plural(len(project.nodes), 'node')}. Bring the host back, and {outcome}."
-        if 2 * left > len(project.nodes):
+        if is_majority(left, len(project.nodes)):
             return f"A majority {rest} {self._advise_replacement(project, lost, nodes)}"
         return f"No majority {rest} {add_project_flags(RECOVER_HINT)}"
 
     def _advise_replacement(self, project: ComposeProject, lost: ServiceState, nodes: Sequence[ServiceState]) -> str:
         """Return how to continue without a node's journal. A replacement needs a majority that runs."""
-        if 2 * sum(node.state == "dead" for node in nodes) >= len(project.nodes):
+        if sum(node.state == "dead" for node in nodes) > count_minority(len(project.nodes)):
             return f"To continue with what is left, run {format_command('recover')}."
-        has_majority = 2 * sum(node.state == "running" for node in nodes) > len(project.nodes)
+        has_majority = is_majority(sum(node.state == "running" for node in nodes), len(project.nodes))
         start = "" if has_majority and not self._has_created else f"{format_retry('up --no-wait')}, then "
         return f"To put a new node in its place, run {start}{format_command(f'replace {lost.id}')}."
 

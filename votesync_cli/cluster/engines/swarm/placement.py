@@ -14,6 +14,7 @@ from votesync_cli.cluster.engines.swarm.supervisors import Supervisors
 from votesync_cli.cluster.project.project_files import HISTORY_DIR, translate_os_errors
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import EnvironmentFault
+from votesync_cli.majority import count_minority
 from votesync_cli.progress import print_progress, print_warning
 
 
@@ -59,7 +60,7 @@ def place_services(manager: SwarmManager, supervisors: Supervisors, project: Com
             manager.label_host(host.id, {placement_label(project, name): secrets.token_hex(4) for name in names})
             new = [node for node in project.nodes if node.name in names]
             count = len(new) + sum(host_of(project, node.name, hosts) is host for node in project.nodes)
-            if new and count > 1 and 2 * count >= len(project.nodes):
+            if new and count > 1 and count > count_minority(len(project.nodes)):
                 print_warning(
                     f"{host.name} has {count} of the {len(project.nodes)} nodes, so the cluster stops if it fails."
                     f" Once another host is ready, move a node there: {format_command(f'replace {new[-1].id}')}."
