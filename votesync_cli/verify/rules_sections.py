@@ -66,7 +66,7 @@ def check_sections(
         sentence = f"The writes overlapped, but none of the {plural(total, 'printed critical section')} did."
         return result, Note(f"{sentence} Check that each node writes, and flushes the file, between its ENTER and its LEAVE.")
     if obstacle:
-        prints_nothing = obstacle == explain_unusable_sections((), has_marker_without_time=False)
+        prints_nothing = obstacle == explain_unusable_sections((), lines=())
         return result, Note(f"Mutual exclusion was not checked: {obstacle}.", is_in_outcome=prints_nothing)
     weight = Weight.REPETITION if coverage.is_complete else Weight.FACT
     return result, Note(f"No two nodes were in the critical section at once ({plural(total, 'section')}).", weight)

@@ -447,6 +447,8 @@ def _describe_outcome(report: Report, rows: Sequence[RuleRow]) -> Iterator[PageP
     if report.outcome != "mistake":
         yield report.outcome_sentence
     yield from filter(None, (report.older_lines, report.next_step))
+    if report.may_be_stale:
+        yield _STALE_COPY
 
 
 def replace_notes(report: Report, notes: Sequence[Note]) -> Report:
