@@ -26,6 +26,7 @@ class StatePaths:
         self.cluster_id = root / "cluster-id"
         self.generation = root / "generation"  # raised by each recovery
         self.recovery = root / "recovery"  # where `recover` prepares the new cluster
+        self.restore = root / "restore"  # exists until `restore` has finished
         self.tls = root / "tls"
         self.operator_keys = self.tls / "operator"  # created for the first connection to a service of a swarm
         self.image = root / "image"  # the build context that votesync writes

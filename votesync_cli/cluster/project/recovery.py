@@ -98,6 +98,8 @@ def recovery_notes(history: Path) -> list[str]:
     notes = []
     for record in read_recoveries(history):
         match record:
+            case {"size": int(size), "backup": str(created)}:
+                notes.append(f"The cluster was restored at byte {size:,}, from a backup of {created}.")
             case {"size": int(size), "lost_acks": int(lost)}:
                 loss = "No history had an acknowledged message that was lost."
                 if lost:

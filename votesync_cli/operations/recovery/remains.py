@@ -75,7 +75,7 @@ def read_remains(engine: Engine, project: ComposeProject, observed: Sequence[Ser
     Raises: VotesyncError.
     """
     problems = {service.service: service.problem for service in observed}
-    configs = {node.id: _config_of(project, node) for node in project.nodes}
+    configs = {node.id: read_node_config(project, node) for node in project.nodes}
     first_config = configs[project.nodes[0].id]
     with tempfile.TemporaryDirectory(prefix="votesync-recover-") as directory, convert_recovery_errors(project):
         states = engine.fetch_states(project, Path(directory)) if observed else None
@@ -84,7 +84,7 @@ def read_remains(engine: Engine, project: ComposeProject, observed: Sequence[Ser
         # The files are measured first, so that nodes which still write cannot make them look newer than the journals.
         files = [OldFile(LOCAL_DISK, str(path), path.stat().st_size) for path in find_outputs(project)]
         survivors = []
-        for node, data_dir in _data_dirs(project).items():
+        for node, data_dir in find_data_dirs(project).items():
             name = node_service_name(node)
             state_dir = data_dir if states is None else states / name
             journal = local_journal(first_config.cluster_tag, node, str(data_dir), str(state_dir))
@@ -108,12 +108,14 @@ def find_compacted_bytes(project: ComposeProject) -> int:
     for node in project.nodes:
         data_dir = str(data_dir_of(node))
         with suppress_and_log(NodeError, UsageError, OSError):  # a journal that is missing or damaged has none of them
-            base = local_journal(_config_of(project, node).cluster_tag, node.id, data_dir, data_dir).load_checkpoints().base
+            base = (
+                local_journal(read_node_config(project, node).cluster_tag, node.id, data_dir, data_dir).load_checkpoints().base
+            )
             ends.append(0 if base is None else base.round.end)
     return min(ends, default=0)
 
 
-def _data_dirs(project: ComposeProject) -> dict[int, Path]:
+def find_data_dirs(project: ComposeProject) -> dict[int, Path]:
     """Return the data directories by node id. A node that the compose file no longer has may still be a member."""
     directories = {}
     for path in project.paths.list_node_dirs():
@@ -135,7 +137,8 @@ def data_dir_of(node: Service) -> Path:
     return node.data_dir
 
 
-def _config_of(project: ComposeProject, node: Service) -> NodeConfig:
+def read_node_config(project: ComposeProject, node: Service) -> NodeConfig:
+    """Return a node's configuration, with the generation of its journal. Raises: UsageError."""
     try:
         config = NodeConfig.from_env(node.environment)
     except ConfigError as error:
