@@ -13,6 +13,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import time
 from functools import partial
 from pathlib import Path
 from threading import Event
@@ -26,6 +27,7 @@ COLUMNS = ("student", "outcome", "notes")
 COMPOSE_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 COMMAND_SECONDS = 900  # for any one command, above all for a build
 CLEANUP_SECONDS = 60  # for a command to end after that
+QUIET_SECONDS = 5  # without a write, after which the file of finished clients counts as complete
 FAILED = 1  # this and the next three are exit codes of votesync
 INCONCLUSIVE = 3
 ENVIRONMENT = 4
@@ -45,6 +47,7 @@ class Project:
 
     def __init__(self, folder: Path, name: str, stop: Event, transcript: list[str]) -> None:
         self.folder = folder
+        self.output = folder / "shared_data" / "output.txt"
         self.stop = stop
         self.transcript = transcript
         self.environment = {**os.environ, "COMPOSE_PROJECT_NAME": name, "PWD": str(folder)}
@@ -94,7 +97,7 @@ def await_process(process: subprocess.Popen[bytes], seconds: float) -> bool:
 
 def quote_error(done: subprocess.CompletedProcess[str]) -> str:
     """Return the error message of a command, without the progress before it."""
-    return f"\n{done.stderr}".rpartition("\nerror: ")[2].strip() or f"A command exited with code {done.returncode}."
+    return f"\n{done.stderr}".rpartition("\nvotesync: ")[2].strip() or f"A command exited with code {done.returncode}."
 
 
 def run_docker(*words: str) -> list[str]:
@@ -122,7 +125,9 @@ def remove_leftovers(name: str) -> None:
 
 def judge_failed_start(project: Project, error: str, exit_code: int) -> Result:
     """Return the result of a project that did not start. Raises: NotGraded unless the project is known to be the cause."""
-    run_docker("version")
+    run_docker("version")  # fails if the engine is gone
+    if error.startswith("internal error"):
+        raise NotGraded(error)
     if project.run_compose("config", "--quiet").returncode or exit_code in (FAILED, TIMED_OUT):
         return Result("does-not-start", error)
     if exit_code == ENVIRONMENT and project.run_compose("build").returncode:
@@ -135,6 +140,7 @@ def start_project(project: Project, name: str) -> Result | None:
     up = project.run_votesync("up --fresh")
     if up.returncode:
         return judge_failed_start(project, quote_error(up), up.returncode)
+    project.transcript[-1] = project.transcript[-1].removesuffix(up.stdout)  # it suggests commands for a running cluster
     selection = "--all", "--filter", f"label=com.docker.compose.project={name}"
     started = run_docker("container", "ls", *selection, "--format", '{{.Label "com.docker.compose.service"}}')
     if others := [service for service in project.run_compose("config", "--services").stdout.split() if service not in started]:
@@ -145,6 +151,17 @@ def start_project(project: Project, name: str) -> Result | None:
     return None
 
 
+def await_last_write(project: Project, seconds: float) -> None:
+    """Wait while the file grows, since a node may answer its client first and write later."""
+    deadline = time.monotonic() + seconds
+    last_size = None
+    while time.monotonic() < deadline:
+        size = project.output.stat().st_size if project.output.exists() else 0
+        if size == last_size or project.stop.wait(QUIET_SECONDS):
+            return
+        last_size = size
+
+
 def judge_run(project: Project, result: Path, seconds: float) -> Result:
     """Wait for the clients, and return the outcome of `verify`. Raises: NotGraded, OSError."""
     wait = project.run_votesync(f"wait --timeout {seconds:g}", seconds + COMMAND_SECONDS)
@@ -152,7 +169,9 @@ def judge_run(project: Project, result: Path, seconds: float) -> Result:
     if wait.returncode == INCONCLUSIVE:
         notes.append(NO_CLIENTS_NOTE)
         project.stop.wait(seconds)
-    elif wait.returncode not in (0, FAILED, TIMED_OUT):
+    elif wait.returncode == 0:
+        await_last_write(project, seconds)
+    elif wait.returncode not in (FAILED, TIMED_OUT):
         raise NotGraded(quote_error(wait))
     verify = project.run_votesync("verify --json")
     (result / "verify.jsonl").write_text(verify.stdout, "utf-8")
@@ -162,7 +181,7 @@ def judge_run(project: Project, result: Path, seconds: float) -> Result:
     summary = json.loads(verify.stdout.strip().rpartition("\n")[2])
     if "outcome" not in summary:
         raise NotGraded(f"The project runs votesync's own node. The verdict of `verify` is {summary['verdict']}.")
-    return Result(summary["outcome"], " ".join([summary["outcome_sentence"], *notes]))
+    return Result(summary["outcome"], " ".join(filter(None, [summary["outcome_sentence"], summary["older_lines"], *notes])))
 
 
 def check_project(project: Project, name: str, result: Path, seconds: float) -> Result:
@@ -172,10 +191,10 @@ def check_project(project: Project, name: str, result: Path, seconds: float) -> 
         if failure := start_project(project, name):
             return failure
         judged = judge_run(project, result, seconds)
-        project.run_votesync("down --no-keep")
+        project.run_votesync("down --no-keep --json")
     finally:
         remove_leftovers(name)
-    output = project.folder / "shared_data" / "output.txt"
+    output = project.output
     if os.access(output, os.R_OK) and output.is_file() and output.resolve() == output:  # a link may lead to any file
         shutil.copyfile(output, result / output.name)
     return judged

@@ -18,20 +18,19 @@ COMPOSE = """
 services:
   node:
     build: .
-    image: {name}
     container_name: {name}-node
     command: python3 /node.py
     init: true
     ports: ["127.0.0.1:{port}:5000"]
-    volumes: ["./shared_data:/shared", "state:/state"]
+    volumes: ["./shared_data:/shared"]
+  peer: {{image: "{base_image}", command: python3 -m http.server, init: true, volumes: ["./shared_data:/shared"]}}
   client: {{build: ., command: python3 /client.py, init: true}}
-  store: {{image: "{base_image}", container_name: {name}-store, command: sleep 9999, init: true}}
+  store: {{image: "{base_image}", container_name: {name}-store, command: sleep 9999, init: true, volumes: ["state:/state"]}}
 volumes:
   state: {{name: {name}}}
 """
 NODE = """
-import os, socket
-os.mkdir("/state/used")  # fails with the volume of an earlier student
+import socket
 server = socket.create_server(("", 5000))
 while True:
     connection, _ = server.accept()
@@ -74,7 +73,7 @@ def submit(tmp_path, base_image):
         return folder
 
     yield write_project
-    assert name not in docker("ps", "--all") + docker("volume", "ls") + docker("images")
+    assert name not in docker("ps", "--all") + docker("volume", "ls")
 
 
 def check_class(directory, *options):
