@@ -32,9 +32,7 @@ def describe_kept_files(project: ComposeProject) -> Notice | None:
     repair = f"The nodes repaired the file with the messages that their journals hold. What they replaced is kept in {names}."
     lines = _find_other_lines(paths, project.output)
     if lines is None:
-        return Notice(
-            "warning", f"{repair} That was not compared with the file, so it may have the only copy of messages."
-        )
+        return Notice("warning", f"{repair} That was not compared with the file, so it may have the only copy of messages.")
     if not lines:
         return Notice("note", f"{repair} Every line of that is in the file, so you can delete it.")
     first = lines[0].decode(errors="replace")
