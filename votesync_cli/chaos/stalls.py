@@ -1,16 +1,17 @@
-"""Tells when the file stalls during `chaos`, by the report's definition of an outage. Does no I/O.
+"""Tells when the file stalls during `chaos`. Does no I/O.
 
-An idle cluster writes nothing either. So a time counts only if a message waits, or if there is no leader or no majority: a
-client that cannot open its session records no message.
+This collects the times in which a message waits, or there is no leader or no majority. `find_stalls` decides which of them
+count, as it does for the report.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from votesync_cli.evidence.votelog.events import Event, Leader, Start, StepDown
-from votesync_cli.evidence.votelog.outages import MIN_OUTAGE_US
+from votesync_cli.evidence.votelog.outages import MIN_OUTAGE_US, find_stalls
+from votesync_cli.majority import count_minority
 
 _STALL_S = MIN_OUTAGE_US / 1e6
 
@@ -25,7 +26,8 @@ class StallDetector:
     stalled_since: float | None = None
     _is_deposed: bool = False
     _blocked_since: float | None = None  # without a leader or a majority
-    _next_look_at: float = 0.0  # no stall can be long enough before this time
+    _blocked: dict[float, float] = field(default_factory=dict)  # the end of each such time by its start, since the last write
+    _waiting_since: float = 0.0  # no open message is older
 
     def apply(self, event: Event) -> None:
         """Learn from an event whether the cluster has a leader."""
@@ -42,19 +44,32 @@ class StallDetector:
 
         `down` are the nodes that do not run. `measure_wait` returns for how long the oldest open message has waited, or 0.
         """
-        is_blocked = self._is_deposed or self.leader in down or 2 * len(down) >= self.node_count
-        self._blocked_since = (self._blocked_since or now) if is_blocked else None
+        if self._is_deposed or self.leader in down or len(down) > count_minority(self.node_count):
+            self._blocked_since = self._blocked_since or now
+            self._blocked[self._blocked_since] = now
+        else:
+            self._blocked_since = None
         if written_at > self.written_at:
             self.written_at = written_at
+            self._blocked = {start: end for start, end in self._blocked.items() if end > written_at}
             if (since := self.stalled_since) is not None:
                 self.stalled_since = None
                 return written_at, f"is written again, after {written_at - since:.1f} s"
-        if self.stalled_since is not None or now < max(self._next_look_at, self.written_at + _STALL_S):
+        if self.stalled_since is not None or self._find_stall(now) is None:
             return None
-        waiting_since = min(now - measure_wait(), self._blocked_since or now)
-        since = max(self.written_at, waiting_since)
-        self._next_look_at = since + _STALL_S
-        if now < self._next_look_at:
+        self._waiting_since = now - measure_wait()  # this reads the histories, so it is done only if there can be a stall
+        self.stalled_since = self._find_stall(now)
+        if self.stalled_since is None:
             return None
-        self.stalled_since = since
-        return since + _STALL_S, f"has not grown for {_STALL_S:g} s"
+        return self.stalled_since + _STALL_S, f"has not grown for {_STALL_S:g} s"
+
+    def _find_stall(self, now: float) -> float | None:
+        """Return the start of a stall that lasts until now, if there is one."""
+        blocked = [(_to_us(start), _to_us(end)) for start, end in (*self._blocked.items(), (self._waiting_since, now))]
+        written_at = _to_us(self.written_at)
+        stalls = find_stalls(blocked, [written_at], _to_us(now))
+        return next((start / 1e6 for start, end in stalls if start >= written_at and end == _to_us(now)), None)
+
+
+def _to_us(seconds: float) -> int:
+    return round(seconds * 1e6)

@@ -62,7 +62,7 @@ def find_outages(
     blocked += [(period.end, next_start) for period, next_start in successions]
     blocked += _list_long_waits(stats, acks, writes)
     outages = []
-    for since, until in _split_at_progress(_merge(blocked, end), progress):
+    for since, until in find_stalls(blocked, progress, end):
         deposed, next_start = next((pair for pair in successions if _has_ended_in(*pair, since, until, end)), (None, end))
         elected = [period for period in stats.leaderships if since < period.start <= until]
         outage = Outage(
@@ -131,8 +131,8 @@ def _merge(periods: Iterable[_Period], end: int) -> list[_Period]:
     return merged
 
 
-def _split_at_progress(periods: Iterable[_Period], progress: Sequence[int]) -> Iterator[_Period]:
-    """Yield the parts of the periods that are long enough, and in which nothing was written or acknowledged."""
-    for since, until in periods:
+def find_stalls(blocked: Iterable[_Period], progress: Sequence[int], end: int) -> Iterator[_Period]:
+    """Yield the parts of the `blocked` times up to `end` that are long enough and have no `progress`. `chaos` asks this too."""
+    for since, until in _merge(blocked, end):
         within = progress[bisect_right(progress, since) : bisect_left(progress, until)]
-        yield from ((start, end) for start, end in pairwise([since, *within, until]) if end - start >= MIN_OUTAGE_US)
+        yield from ((first, last) for first, last in pairwise([since, *within, until]) if last - first >= MIN_OUTAGE_US)
