@@ -17,13 +17,10 @@ from votesync_cli.cluster.deploy.edited_scripts import describe_edited_script
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, ServiceState
 from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.evidence.runs.file_copies import keep_file, keep_for_good, release_large_copy
-from votesync_cli.evidence.runs.starts import Start, advise_on_sending, hash_end
+from votesync_cli.evidence.runs.starts import HASHED_BYTES, Start, advise_on_sending
 from votesync_cli.progress import print_note, print_warning
-
-_COMPARED_BYTES = 4096
 
 
 class FileWatch:
@@ -35,7 +32,7 @@ class FileWatch:
         self._running = {each.service for each in before if each.state in ACTIVE_STATES}
         self._started: set[str] = set()
         self._starts: list[Start] = []
-        self._beginning = b""  # of the file before the latest start
+        self._beginning: Start | None = None  # a place near the beginning of the file, before the latest start
         self._copy: Path | None = None  # of the same file
         self._old_files: list[Path | None] = []  # a copy for each time that the file has begun again
         self._may_change_code = False
@@ -72,15 +69,15 @@ class FileWatch:
         self._compare_file()
         self._started.update(names)
         project = self._project
-        self._beginning = b""
+        self._beginning = None
         self._copy = None
         with store.warn_on_failure(f"no copy of {project.output.name} is kept"):
             size = file_size(project.output) if project.output.is_file() else 0
-            start = Start(size, hash_end(project.output, size), replaced=tuple(replaced))
+            start = replace(Start.at(project.output, size), replaced=tuple(replaced))
             self._starts.append(self._add_services(start, names, {*created, *replaced}))
             self._may_change_code |= self._may_run_other_code(names, is_new=bool(created or replaced))
             if size and not project.node_kind.is_built_in:  # built-in nodes restore the file
-                self._beginning = _cut_after_last_round(_read_beginning(project.output))
+                self._beginning = _mark_beginning(project.output)
             if size and self._may_empty_file(names):
                 self._copy = keep_file(project)
                 self._record_copy(self._copy)
@@ -122,8 +119,8 @@ class FileWatch:
         """Find out whether the file has begun again since the latest start."""
         output = self._project.output
         with store.warn_on_failure(f"it is unknown whether {output.name} has begun again"):
-            if self._beginning and not _read_beginning(output).startswith(self._beginning):
-                self._beginning = b""
+            if self._beginning and not self._beginning.is_in(output):
+                self._beginning = None
                 self._starts = [replace(start, size=0, digest="", old_file="") for start in self._starts]
                 self._old_files.append(self._copy and keep_for_good(self._project, self._copy))
                 if copy := self._old_files[-1]:
@@ -150,14 +147,11 @@ def describe_older_lines(project: ComposeProject) -> str:
     return f"{project.output.name} continues an earlier run."
 
 
-def _read_beginning(file: Path) -> bytes:
-    """Return the first bytes of a file; nothing if it is missing. Raises: OSError."""
-    with suppress_and_log(FileNotFoundError), file.open("rb") as stream:
-        return stream.read(_COMPARED_BYTES)
-    return b""
+def _mark_beginning(file: Path) -> Start:
+    """Return the place after the first whole rounds. A node that removes an unfinished one continues the file.
 
-
-def _cut_after_last_round(text: bytes) -> bytes:
-    """Return the complete rounds, if there are any. A node that removes an unfinished round continues the file."""
-    rounds, separator, rest = text.rpartition(SEPARATOR)
-    return rounds + separator or rest
+    Raises: OSError.
+    """
+    with file.open("rb") as stream:
+        rounds, separator, rest = stream.read(HASHED_BYTES).rpartition(SEPARATOR)
+    return Start.at(file, len(rounds + separator or rest))

@@ -11,7 +11,7 @@ from typing import Any
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.services import ComposeProject
 
-_HASHED_BYTES = 4096
+HASHED_BYTES = 4096
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,7 +19,7 @@ class Start:
     """One start of services. The names of the fields are the keys in `run.json`."""
 
     size: int  # of the file just before; 0 if the start has emptied it
-    digest: str  # from `hash_end`, which shows whether a file still has that place
+    digest: str  # from `_hash_end`, which shows whether a file still has that place
     nodes: tuple[str, ...] = ()  # the started nodes that may run other code than before
     replaced: tuple[str, ...] = ()  # those of them that were recreated
     keeps_nodes: bool = True  # other nodes kept running, or kept their code
@@ -41,17 +41,22 @@ class Start:
             old_file=str(row.get("old_file", "")),
         )
 
+    @classmethod
+    def at(cls, file: Path, size: int) -> Start:
+        """Return a start at this offset of a file. Raises: OSError."""
+        return cls(size, _hash_end(file, size))
+
     def is_in(self, file: Path) -> bool:
         """Return whether a file still has the place at which this start happened. Raises: OSError."""
-        return hash_end(file, self.size) == self.digest
+        return _hash_end(file, self.size) == self.digest
 
 
-def hash_end(file: Path, size: int) -> str:
+def _hash_end(file: Path, size: int) -> str:
     """Return a hash of the last bytes before an offset; "" at the beginning, and for a missing file. Raises: OSError."""
     if not size or not file.is_file():
         return ""
     with file.open("rb") as stream:
-        start = stream.seek(max(0, size - _HASHED_BYTES))
+        start = stream.seek(max(0, size - HASHED_BYTES))
         return hashlib.sha256(stream.read(size - start)).hexdigest()
 
 
