@@ -139,17 +139,22 @@ class ChaosResult:
 
 
 def find_inconclusive_reasons(
-    outcomes: Sequence[Outcome], counts: Counts, clients: int, unchecked: Sequence[str]
+    outcomes: Sequence[Outcome], counts: Counts, clients: int, unchecked: Sequence[str], obstacle: str = ""
 ) -> tuple[str, ...]:
-    """Return the reasons why a run without a violation is inconclusive, if there are any."""
+    """Return the reasons why a run without a violation is inconclusive, if there are any.
+
+    `obstacle` says why the cluster could not write when the run began. A client then cannot even open its session.
+    """
     doubts = []
     if all(outcome.skipped for outcome in outcomes):
         doubts.append("no fault could be injected")
     elif not counts.under_load:
-        doubts.append("no client sent anything while a fault was active")
+        doubts.append(obstacle or "no client sent anything while a fault was active")
     minimum = 10 * max(1, clients)
     if counts.acked < minimum:
         doubts.append(f"only {counts.acked} messages were acknowledged, at least {minimum} are needed for a verdict")
+    if obstacle and doubts and obstacle not in doubts:
+        doubts.insert(0, obstacle)
     if unchecked:
         doubts.append(f"not enough evidence to check {', '.join(unchecked)}")
     return tuple(doubts)

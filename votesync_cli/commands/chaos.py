@@ -22,8 +22,9 @@ from votesync_cli.chaos.news import ChaosNews
 from votesync_cli.chaos.plan import CHAOS_KINDS, DEFAULT_KINDS, PlannedFault, draw_chaos_plan, schedule_table, without_roles
 from votesync_cli.chaos.results import ChaosResult, find_inconclusive_reasons, timeline_table
 from votesync_cli.chaos.run import ChaosRun
+from votesync_cli.cluster.deploy.fault_hints import name_active_faults
 from votesync_cli.cluster.deploy.readiness import agreed_leader
-from votesync_cli.cluster.engines.base import Engine, ServiceState
+from votesync_cli.cluster.engines.base import Engine, NodeStatus, ServiceState
 from votesync_cli.cluster.engines.context import (
     compose_file_path,
     in_current_directory,
@@ -45,8 +46,9 @@ from votesync_cli.evidence.runs import recorder
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.up.steps import start_cluster
 from votesync_cli.operations.verification import CheckOptions, check_run, record_verdict
-from votesync_cli.progress import is_progress_on_terminal, print_progress
+from votesync_cli.progress import is_progress_on_terminal, print_note, print_progress
 from votesync_cli.result import CommandResult, PagePart, plural
+from votesync_cli.views.cluster_advice import explain_missing_majority
 
 SeedOption = Annotated[int | None, typer.Option("--seed", metavar="N", help="Repeat the faults of an earlier run.")]
 LengthOption = Annotated[
@@ -121,11 +123,12 @@ def chaos(
         statuses = query_node_statuses(engine, project, RESPONSE_TIMEOUT_S)
         if all(node.report.role_name is None for node in statuses):
             steps = without_roles(steps)
+        obstacle = note_earlier_problems(statuses)
         if global_options.json or not (sys.stdout.isatty() and is_progress_on_terminal()):
-            return _run_chaos(engine, project, steps, seed, for_, drain, None)
+            return _run_chaos(engine, project, steps, seed, for_, drain, None, obstacle)
         news = ChaosNews(global_options, engine, project, agreed_leader(statuses))
         with news.follower:
-            result = _run_chaos(engine, project, steps, seed, for_, drain, news)
+            result = _run_chaos(engine, project, steps, seed, for_, drain, news, obstacle)
     return replace(result, advice=f"To see what each fault did: {format_command_line('report')}")
 
 
@@ -169,6 +172,19 @@ def require_all_nodes_running(project: ComposeProject, services: Sequence[Servic
         raise CommandFailed(f"Some nodes are not running: {', '.join(down)}.", f"Run {format_command('up')} to start them.")
 
 
+def note_earlier_problems(nodes: Sequence[NodeStatus]) -> str:
+    """Say what is wrong before the first fault of the run. If the cluster cannot write, return a clause for the verdict."""
+    faults = name_active_faults(nodes)
+    if faults:
+        print_note(f"Already active, and not healed before the end of this run: {faults}.")
+    problem = explain_missing_majority(nodes)
+    if not problem:
+        return ""
+    print_note(problem)
+    obstacle = "no majority of the nodes was healthy when the run began"
+    return f"{obstacle}, with {faults} already active" if faults else obstacle
+
+
 def _run_chaos(
     engine: Engine,
     project: ComposeProject,
@@ -177,6 +193,7 @@ def _run_chaos(
     seconds: float,
     drain_timeout: float,
     news: ChaosNews | None,
+    obstacle: str,
 ) -> ChaosResult:
     """Inject the faults, wait until the healed cluster has written everything, and verify the result."""
     recorder.ensure_open_run(project, engine.name)
@@ -213,7 +230,7 @@ def _run_chaos(
     counts = evaluation.count_activity(traffic, outcomes, events)
     stuck = [f"{name} could not be restarted: {reason}" for name, reason in run.start_errors.items()]
     unchecked = evaluation.rules_without_evidence(report) if project.node_kind.is_built_in else []
-    doubts = (*stuck, *find_inconclusive_reasons(outcomes, counts, len(project.repeatable_clients), unchecked))
+    doubts = (*stuck, *find_inconclusive_reasons(outcomes, counts, len(project.repeatable_clients), unchecked, obstacle))
     result = ChaosResult(
         seed,
         seconds,

@@ -1,6 +1,7 @@
-"""What `status` and `top` advise, from the answers of all nodes. Does no I/O.
+"""What `status`, `top`, `tail` and `chaos` say about a cluster that cannot write, from the answers of all nodes.
 
 A node that knows no leader cannot tell whether it is cut off or the others are gone, so its own advice is left out.
+This module does no I/O.
 """
 
 from __future__ import annotations
@@ -14,6 +15,24 @@ from votesync_cli.evidence.lag import find_leader
 from votesync_cli.majority import is_majority
 
 _BLOCKING_KINDS = frozenset({"cut", "drop", "delay", "rate"})  # these faults can keep nodes from electing a leader
+
+
+def lacks_majority(nodes: Sequence[NodeStatus]) -> bool:
+    """Return whether it is known that no majority works. A running node of the user's that reports no role may work."""
+    leader, _ = find_leader(nodes)
+    return bool(nodes) and leader is None and not is_majority(sum(map(_may_work, nodes)), len(nodes))
+
+
+def _may_work(node: NodeStatus) -> bool:
+    return node.is_healthy or (node.state == "running" and not node.kind.is_built_in and node.report.role_name is None)
+
+
+def explain_missing_majority(nodes: Sequence[NodeStatus]) -> str:
+    """Return that no majority works, with the advice of `status`. Return nothing if one may work."""
+    if not lacks_majority(nodes):
+        return ""
+    advice = advise_on_cluster(nodes) or f"See {format_command('status')}."
+    return f"No majority of the nodes is healthy. {advice}"
 
 
 def advise_on_cluster(nodes: Sequence[NodeStatus]) -> str:

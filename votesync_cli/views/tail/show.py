@@ -22,7 +22,7 @@ from votesync_cli.cluster.project.node_source import LINE_FORM_FILE, find_source
 from votesync_cli.cluster.project.services import ComposeProject, parse_container_name
 from votesync_cli.cluster.project.spec import parse_node_id, parse_node_service_name
 from votesync_cli.cluster.project.typed_names import parse_display_name
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import Inconclusive, UsageError, VotesyncError
 from votesync_cli.evidence.reading.display import RunReader, open_earlier_logs
 from votesync_cli.evidence.reading.evidence import RunEvidence
@@ -38,7 +38,9 @@ from votesync_cli.evidence.votelog.sampling import Sampler
 from votesync_cli.evidence.votelog.stream import Selection, VoteStream
 from votesync_cli.evidence.votelog.voters import VoterHistory
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations.inspection import STATUS_TIMEOUT
 from votesync_cli.progress import format_note, print_note, print_progress
+from votesync_cli.views.cluster_advice import explain_missing_majority
 from votesync_cli.views.tail.follow import (
     Backlog,
     JsonOutput,
@@ -181,17 +183,27 @@ def _show_cluster(engine: Engine, project: ComposeProject, display: DisplayOptio
             pipeline,
             sampler,
             sample=True,
-            why_quiet=lambda: idle_clients_hint(engine, follower.project),
+            why_quiet=lambda: explain_silence(engine, follower.project),
             status_line=status_line,
         )
     _explain_end()
     return 0
 
 
-def _look_at_nodes(engine: Engine, project: ComposeProject) -> Sequence[NodeStatus]:
+def explain_silence(engine: Engine, project: ComposeProject) -> str:
+    """Return how to get more rounds, once no client runs. Sending helps only if a majority works."""
+    hint = idle_clients_hint(engine, project)
+    if not hint:
+        return ""
+    with suppress_and_log(VotesyncError):  # the follower reports an engine that does not answer, and nodes that are gone
+        return explain_missing_majority(_look_at_nodes(engine, project, STATUS_TIMEOUT)) or hint
+    return ""
+
+
+def _look_at_nodes(engine: Engine, project: ComposeProject, timeout: float = 1.0) -> Sequence[NodeStatus]:
     """Return the status of votesync's nodes, and only the state of the user's, which must not get a request from `tail`."""
     if project.node_kind.is_built_in:
-        return query_node_statuses(engine, project, 1.0)
+        return query_node_statuses(engine, project, timeout)
     return [
         NodeStatus(each.service, each.id, each.state, None, kind=project.node_kind) for each in observe_nodes(engine, project)
     ]

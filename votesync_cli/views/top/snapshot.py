@@ -21,7 +21,7 @@ from votesync_cli.evidence.votelog.voters import VoterHistory
 from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.majority import is_majority
 from votesync_cli.result import CommandResult
-from votesync_cli.views.cluster_advice import advise_on_cluster
+from votesync_cli.views.cluster_advice import advise_on_cluster, lacks_majority
 from votesync_cli.views.stats import Distribution, compute_distribution
 
 RATE_WINDOW = 10.0  # seconds over which rates are measured
@@ -267,7 +267,7 @@ def build_snapshot(
         faults=tuple((node.node, rule) for node in nodes for rule in node.faults),
         cluster_events=tuple(meter.cluster_events),
         rounds=tuple(meter.rounds),
-        idle_hint=idle_hint,
+        idle_hint="" if lacks_majority(nodes) else idle_hint,
         advice=advise_on_cluster(nodes),
         names=name_nodes(nodes),
         has_details=bool(meter.rounds) or any(node.kind.is_built_in or node.report.role_name for node in nodes),

@@ -11,12 +11,15 @@ import pytest
 from tests.support.memory_engine import MemoryEngine
 from tests.support.waiting import LIMIT, until
 from votesync_cli.chaos.evaluation import ClientTraffic, describe_progress, timeline_rows, wait_for_recovery
+from votesync_cli.chaos.inject import add_identity, send_to_all_nodes
 from votesync_cli.chaos.news import ChaosNews
-from votesync_cli.chaos.plan import PlannedFault
+from votesync_cli.chaos.plan import PlannedFault, fault_requests
+from votesync_cli.chaos.results import Counts, Outcome, find_inconclusive_reasons
 from votesync_cli.chaos.run import ChaosRun
 from votesync_cli.cluster.engines.base import LogLine, NodeStatus
+from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.commands.chaos import require_all_nodes_running
+from votesync_cli.commands.chaos import note_earlier_problems, require_all_nodes_running
 from votesync_cli.errors import CommandFailed, Interrupted
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import redirect_progress
@@ -216,3 +219,23 @@ def test_a_line_that_a_reopened_log_repeats_is_printed_once(project, monkeypatch
         news.update(is_last=True)
         news.update(is_last=True)
     assert ["node 2 steps down" in line for line in lines] == [True]
+
+
+@pytest.mark.parametrize("is_healthy", [True, False])
+def test_an_earlier_fault_is_named_and_the_clients_are_not_blamed_for_it(project, is_healthy):
+    engine = MemoryEngine(project, project.services, leader=1, healthy=is_healthy)
+    requests = fault_requests(step(1, "partition", "one", lasts=600), [0], range(5))
+    send_to_all_nodes(engine, project, add_identity("partition", requests))
+    lines = []
+    with redirect_progress(lines.append):
+        obstacle = note_earlier_problems(query_node_statuses(engine, project, 1.0))
+    assert 'the fault "partition 0 / 1,2,3,4"' in lines[0]
+    assert ("Heal the faults with `votesync fault heal`." in lines[-1]) is not is_healthy
+
+    def list_doubts(under_load, acked):
+        outcomes = [Outcome(1, "delay", (0,), 0, 1, (0, 1))]
+        return " ".join(find_inconclusive_reasons(outcomes, Counts(under_load, acked, acked, 0, 0, 0), 1, (), obstacle))
+
+    assert ("no client sent" in list_doubts(0, 0)) is is_healthy
+    assert list_doubts(0, 0).count("partition") == list_doubts(1, 0).count("partition") == (0 if is_healthy else 1)
+    assert list_doubts(1, 10) == ""

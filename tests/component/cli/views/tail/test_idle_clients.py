@@ -2,15 +2,22 @@
 
 import threading
 
+import pytest
+
 from tests.support.following import follower_of
 from tests.support.memory_engine import MemoryEngine
+from tests.support.printing_nodes import COMPOSE, open_nodes
 from tests.support.projects import generated
 from tests.support.tail_pipeline import Kept, made, show_to
 from tests.support.waiting import LIMIT
 from votesync_cli.advice import ProjectFlags, advise_for
 from votesync_cli.cluster.engines.idle_clients import idle_clients_hint, idle_clients_line, idle_clients_reason
+from votesync_cli.cluster.engines.node_status import query_node_statuses
+from votesync_cli.commands.status import status_table
 from votesync_cli.evidence.votelog.sampling import Sampler
 from votesync_cli.views.tail.follow import follow_logs
+from votesync_cli.views.tail.show import explain_silence
+from votesync_cli.views.top.snapshot import RoundMeter, build_snapshot
 
 
 def test_a_cluster_is_quiet_once_all_clients_have_finished(tmp_path):
@@ -56,3 +63,34 @@ def test_the_reason_for_a_silence_is_said_after_each_last_round(capsys):
     assert follow_logs(follower_of(lines()), show_to(kept), Sampler(), sample=True, why_quiet=why) == 0
     assert kept.rounds() == [2, 3, 4, 5]
     assert capsys.readouterr().err == "All have finished.\n" * 2
+
+
+@pytest.mark.parametrize(
+    ("action", "count", "advice"),
+    [
+        ("kill", 1, ""),
+        ("kill", 2, "Start the nodes with `votesync up`."),
+        ("pause", 2, "Resume the nodes with `votesync unpause all`."),
+    ],
+)
+def test_without_a_majority_tail_and_top_advise_what_status_does(tmp_path, action, count, advice):
+    project = generated(tmp_path, 4, clients=0)
+    engine = MemoryEngine(project, project.services, leader=0)
+    for node in project.nodes[:count]:
+        getattr(engine, action)(project, node.name)
+    nodes = query_node_statuses(engine, project, 1.0)
+    hint = build_snapshot("p", nodes, RoundMeter(), 0.0, "Send more.").idle_hint
+    if advice:
+        assert status_table("p", nodes).page[-1] == advice
+        assert (explain_silence(engine, project), hint) == (f"No majority of the nodes is healthy. {advice}", "")
+    else:
+        assert (explain_silence(engine, project), hint) == (idle_clients_hint(engine, project), "Send more.")
+
+
+def test_nodes_of_the_user_that_were_not_asked_count_while_they_run(tmp_path, monkeypatch):
+    (tmp_path / "compose.yml").write_text(COMPOSE, "utf-8")
+    nodes = open_nodes(tmp_path, monkeypatch)
+    assert explain_silence(nodes, nodes.project) == "This cluster has no clients."
+    nodes.end(0, 1)
+    assert explain_silence(nodes, nodes.project).endswith("Start the nodes with `votesync up`.")
+    assert nodes.asked == []
