@@ -28,6 +28,7 @@ from votesync_cli.cluster.project.project_files import chown_to_invoking_user
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import Interrupted, VotesyncError
 from votesync_cli.evidence.votelog.clocks import measure_zero
+from votesync_cli.evidence.votelog.stream import HOLD_BACK_SECONDS
 from votesync_cli.progress import print_progress
 
 _CHECK_INTERVAL_S = 3.0  # between two checks for services that have ended
@@ -81,7 +82,14 @@ class ChaosRun:
                 raise Interrupted(message, f"Run {format_command('verify')} to check what it wrote.") from None
             finally:
                 self.undo()
-                self.print_news(is_last=True)
+                self._print_last_news()
+
+    def _print_last_news(self) -> None:
+        """Print all that has happened until the faults were healed. The lines of the logs take a moment to arrive."""
+        if self.news is not None:
+            for _ in poll_for(HOLD_BACK_SECONDS, _POLL_S):
+                self.print_news()
+            self.print_news(is_last=True)
 
     def print_news(self, *, is_last: bool = False) -> None:
         """On a terminal, print what the faults have done since the last call."""
@@ -89,10 +97,10 @@ class ChaosRun:
             self.news.update({*self._down, *self.unexpected_exits}, is_last=is_last)
 
     def _inject_all(self) -> None:
+        self._check_services()  # restarting the clients can take seconds, which are no part of the schedule
         start = checked_at = time.monotonic()
         if self.news is not None:
             self.news.started_at = self.read_time()
-        self._check_services()
         for offset, is_start, fault in starts_and_ends(self.plan):
             while (remaining := start + offset - time.monotonic()) > 0:
                 time.sleep(min(remaining, _POLL_S))
@@ -104,6 +112,7 @@ class ChaosRun:
                 self._begin(fault)
             else:
                 self._end(fault)
+            self.print_news()  # a run that is behind its schedule never waits
         self._check_services()
 
     def undo(self) -> None:

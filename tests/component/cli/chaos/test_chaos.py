@@ -239,3 +239,13 @@ def test_an_earlier_fault_is_named_and_the_clients_are_not_blamed_for_it(project
     assert ("no client sent" in list_doubts(0, 0)) is is_healthy
     assert list_doubts(0, 0).count("partition") == list_doubts(1, 0).count("partition") == (0 if is_healthy else 1)
     assert list_doubts(1, 10) == ""
+
+
+def test_the_schedule_begins_when_the_clients_are_restarted(project, monkeypatch):
+    chaos, engine = run(project, step(1, "delay", "all"))
+    chaos.news = ChaosNews(GlobalOptions(), engine, project)
+    engine.stop(project, "client_1")
+    restarts = []
+    monkeypatch.setattr(engine, "start", lambda *_: restarts.append(chaos.read_time()))
+    chaos.execute()
+    assert restarts[0] <= chaos.news.started_at <= chaos.outcomes[0].begun
