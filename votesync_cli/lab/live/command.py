@@ -136,7 +136,7 @@ def _announce(global_options: GlobalOptions, own_url: str, guest_url: str | None
 def _serve_cluster(
     global_options: GlobalOptions, guard: Guard, invitation: dict[str, Any]
 ) -> Iterator[tuple[ASGIApp, Callable[[], None]]]:
-    """Start the cluster if needed, and follow it. Yield the application, and a function that disconnects its viewers.
+    """Start the cluster if needed, and follow it. Yield the application, and a function that ends its streams and lesson.
 
     Raises: VotesyncError.
     """
@@ -146,17 +146,21 @@ def _serve_cluster(
         hub = EventHub()
         watcher = ClusterWatcher(global_options, engine, project, hub)
         send_message = MessageSender(global_options, watcher, hub).send
-        actions = PageActions(
-            partial(page_actions.run_action, global_options), send_message, LessonRunner(global_options, watcher, hub).control
-        )
+        lessons = LessonRunner(global_options, watcher, hub)
+        actions = PageActions(partial(page_actions.run_action, global_options), send_message, lessons.control)
         handlers = LiveHandlers(guard, hub, actions, invitation)
         watcher.start()
         run_verify = partial(
             runner.run_votesync, global_options, ["verify", "--json"], nice=2 * VIEWER_NICENESS, should_cancel=watcher.is_busy
         )
         FileChecker(run_verify, watcher, hub).start()
+
+        def close() -> None:
+            hub.close()
+            lessons.close()
+
         try:
-            yield build_page_app(guard, partial(_render_page, engine, watcher, hub), handlers), hub.close
+            yield build_page_app(guard, partial(_render_page, engine, watcher, hub), handlers), close
         finally:
             watcher.stopped.set()
 

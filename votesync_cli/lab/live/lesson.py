@@ -31,6 +31,7 @@ from votesync_cli.lab.live.hub import EventHub
 from votesync_cli.lab.live.page_actions import run_action
 from votesync_cli.lab.live.watch import LOG_DELAY, ClusterWatcher
 from votesync_cli.operations.faults import start_fault
+from votesync_cli.progress import print_progress, print_warning
 
 LESSONS = {**SCENARIOS, "split-vote": SPLIT_VOTE, "short-log": SHORT_LOG, "figure-8": FIGURE_8}
 MIN_NODES = 3
@@ -100,6 +101,18 @@ class LessonRunner:
             self._state = ""
             self._hub.publish("lesson", None)
             self._undo_faults()
+
+    def close(self) -> None:
+        """End the lesson because `live` ends, and say on the terminal what has become of its faults."""
+        self._steps = ()  # no further command begins
+        if not self._has_faults:
+            return
+        print_progress("Ending the lesson: starting all nodes, and healing all faults.")
+        try:
+            self._undo_faults()
+        except VotesyncError as error:
+            remedy = f"Run {format_command('fault heal')} and {format_command('start all')}."
+            print_warning(f"The faults of the lesson may still be active: {error.message} {remedy}")
 
     def _undo_faults(self) -> None:
         with self._command_lock:
