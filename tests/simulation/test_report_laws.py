@@ -91,7 +91,9 @@ def test_the_outages_are_the_times_without_a_majority(run, report):
         assert f"at {2 * start} s" in first.cause or run.members[start] != run.members[start - 1]
     if report.outages:
         longest = max(report.outages, key=lambda outage: outage.end - outage.start)
-        assert report.story[1].endswith(f"{longest.cause} {longest.ending}")
+        assert any(sentence.endswith(f"{longest.cause} {longest.ending}") for sentence in report.story)
+        starts = [float(time) for time in re.findall(r"No progress for \S+ s, from ([\d.]+) s on", " ".join(report.story))]
+        assert starts == sorted(starts)
 
 
 def test_the_report_has_no_words_for_the_rules_of_single_nodes(report):

@@ -57,7 +57,7 @@ class OutageRow(NamedTuple):
 
 
 def summarize_run(facts: RunFacts, verdict: Report | None) -> Iterator[str]:
-    """Yield the summary, one topic at a time.
+    """Yield the summary: the load, the events in the order of time, those that are only counted, and the verdict.
 
     A busy machine causes outages and elections that nobody has asked for. They must not displace what the user did.
     """
@@ -65,11 +65,12 @@ def summarize_run(facts: RunFacts, verdict: Report | None) -> Iterator[str]:
     by_length = sorted(facts.outages, key=lambda outage: outage.start - outage.end)
     explained = [outage for outage in by_length if outage.causes]
     unexplained = [outage for outage in by_length if not outage.causes]
-    yield from _describe_outages(explained, MAX_OUTAGES, facts.origin)
-
     told = explained[:MAX_OUTAGES]
-    incidents, elections = _describe_other_events(facts, [*told, *unexplained[:MAX_UNEXPLAINED_OUTAGES]])
-    statements = [_describe_repair(repair, facts.origin) for repair in facts.repairs]
+    outages = [*told, *unexplained[:MAX_UNEXPLAINED_OUTAGES]]
+    incidents, elections = _describe_other_events(facts, outages)
+    statements = [_state_outage(outage, facts.origin) for outage in outages]
+    statements += _describe_additions(facts)
+    statements += [_describe_repair(repair, facts.origin) for repair in facts.repairs]
     room = MAX_SENTENCES - len(told)
     has_room_for_all = len(incidents) + len(elections) <= room
     if len(incidents) <= room:
@@ -77,15 +78,14 @@ def summarize_run(facts: RunFacts, verdict: Report | None) -> Iterator[str]:
     if has_room_for_all:
         statements += elections
     yield from (_make_sentence(statement.text) for statement in sorted(statements))
+    yield from _count_outages(explained[MAX_OUTAGES:])
+    yield from _count_outages(unexplained[MAX_UNEXPLAINED_OUTAGES:], " without a known cause")
     if not has_room_for_all:
         yield _count_events(facts)
     elif facts.stats.leaderships and not (facts.outages or incidents or elections):
         leader = facts.stats.leaderships[0]
         logged = f"from {format_seconds(leader.start - facts.origin)} to the end of the vote logs"
         yield f"Node {leader.node} led {'all the time' if facts.covers_file else logged}."
-
-    yield from _describe_additions(facts)
-    yield from _describe_outages(unexplained, MAX_UNEXPLAINED_OUTAGES, facts.origin, " without a known cause")
     yield from _describe_verdict(verdict, facts.clients)
 
 
@@ -98,11 +98,11 @@ def _describe_load(facts: RunFacts) -> Iterator[str]:
         yield f"{plural(len(facts.clients.rows), 'client')} sent {sent}{recipients} {when}."
 
 
-def _describe_additions(facts: RunFacts) -> Iterator[str]:
+def _describe_additions(facts: RunFacts) -> Iterator[_Statement]:
     """Yield a sentence on the nodes that were added."""
     phrases = [f"node {node} was added at {format_seconds(start - facts.origin)}" for node, start, _ in facts.additions]
     if phrases:
-        yield _make_sentence(_join(phrases))
+        yield _Statement(min(start for _, start, _ in facts.additions), _join(phrases))
 
 
 def _describe_period(start: int, end: int, origin: int) -> str:
@@ -120,12 +120,15 @@ def _describe_repair(repair: RepairPeriod, origin: int) -> _Statement:
 # --- outages ---
 
 
-def _describe_outages(by_length: Sequence[Outage], limit: int, origin: int, qualifier: str = "") -> Iterator[str]:
-    """Yield the first `limit` outages in full, and count the others."""
-    for outage in by_length[:limit]:
-        start, end, cause, ending = describe_outage(outage, origin)
-        yield f"No progress for {format_seconds(end - start)}, from {format_seconds(start)} on. {cause} {ending}"
-    if shorter := by_length[limit:]:
+def _state_outage(outage: Outage, origin: int) -> _Statement:
+    start, end, cause, ending = describe_outage(outage, origin)
+    text = f"no progress for {format_seconds(end - start)}, from {format_seconds(start)} on. {cause} {ending}"
+    return _Statement(outage.start, text.removesuffix("."))
+
+
+def _count_outages(shorter: Sequence[Outage], qualifier: str = "") -> Iterator[str]:
+    """Yield a sentence on the outages that are not described, if there are any."""
+    if shorter:
         total = format_seconds(sum(outage.end - outage.start for outage in shorter))
         yield f"{plural(len(shorter), 'shorter outage')}{qualifier} took {total}{' in all' if len(shorter) > 1 else ''}."
 

@@ -181,7 +181,7 @@ def test_an_outage_without_a_known_cause_says_so(tmp_path):
     assert maker.report(tmp_path).story[1] == told
 
 
-def test_the_longest_outages_come_first_with_their_cause_and_their_end(tmp_path):
+def test_the_longest_outages_are_told_in_the_order_of_time_with_their_cause_and_their_end(tmp_path):
     maker = FakeCluster(3)
     for seconds in (2, 3, 4, 5, 30, 6):
         maker.round(0)
@@ -193,11 +193,11 @@ def test_the_longest_outages_come_first_with_their_cause_and_their_end(tmp_path)
         maker.start(2)
     maker.round(0)
     model = maker.report(tmp_path)
-    assert model.story[1] == (
+    assert model.story[2] == (
         "No progress for 30 s, from 64 s on. Nodes 1 and 2 went down at 64 s, which left no majority. "
         "It ended after node 1 started again at 94 s."
     )
-    assert [sentence[:19] for sentence in model.story[2:4]] == ["No progress for 6 s", "No progress for 5 s"]
+    assert [model.story[index][:19] for index in (1, 3)] == ["No progress for 5 s", "No progress for 6 s"]
     assert model.story[4:6] == ("3 shorter outages took 9 s in all.", "In all, the run had 6 faults and 1 election.")
     assert len(tables.outages_table(model).table.rows) == 6
     assert "0.0" in [row[1] for row in tables.over_time_table(model).rows]
@@ -277,7 +277,7 @@ def stall(maker, seconds):
     wait(maker, 5)
 
 
-def test_what_the_user_did_comes_before_outages_without_a_known_cause(tmp_path):
+def test_what_the_user_did_is_not_displaced_by_outages_without_a_known_cause(tmp_path):
     maker = FakeCluster(3)
     for seconds in (2, 4, 3):
         stall(maker, seconds)
@@ -286,9 +286,9 @@ def test_what_the_user_did_comes_before_outages_without_a_known_cause(tmp_path):
     stall(maker, 2)
     maker.log_event(1, "repaired", part="file", start=0, end=100)
     assert maker.report(tmp_path).story[1:] == (
+        "No progress for 4 s, from 7 s on. No fault was active, and no node was down. It ended at 11 s.",
         "Node 0 went down at 24 s, and node 1 led 0 s later.",
         "The file was incomplete, and node 1 repaired it at 31 s.",
-        "No progress for 4 s, from 7 s on. No fault was active, and no node was down. It ended at 11 s.",
         "3 shorter outages without a known cause took 7 s in all.",
         "Nothing was lost.",
     )
