@@ -143,7 +143,7 @@ def _run_self_test(
             raise UsageError("--self-test has to read the file more than once, which a pipe does not allow.", "Name a file.")
         checked = check_run(run_evidence, options)
     with open_checked_text(checked.run_evidence, options) as (text, _):
-        result = selftest.self_test(text.file, checked.evidence, text.size)
+        result = selftest.self_test(text.file, checked.evidence, text.size, is_for_terminal=sys.stdout.isatty())
     return checked.report if isinstance(result, Report) else result
 
 

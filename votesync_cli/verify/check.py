@@ -65,6 +65,11 @@ class Evidence:
         """Whether a program of the user's may have written the file, so that nothing can be promised about it."""
         return self.is_bare or not self.node_kind.is_built_in
 
+    @property
+    def allows_any_node(self) -> bool:
+        """Whether a message may name another node than its client sent it to. A node of the user's may pass it on."""
+        return not self.node_kind.is_built_in
+
 
 def check(
     path: Path,
@@ -100,8 +105,9 @@ class _Checker:
         self._sessions = SessionOrderChecker(evidence.session_noun, evidence.client_starts)
         self._histories = None
         if evidence.histories:
-            is_custom = not evidence.node_kind.is_built_in
-            self._histories = HistoryChecker(evidence.histories, allows_any_node=is_custom, noun=evidence.session_noun)
+            self._histories = HistoryChecker(
+                evidence.histories, allows_any_node=evidence.allows_any_node, noun=evidence.session_noun
+            )
         self._votes = VotesChecker(evidence.votes) if evidence.votes else None
         self._notes = list(evidence.notes)
         self._allows_no_space = evidence.node_kind.is_hand_written or (evidence.is_bare and not evidence.histories)

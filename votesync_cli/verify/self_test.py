@@ -111,6 +111,7 @@ def _move_round(data: bytes, pair: re.Match[bytes]) -> bytes | None:
     return data[:start] + data[end:] + data[start:end]
 
 
+_NODE_DAMAGE = TrialDamage("a node id is altered", ("no-invention", "agreement"), _alter_node, certain=("agreement",))
 DAMAGES: tuple[TrialDamage[bytes, re.Match[bytes]], ...] = (
     TrialDamage("a block is removed", _SESSION_RULES, lambda data, pair: _splice(data, *pair.span(1), b"")),
     TrialDamage(
@@ -124,7 +125,7 @@ DAMAGES: tuple[TrialDamage[bytes, re.Match[bytes]], ...] = (
     TrialDamage("a round is moved to the end", ("session-order", "real-time", "majority", "agreement"), _move_round),
     TrialDamage("a time is altered", ("order", "no-invention", "agreement"), _alter_time),
     TrialDamage("a text is altered", _SESSION_RULES, lambda data, pair: _insert(data, pair.end(1) - 1, b"7")),
-    TrialDamage("a node id is altered", ("no-invention", "agreement"), _alter_node, certain=("agreement",)),
+    _NODE_DAMAGE,
     TrialDamage(
         "a block is invented",
         ("no-invention", "majority", "agreement"),
@@ -281,7 +282,7 @@ def self_test(
         pair = _choose_pair(data)
         trials = []
         if pair is not None:
-            for damage in DAMAGES:
+            for damage in _list_damages(evidence):
                 if (damaged := damage.make(data, pair)) is not None:
                     copy.write_bytes(damaged)
                     trials.append(_make_trial(damage, check(copy, evidence), passing_rules))
@@ -292,6 +293,13 @@ def self_test(
         if len(copies) > 1:
             trials.append(_try_copies(check, copies, data, copy, passing_rules))
     return trial_table(str(path), trials, is_for_terminal=is_for_terminal)
+
+
+def _list_damages(evidence: Evidence) -> Sequence[TrialDamage[bytes, re.Match[bytes]]]:
+    """Return the damages of the file, each with the rules that it breaks for this kind of node."""
+    if not evidence.allows_any_node:
+        return DAMAGES
+    return [replace(damage, breaks=damage.certain) if damage is _NODE_DAMAGE else damage for damage in DAMAGES]
 
 
 def _choose_pair(data: bytes) -> re.Match[bytes] | None:

@@ -8,6 +8,7 @@ import pytest
 from tests.support.journal_builders import chain, write
 from tests.support.verify_builders import closed_round, file_of, good_rounds, write_histories, write_output
 from tests.support.vote_builders import NODES, load_logs, logs_of
+from votesync_cli.cluster.project.node_kinds import BUILT_IN, HAND_WRITTEN, LINKED
 from votesync_cli.result import CommandResult
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import read_histories
@@ -86,3 +87,15 @@ def test_rounds_of_one_block_are_enough(tmp_path):
 def test_undetected_damage_fails_the_self_test():
     result = trial_table("output.txt", [DamageTrial("a block is removed", possible=("no-loss",), caught=("framing",))])
     assert (result.exit_code, result.rows[0]["missed"]) == (1, True)
+
+
+@pytest.mark.parametrize("kind", [BUILT_IN, LINKED, HAND_WRITTEN], ids=["built-in", "linked", "hand-written"])
+@pytest.mark.parametrize("has_histories", [True, False])
+@pytest.mark.parametrize("is_batched", [True, False])
+def test_nothing_is_missed_that_a_kind_of_node_is_allowed_to_do(tmp_path, kind, has_histories, is_batched):
+    rounds = ROUNDS[:4] if is_batched else [[block] for round_ in ROUNDS[:4] for block in round_]
+    histories = read_histories(write_histories(tmp_path, rounds)) if has_histories else None
+    result = tried(tmp_path, file_of(rounds), Evidence(histories, node_kind=kind))
+    assert [trial["damage"] for trial in result.rows if trial["missed"]] == []
+    (altered,) = (trial for trial in result.rows if trial["damage"] == "a node id is altered")
+    assert bool(altered["possible"]) == (has_histories and kind is BUILT_IN)
