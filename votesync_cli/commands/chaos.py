@@ -176,7 +176,7 @@ def note_earlier_problems(nodes: Sequence[NodeStatus]) -> str:
     """Say what is wrong before the first fault of the run. If the cluster cannot write, return a clause for the verdict."""
     faults = name_active_faults(nodes)
     if faults:
-        print_note(f"Already active, and not healed before the end of this run: {faults}.")
+        print_note(f"Already active: {faults}. This run heals all faults only at its end.")
     problem = explain_missing_majority(nodes)
     if not problem:
         return ""

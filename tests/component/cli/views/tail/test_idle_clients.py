@@ -75,7 +75,7 @@ def test_the_reason_for_a_silence_is_said_after_each_last_round(capsys):
 )
 def test_without_a_majority_tail_and_top_advise_what_status_does(tmp_path, action, count, advice):
     project = generated(tmp_path, 4, clients=0)
-    engine = MemoryEngine(project, project.services, leader=0)
+    engine = MemoryEngine(project, project.services, leader=0, healthy=not advice)
     for node in project.nodes[:count]:
         getattr(engine, action)(project, node.name)
     nodes = query_node_statuses(engine, project, 1.0)
