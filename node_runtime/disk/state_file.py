@@ -28,7 +28,7 @@ VERSION_FIELD = slice(4, 6)  # where the version number is in state files and se
 _CRC = struct.Struct("<I")
 
 
-class _Slot(NamedTuple):
+class Slot(NamedTuple):
     sequence: int
     identity: bytes
     state: HardState
@@ -43,7 +43,7 @@ class StateFile:
     is empty after the only member was replaced.
     """
 
-    def __init__(self, storage: Storage, path: str, tag: bytes, node: int, handle: int, slot: _Slot) -> None:
+    def __init__(self, storage: Storage, path: str, tag: bytes, node: int, handle: int, slot: Slot) -> None:
         self._storage = storage
         self._path = path
         self._tag = tag
@@ -64,7 +64,7 @@ class StateFile:
         Raises: DiskError.
         """
         path = f"{data_dir}/{STATE_NAME}"
-        slot = _Slot(1, storage.random_id(), HardState(), members)
+        slot = Slot(1, storage.random_id(), HardState(), members)
         with disk_errors(path):
             handle = create_durably(storage, data_dir, STATE_NAME, _encode_slot(slot, tag, node) * 2)
         return cls(storage, path, tag, node, handle, slot)
@@ -112,7 +112,7 @@ class StateFile:
         """
         assert state.term >= self.state.term, f"the term would decrease from {self.state.term} to {state.term} (invariant 5)"
         self._sequence += 1
-        slot = _encode_slot(_Slot(self._sequence, self.identity, state, self.members, self.is_compacted), self._tag, self._node)
+        slot = _encode_slot(Slot(self._sequence, self.identity, state, self.members, self.is_compacted), self._tag, self._node)
         with disk_errors(self._path):
             for offset in (0, SLOT_BYTES):
                 write_all(self._storage, self._handle, slot, offset)
@@ -175,7 +175,7 @@ class StateFile:
         self._storage.close(self._handle)
 
 
-def read_slot(storage: Storage, data_dir: str, tag: bytes, node: int) -> _Slot | None:
+def read_slot(storage: Storage, data_dir: str, tag: bytes, node: int) -> Slot | None:
     """Read the state file without changing it. Return None if both slots are damaged.
 
     Raises: JournalError if it belongs to another cluster or node; OSError.
@@ -202,7 +202,7 @@ def read_initial_members(storage: Storage, data_dir: str) -> frozenset[int]:
     return frozenset()
 
 
-def _encode_slot(slot: _Slot, tag: bytes, node: int) -> bytes:
+def _encode_slot(slot: Slot, tag: bytes, node: int) -> bytes:
     vote = -1 if slot.state.voted_for is None else slot.state.voted_for
     member_bits = sum([1 << member for member in slot.members or ()])
     version = COMPACTED_VERSION if slot.is_compacted else STATE_VERSION
@@ -212,7 +212,7 @@ def _encode_slot(slot: _Slot, tag: bytes, node: int) -> bytes:
     return (fields + _CRC.pack(zlib.crc32(fields))).ljust(SLOT_BYTES, b"\0")
 
 
-def _decode_slot(data: bytes, path: str, tag: bytes, node: int) -> _Slot | None:
+def _decode_slot(data: bytes, path: str, tag: bytes, node: int) -> Slot | None:
     """Decode a slot. Return None if it is damaged.
 
     Raises: JournalError if it is intact but belongs to another cluster or node.
@@ -233,7 +233,7 @@ def _decode_slot(data: bytes, path: str, tag: bytes, node: int) -> _Slot | None:
         member_bits = newer_fields[0]
         members = frozenset(node_id for node_id in range(MAX_NODES) if member_bits & (1 << node_id))
     state = HardState(term, None if vote < 0 else vote, recovering)
-    return _Slot(sequence, identity, state, members, is_compacted=version == COMPACTED_VERSION)
+    return Slot(sequence, identity, state, members, is_compacted=version == COMPACTED_VERSION)
 
 
 def _format_ids(members: frozenset[int]) -> str:

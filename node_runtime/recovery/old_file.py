@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from dataclasses import dataclass
 
 from node_runtime.disk.storage import Storage, open_file
@@ -34,10 +34,11 @@ class OldFile:
             return self.storage.pread(handle, size, offset)
 
 
-def parse_messages(data: bytes, last_seq: Callable[[str], int]) -> list[RoundMessage]:
+def parse_messages(data: bytes, last_seq: Callable[[str], int], text_blocks: Container[int] = ()) -> list[RoundMessage]:
     """Return the messages of the well-formed blocks at the start of `data`.
 
-    A session has no gaps (invariant 36), so each block gets its session's next sequence number.
+    A session has no gaps (invariant 36), so each block gets its session's next sequence number. The blocks at the positions
+    `text_blocks` of `data` are known to be from the text protocol, whatever session they name.
     """
     messages = []
     counts: Counter[str] = Counter()
@@ -48,6 +49,8 @@ def parse_messages(data: bytes, last_seq: Callable[[str], int]) -> list[RoundMes
         if node >= MAX_NODES or CONTROL.search(body):
             break
         session, time = _parse_session_and_time(body)
+        if offset in text_blocks:
+            session = TEXT_SESSION
         counts[session] += 1
         seq = last_seq(session) + counts[session]
         messages.append(RoundMessage(time, node, session, seq, block[0]))

@@ -144,9 +144,11 @@ def _replace_members(salvage: Salvage, nodes: Sequence[NewNode], identities: Map
         new.append(Member(node_id, identities[node_id], True, addresses.get(node_id) or node.address))
     for members in membership_steps(old, new):
         salvage.add(encode_member_round(log.last, term, members))
-    for node in nodes:
-        if node.old_key:
-            salvage.add(encode_member_round(log.last, term, log.members, node.old_key))
+    keys = [node.old_key for node in nodes if node.old_key]
+    if salvage.saved is not None:
+        keys += sorted(salvage.saved.revoked_keys)
+    for key in keys:
+        salvage.add(encode_member_round(log.last, term, log.members, key))
 
 
 def membership_steps(old: Sequence[Member], new: Sequence[Member]) -> Iterator[tuple[Member, ...]]:

@@ -24,6 +24,7 @@ from node_runtime.protocol.messages import Policy, Round
 from node_runtime.protocol.round_codec import file_bytes_of
 from node_runtime.recovery.evidence import Basis, FileSources, FindSent, Version
 from node_runtime.recovery.old_file import OldFile, parse_messages
+from node_runtime.recovery.saved_file import SavedFile
 from node_runtime.recovery.sources import read_verified_range
 from node_runtime.recovery.survivors import Survivor, most_up_to_date
 
@@ -56,6 +57,7 @@ class Salvage:
     ) -> None:
         self._survivor = most_up_to_date(survivors)
         self._files = files
+        self.saved = next((file for file in files if isinstance(file, SavedFile)), None)  # if a backup is being restored
         self._sink = sink
         newest_first = sorted(survivors, key=lambda survivor: survivor.rank, reverse=True)
         self.evidence = FileSources(files, [survivor.journal for survivor in newest_first], find_sent)
@@ -77,6 +79,8 @@ class Salvage:
             if checkpoints.base is not None:
                 self._start_at(checkpoints, checkpoints.base)
             self._add_undecided(journal.read_rounds(checkpoints, self.add))
+        elif self.saved is not None and self.saved.checkpoint:
+            self._start_at(*self.saved.load_checkpoint())
         self._add_from_file(policy)
 
     def add(self, round_: Round, chosen: Version | None = None) -> None:
@@ -124,9 +128,15 @@ class Salvage:
     def _add_from_file(self, policy: Policy) -> None:
         """Rebuild rounds from the blocks that follow the end of the log, until no further valid block is found."""
         log = self.log
+        text_blocks = iter(self.saved.text_blocks if self.saved else ())
+        text_block = next(text_blocks, None)
         while True:
             chosen = self.evidence.read_round(log.last.end)
-            messages = parse_messages(chosen.data, log.sessions.last_seq)
+            positions = set()
+            while text_block is not None and text_block < log.last.end + len(chosen.data):
+                positions.add(text_block - log.last.end)
+                text_block = next(text_blocks, None)
+            messages = parse_messages(chosen.data, log.sessions.last_seq, positions)
             if not messages:
                 return
             failed = self.evidence.failed_hash

@@ -13,9 +13,10 @@ from node_runtime.disk.data_dir import JOURNAL_DIR, WATERMARK_NAME
 from node_runtime.disk.frames import WATERMARK_BYTES, Frame, FrameReader, JournalOwner, decode_watermark
 from node_runtime.disk.replay import JOURNAL_START, JournalScan, TailState
 from node_runtime.disk.shared_file import find_last_message
-from node_runtime.disk.state_file import read_slot
+from node_runtime.disk.state_file import Slot, read_slot
 from node_runtime.disk.storage import OsStorage, Storage, open_file
 from node_runtime.errors import JournalError, NewerFormatError
+from node_runtime.protocol.checkpoint import Checkpoint
 from node_runtime.protocol.layout import STATE_NAME
 from node_runtime.protocol.messages import ANY_JOURNAL, Member, Round
 from node_runtime.protocol.round_codec import unpack_rounds
@@ -117,6 +118,11 @@ def _apply_frame(undecided: deque[Round], after: int, rounds: Sequence[Round], d
         yield undecided.popleft()
 
 
+def locate_journal(storage: Storage, tag: bytes, node: int, data_dir: str) -> OldJournal:
+    """Return the `OldJournal` in a data directory."""
+    return OldJournal(storage, JournalOwner(tag, node), data_dir, data_dir)
+
+
 def local_journal(tag: bytes, node: int, data_dir: str, state_dir: str) -> OldJournal:
     """Return an `OldJournal` on this machine's disk."""
     return OldJournal(LOCAL_DISK, JournalOwner(tag, node), data_dir, state_dir)
@@ -175,6 +181,39 @@ def inspect_journal(journal: OldJournal, *, quick: bool = False) -> Survivor:
     return survivor
 
 
+def inspect_live_journal(journal: OldJournal) -> Survivor:
+    """Read the end of a journal that its node may be writing, and check that it has all that the node had promised before.
+
+    Raises: NewerFormatError.
+    """
+    survivor = Survivor(journal)
+    undecided: deque[Round] = deque()
+
+    def on_checkpoint(checkpoint: Checkpoint, *_: object) -> None:
+        for round_ in (*checkpoint.changes, checkpoint.round):
+            survivor.add_decided(round_)
+
+    def on_frame(after: int, rounds: Sequence[Round], decided: int) -> None:
+        for round_ in _apply_frame(undecided, after, rounds, decided):
+            survivor.add_decided(round_)
+
+    try:
+        slot = _read_state(survivor)
+        watermark = _read_watermark(journal)
+        scan = JournalScan(journal.storage, journal.directory, journal.owner, watermark, on_frame)
+        files = CheckpointFiles(journal.storage, journal.directory, journal.owner.tag)
+        end = scan.replay_from_checkpoint(files, on_checkpoint, is_compacted=slot.is_compacted)
+    except NewerFormatError:
+        raise
+    except (JournalError, OSError) as error:
+        return replace(survivor, problem=str(error).partition(". ")[0])
+    for round_ in undecided:
+        survivor.add_round(round_)
+    if slot.state.recovering or end is None or watermark is None or end.frame_number < watermark:
+        survivor.problem = "its journal is damaged or incomplete"
+    return replace(survivor, is_readable=True)
+
+
 def _read_rounds(journal: OldJournal, *, quick: bool) -> Survivor:
     survivor = Survivor(journal, is_readable=True)
     files = journal.load_checkpoints()
@@ -186,10 +225,10 @@ def _read_rounds(journal: OldJournal, *, quick: bool) -> Survivor:
     return survivor
 
 
-def _check_can_vote(survivor: Survivor) -> None:
-    """Run the checks that the node would run at startup.
+def _read_state(survivor: Survivor) -> Slot:
+    """Return the content of the state file, and record which member the journal belongs to.
 
-    Raises: JournalError if the node could not vote; OSError.
+    Raises: JournalError, OSError.
     """
     journal = survivor.journal
     storage = journal.storage
@@ -200,6 +239,17 @@ def _check_can_vote(survivor: Survivor) -> None:
         raise JournalError("its state file is damaged")
     survivor.identity = slot.identity
     survivor.is_initial_member = slot.members is None or survivor.node in slot.members
+    return slot
+
+
+def _check_can_vote(survivor: Survivor) -> None:
+    """Run the checks that the node would run at startup.
+
+    Raises: JournalError if the node could not vote; OSError.
+    """
+    journal = survivor.journal
+    storage = journal.storage
+    slot = _read_state(survivor)
     scan = JournalScan(storage, journal.directory, journal.owner, _read_watermark(journal), _ignore_frame)
     files = CheckpointFiles(storage, journal.directory, journal.owner.tag)
     end = scan.replay_from_checkpoint(files, None, is_compacted=slot.is_compacted)

@@ -202,7 +202,7 @@ class Operator:
     # --- directories ---
 
     def back_up(self):
-        """Copy the project as docs/guides/backup.md says. The copy has the same name."""
+        """Copy the project while its nodes are paused. The copy has the same name."""
         backup = self._new_place(self.directory.name)
         self.run("pause", "all")
         copy(self.directory, backup)

@@ -111,8 +111,7 @@ def do_routine_work(operator, writer):
 
     earlier = set(writer.acknowledged)
     owed = writer.wait_for_more() - earlier
-    (operator.directory / "backup.sh").write_text(BLOCKS["Copy a running cluster"], "utf-8")
-    assert f"../backup-{operator.name}-" in operator.follow("Make a backup")
+    assert f"../backups/{operator.name}-" in operator.follow("Make a backup")
     writer.wait_for_more()
     said = operator.follow("Try a backup", "exec 2>&1\n")
     assert "PASS" in said
@@ -134,10 +133,11 @@ def test_routine_work_succeeds_twice(operator, tmp_path):
     finally:
         writer.is_done.set()
         writer.join(LIMIT)
-    assert len(list(tmp_path.glob("backup-*"))) == 2
+    operator.run(read_blocks("backup.md", "crontab")["Back up every night"].partition("* * * ")[2])
+    assert len(list(tmp_path.glob("backups/*"))) == 3
     files = tmp_path.glob(f"{operator.name}*/shared_data/output*.txt")
     assert set(writer.acknowledged) <= set().union(*map(read_messages, files))
-    assert BLOCKS.keys() - operator.used == {"Copy a running cluster", "With TLS"}  # saved as backup.sh; run below
+    assert BLOCKS.keys() - operator.used == {"With TLS"}  # run below
 
     operator.cli("down")
     with pytest.raises(votesync.NoClusterError):
@@ -165,7 +165,7 @@ def test_a_trial_leaves_the_original_its_tags_and_replace_restores_a_missing_one
     (operator.directory / ".env").write_text(f"COMPOSE_PROJECT_NAME={operator.name}\n")
     operator.run("votesync up --engine docker --nodes 3 --clients 0; votesync send hello")
     tags = set(project_tags(operator.name))
-    operator.follow("Copy a running cluster")
+    operator.follow("Make a backup")
     operator.follow("Try a backup")
     assert set(project_tags(operator.name)) == tags
     docker("rmi", operator.project.nodes[1].image)

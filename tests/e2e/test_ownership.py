@@ -81,6 +81,8 @@ SILENT_COMMANDS = (
     "start all",
     "chaos --for 1s --kinds delay",
     "replace 0",
+    "backup",
+    "restore node.py",
     "recover --yes",
     "grade --scenario no-such",
     "compare --scenario no-such",
@@ -94,7 +96,7 @@ ASKING_COMMANDS = (
     "bench --nodes 9",
 )
 WITHOUT_CLUSTER = ("down", "verify", "tail", "up --fresh", "down -v", "recover --yes", "runs prune --keep 0", "down -v")
-CHANGING = ("up", "down", "generate", "replace", "recover", "start", "restart", "fault", "chaos")
+CHANGING = ("up", "down", "generate", "replace", "recover", "backup", "restore", "start", "restart", "fault", "chaos")
 
 
 class Project:

@@ -215,6 +215,25 @@ def play_secured(version):
     version.pack_project()
 
 
+def play_backup(version):
+    """A backup of a running cluster with TLS, and the project that is restored from it."""
+    version.enter("saved")
+    version.run_each("""
+        up --engine local --nodes 3 --clients 0 --tls --json
+        send one two --json
+        backup ../backup.tar.gz --json
+        down --json
+    """)
+    version.enter("restored")
+    version.run_each("""
+        restore ../backup.tar.gz --dry-run --json
+        restore ../backup.tar.gz --json
+        up --engine local --json
+        verify --json
+        down --json
+    """)
+
+
 def play_foreign(version):
     """A cluster of custom nodes."""
     version.enter("foreign")
@@ -322,6 +341,7 @@ PLAYS = (
     play_defaults,
     play_recovered,
     play_secured,
+    play_backup,
     play_foreign,
     play_text_logs,
     play_standalone,

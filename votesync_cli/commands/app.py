@@ -30,6 +30,8 @@ COMMANDS = {
     "wait": ("commands.wait", "Wait until all clients have finished"),
     "replace": ("commands.replace", "Replace a node whose journal is lost"),
     "recover": ("commands.recover", "Continue the file after losing a majority of the nodes"),
+    "backup": ("commands.backup", "Save the messages, settings and keys in one archive"),
+    "restore": ("commands.backup", "Prepare a project from a backup, in an empty directory"),
     "generate": ("commands.generate", "Write compose.yml without starting anything"),
     "send": ("commands.send", "Append lines to the shared file"),
     "file": ("commands.file", "Print the shared file, or its most complete copy"),
@@ -67,7 +69,7 @@ OTHER_COMMANDS_BY_TASK = {
     "Inject faults": ("stop", "restart", "pause", "unpause", "fault", "chaos"),
     "Inspect a run": ("explain", "timeline", "report", "runs"),
     "Teach and grade": ("demo", "grade", "compare"),
-    "Operate": ("access", "replace", "recover", "bench"),
+    "Operate": ("access", "backup", "restore", "replace", "recover", "bench"),
     "Set up": ("generate", "doctor", "completion"),
 }
 

@@ -23,7 +23,7 @@ from votesync_cli.cluster.project.ownership import require_own_state
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import BASE_IMAGE_VARIABLE, DEFAULT_BASE_IMAGE
 from votesync_cli.debug_log import log_suppressed_error
-from votesync_cli.errors import CommandFailed, EnvironmentFault, UsageError, VotesyncError
+from votesync_cli.errors import CheckFailed, CommandFailed, EnvironmentFault, UsageError, VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_note, print_progress
 from votesync_cli.result import plural
@@ -173,9 +173,11 @@ def read_project_or_empty(global_options: GlobalOptions, *, for_removal: bool = 
 def open_engine(global_options: GlobalOptions, project: ComposeProject) -> Iterator[Engine]:
     """Connect to the engine that runs this project, and close it when the block ends.
 
-    Raises: CheckFailed if its `.votesync` is another project's; EnvironmentFault.
+    Raises: CheckFailed if its `.votesync` is another project's, or is only partly restored; EnvironmentFault.
     """
     require_own_state(project)
+    if os.path.exists(project.paths.restore):
+        raise CheckFailed("This project is only partly restored.", "Run `restore` again here, with the same archive.")
     if (
         global_options.project is None
         and selection.recorded_engine(project) is None

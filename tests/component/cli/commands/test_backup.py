@@ -1,0 +1,250 @@
+"""`backup` and `restore` on real journals of a stopped cluster. tests/e2e/test_backups.py has running ones."""
+
+import gzip
+import hashlib
+import io
+import json
+import os
+import shutil
+import subprocess
+import tarfile
+from pathlib import Path
+
+import pytest
+
+from tests.e2e.workspace import Workspace
+from tests.support.cli import votesync
+from tests.support.stopped_cluster import OUTPUT, file_with, has_run
+from votesync_cli import system
+from votesync_cli.errors import CheckFailed
+from votesync_cli.operations.backup.archive import ArchiveReader
+from votesync_cli.operations.backup.restoration import check_archive
+
+BACKUP = "backup", "--engine", "local", "../saved.tar.gz"
+RESTORE = "restore", "../saved.tar.gz"
+
+
+def make_lab(directory, *options):
+    lab = Workspace(directory / "lab")
+    lab.cli("generate", "--nodes", "3", "--clients", "0", *options)
+    has_run(lab.project)
+    return lab
+
+
+@pytest.fixture
+def lab(tmp_path):
+    return make_lab(tmp_path)
+
+
+@pytest.fixture
+def empty(tmp_path):
+    return Workspace(tmp_path / "new lab")
+
+
+@pytest.fixture(scope="module")
+def intact(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("intact")
+    make_lab(directory, "--tls").cli(*BACKUP)
+    return (directory / "saved.tar.gz").read_bytes()
+
+
+@pytest.fixture
+def saved(tmp_path):
+    return tmp_path / "saved.tar.gz"
+
+
+def read_members(data):
+    with tarfile.open(fileobj=io.BytesIO(data)) as tar:
+        return {member.name: tar.extractfile(member).read() for member in tar}
+
+
+def damage(path):
+    path.write_bytes(path.read_bytes().replace(b"message 2", b"massage 2"))
+
+
+def damage_journal(lab, node):
+    damage(lab.project.nodes[node].data_dir / "journal" / "00000001.log")
+
+
+def test_tar_opens_the_archive_and_the_manifest_describes_it(lab, empty, saved):
+    (row,) = lab.rows(*BACKUP)
+    assert (row["messages"], row["size"], row["sha256"]) == (3, len(OUTPUT), hashlib.sha256(OUTPUT).hexdigest())
+    assert saved.stat().st_mode & 0o777 == 0o600
+    subprocess.run(["tar", "-xzf", saved], cwd=empty.directory, check=True)
+    manifest = json.loads((empty.directory / "manifest.json").read_bytes())
+    assert (manifest["format"], manifest["project"], manifest["engine"]) == (1, "lab", "local")
+    assert (empty.directory / "output.txt").read_bytes() == OUTPUT
+    for name, entry in manifest["files"].items():
+        data = (empty.directory / name).read_bytes()
+        assert entry == {"size": len(data), "sha256": hashlib.sha256(data).hexdigest()}
+
+
+def test_a_backup_replaces_no_file(lab, saved):
+    saved.write_text("mine")
+    assert "already exists" in lab.cli(*BACKUP, code=2).stderr
+    assert saved.read_text() == "mine"
+    assert "no directory" in lab.cli("backup", "../missing/", code=2).stderr
+
+
+def test_damage_to_the_file_and_to_one_journal_does_not_reach_the_backup(lab, saved):
+    damage(lab.output)
+    damage_journal(lab, 0)
+    lab.cli(*BACKUP)
+    assert read_members(saved.read_bytes())["output.txt"] == OUTPUT
+
+
+def test_a_minority_of_the_journals_is_no_backup(lab, tmp_path):
+    damage_journal(lab, 0)
+    shutil.rmtree(lab.project.nodes[1].data_dir)
+    assert "no majority" in lab.cli(*BACKUP, code=1).stderr
+    assert os.listdir(tmp_path) == ["lab"]
+
+
+def test_journals_that_are_older_than_the_file_are_no_backup(lab, tmp_path):
+    lab.output.write_bytes(file_with(4))
+    assert "messages that the journals lack" in lab.cli(*BACKUP, code=1).stderr
+    assert os.listdir(tmp_path) == ["lab"]
+
+
+def test_nodes_of_the_users_own_are_refused(empty):
+    empty.cli("generate", "--node", "python node.py")
+    assert "`votesync runs pack`" in empty.cli("backup", code=2).stderr
+
+
+def test_the_users_settings_come_back_and_the_rest_is_named(lab, empty):
+    services = {"cluster_sync_1": {"env_file": "${PLACE}/nó 1.env"}, "db": {"image": "db", "volumes": ["./rows:/rows"]}}
+    files = {".env": b"\xef\xbb\xbfPLACE=conf\r\n", "conf/nó 1.env": b"SEED=1\r\n"}
+    files["compose.override.yml"] = json.dumps({"services": services}).encode()
+    for name, data in (files | {"rows/table": b"", "conf/notes": b""}).items():
+        (lab.directory / name).parent.mkdir(exist_ok=True)
+        (lab.directory / name).write_bytes(data)
+    assert lab.rows(*BACKUP)[0]["left_out"][3:] == ["the data of the service db", "conf/notes", "rows"]
+    empty.cli(*RESTORE)
+    assert {name: (empty.directory / name).read_bytes() for name in files} == files
+
+
+def test_plain_commands_find_a_project_with_another_name_and_file(lab, empty):
+    (lab.directory / ".env").write_text("COMPOSE_PROJECT_NAME=books")
+    (lab.directory / "compose.yml").rename(lab.directory / "my cluster.yml")
+    lab.cli(*BACKUP, "--file", "my cluster.yml")
+    empty.cli(*RESTORE, "-p", "trial")
+    (row,) = empty.rows("backup")
+    assert (row["project"], row["engine"], row["messages"]) == ("trial", "local", 3)
+
+
+def test_a_standalone_project_keeps_its_source(tmp_path, empty):
+    lab = make_lab(tmp_path, "--standalone")
+    (lab.directory / "node_runtime" / "mine.py").write_text("# mine")
+    lab.cli(*BACKUP)
+    empty.cli(*RESTORE)
+    assert (empty.directory / "node_runtime" / "mine.py").read_text() == "# mine"
+    assert (empty.directory / "Dockerfile").exists()
+
+
+def test_data_outside_of_the_directory_is_not_written(lab, empty, tmp_path):
+    outside = lab.project.nodes[0].data_dir.rename(tmp_path / "disk")
+    services = {"cluster_sync_1": {"volumes": [f"{outside}:/data"]}}
+    (lab.directory / "compose.override.yml").write_text(json.dumps({"services": services}))
+    lab.cli(*BACKUP)
+    before = {path: path.stat().st_mtime_ns for path in outside.rglob("*")}
+    assert "writes only to this directory" in empty.cli(*RESTORE, code=2).stderr
+    (empty.directory / "compose.override.yml").write_text("")
+    empty.cli(*RESTORE)
+    assert empty.rows("backup")[0]["messages"] == 3
+    assert {path: path.stat().st_mtime_ns for path in outside.rglob("*")} == before
+
+
+def test_a_dry_run_and_a_directory_in_use_change_nothing(intact, saved, empty):
+    saved.write_bytes(intact)
+    (empty.directory / "compose.yml").write_text("mine")
+    assert "3 messages of lab" in empty.cli(*RESTORE, "--dry-run").stdout
+    assert "is not empty" in empty.cli(*RESTORE, code=2).stderr
+    assert [path.read_text() for path in empty.directory.iterdir()] == ["mine"]
+
+
+def repack(intact, *, listed=None, unlisted=None, header=None, **fields):
+    """Return an archive with other members, which its manifest lists or not, and with other `fields` in the manifest."""
+    members = read_members(intact)
+    manifest = json.loads(members["manifest.json"])
+    for name, data in (listed or {}).items():
+        manifest["files"][name] = {"size": len(data), "sha256": hashlib.sha256(data).hexdigest()}
+    members |= {"manifest.json": json.dumps(manifest | fields).encode(), **(listed or {}), **(unlisted or {})}
+    packed = io.BytesIO()
+    with tarfile.open(fileobj=packed, mode="w:gz") as tar:
+        for name, data in members.items():
+            info = tarfile.TarInfo(name)
+            for attribute, value in header.items() if header and name in listed else ():
+                setattr(info, attribute, value)
+            if data is not None:
+                info.size = len(data)
+                tar.addfile(info, io.BytesIO(data))
+    return packed.getvalue()
+
+
+@pytest.mark.parametrize(
+    ("changes", "reason"),
+    [
+        ({"unlisted": {"output.txt": OUTPUT.upper()}}, "SHA-256"),
+        ({"unlisted": {"output.txt": OUTPUT * 2}}, "does not have the size"),
+        ({"unlisted": {"output.txt": None}}, "'output.txt' is missing"),
+        ({"unlisted": {"project/more": b""}}, "not in its manifest"),
+        ({"unlisted": {"manifest.json": None}}, "does not begin with"),
+        ({"unlisted": {"manifest.json": b"[]"}}, "no valid `format`"),
+        ({"listed": {"project/../escaped": b""}}, "not allowed"),
+        ({"listed": {"project//escaped": b""}}, "not allowed"),
+        ({"listed": {"project/.votesync/local/lab/state.json": b""}}, "not allowed"),
+        ({"listed": {"project/link": b""}, "header": {"type": tarfile.SYMTYPE, "linkname": ".."}}, "is a link"),
+        ({"listed": {"project/link": b""}, "header": {"type": tarfile.LNKTYPE, "linkname": "../a"}}, "is a link"),
+        ({"listed": {"project/long": b""}, "header": {"pax_headers": {"comment": "x" * 10**6}}}, "more bytes than"),
+        ({"compose_files": ["../compose.yml"]}, "no valid `files`"),
+        ({"revoked_keys": [1]}, "no valid `revoked_keys`"),
+        ({"format": 2, "files": None}, "newer votesync"),
+        ({"nodes": 10**15}, "are free"),
+    ],
+)
+def test_a_bad_archive_is_refused_before_anything_is_written(intact, saved, empty, tmp_path, changes, reason):
+    saved.write_bytes(repack(intact, **changes))
+    done = empty.cli(*RESTORE, code=None)
+    assert done.returncode != 0
+    assert reason in done.stderr
+    assert set(tmp_path.rglob("*")) == {saved, empty.directory}
+
+
+def test_a_file_that_cannot_be_continued_in_full_is_refused(intact, saved, empty):
+    saved.write_bytes(repack(intact, listed={"output.txt": OUTPUT + b"no block\n" + OUTPUT}))
+    assert "is not as votesync's nodes write it" in empty.cli(*RESTORE, code=1).stderr
+
+
+def is_accepted(path, data):
+    path.write_bytes(data)
+    with path.open("rb") as file:
+        try:
+            check_archive(ArchiveReader(path, file), file)
+        except CheckFailed:
+            return False
+    return True
+
+
+def test_no_truncation_and_no_change_of_the_content_is_accepted(intact, saved):
+    assert is_accepted(saved, intact)
+    for position in (*range(0, len(intact), 211), *range(len(intact) - 70, len(intact))):
+        assert not is_accepted(saved, intact[:position]), position
+        changed = bytearray(intact)
+        changed[position] ^= 1
+        assert not is_accepted(saved, changed) or gzip.decompress(changed) == gzip.decompress(intact), position
+
+
+@pytest.mark.parametrize("name", ["restore", "node_1", "recovery", "shared_data", "history"])
+def test_an_interrupted_restore_starts_nothing_and_can_be_run_again(intact, saved, empty, monkeypatch, name):
+    def interrupt(path):
+        if Path(path).name == name:
+            raise KeyboardInterrupt
+
+    saved.write_bytes(intact)
+    with monkeypatch.context() as patch:
+        patch.setattr(system, "sync_path", interrupt)
+        empty.cli(*RESTORE, code=130)
+    assert "only partly restored" in votesync(empty.directory, "up", "--engine", "local", code=1).stderr
+    empty.cli(*RESTORE)
+    assert empty.output.read_bytes() == OUTPUT
+    assert empty.rows("backup")[0]["messages"] == 3

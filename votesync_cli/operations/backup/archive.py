@@ -1,0 +1,244 @@
+"""Writes and checks the archive of a backup (docs/reference/file-formats.md). No member is held in memory."""
+
+from __future__ import annotations
+
+import contextlib
+import gzip
+import hashlib
+import json
+import os
+import re
+import shutil
+import tarfile
+import tempfile
+import time
+import zlib
+from collections.abc import Iterator, Mapping
+from dataclasses import asdict, dataclass, fields
+from pathlib import Path
+from typing import IO, Any, cast, get_origin, get_type_hints
+
+from node_runtime.file_system import ignore_refusal
+from node_runtime.state_paths import StatePaths
+from votesync_cli import system
+from votesync_cli.cluster.engines.selection import ENGINES
+from votesync_cli.cluster.project.project_files import chown_to_invoking_user, translate_os_errors
+from votesync_cli.cluster.project.services import OUTPUT_FILE
+from votesync_cli.errors import CheckFailed, UsageError, check_format
+
+FORMAT = 1
+MANIFEST = "manifest.json"
+TEXT_BLOCKS = "text-blocks.txt"
+CHECKPOINT = "checkpoint"
+PROJECT = "project/"
+
+_CHUNK = 256 * 1024
+_MAX_MANIFEST = 4 * 1024 * 1024
+_MAX_HEADER = 64 * 1024  # bytes between the contents of two members, and after the last one
+_LEVEL = 1  # the fastest compression leaves the most processor time to the nodes
+
+
+@dataclass(frozen=True, slots=True)
+class Manifest:
+    """The first member of an archive. `files` has the `size` and the `sha256` of each other member, by name."""
+
+    format: int
+    version: str
+    created: str
+    project: str
+    engine: str
+    nodes: int
+    generation: int
+    tag: str
+    messages: int
+    compose_files: list[str]
+    revoked_keys: list[str]
+    left_out: list[str]
+    files: dict[str, dict[str, Any]]
+
+    @property
+    def size(self) -> int:
+        """The size of the shared file."""
+        return int(self.files[OUTPUT_FILE]["size"])
+
+    def encode(self) -> bytes:
+        """Return the content of its member."""
+        return json.dumps(asdict(self), indent=1).encode() + b"\n"
+
+
+class Spool:
+    """A member whose size is not known yet. It waits, compressed, in a file without a name, which no crash leaves behind."""
+
+    def __init__(self, directory: Path, stack: contextlib.ExitStack) -> None:
+        self._directory = directory
+        with translate_os_errors(directory):
+            self._file = stack.enter_context(tempfile.TemporaryFile(dir=directory))  # noqa: SIM115 - the stack closes it
+        self._compressor = zlib.compressobj(_LEVEL, wbits=31)  # in the format of gzip
+        self.hasher = hashlib.sha256()
+        self.size = 0
+
+    def write(self, data: bytes) -> None:
+        """Append to the content. Raises: EnvironmentFault."""
+        self.hasher.update(data)
+        self.size += len(data)
+        if compressed := self._compressor.compress(data):
+            with translate_os_errors(self._directory):
+                self._file.write(compressed)
+
+    def copy_to(self, archive: IO[bytes]) -> None:
+        """Write the content as one gzip stream. A sequence of such streams is a gzip file too. Raises: OSError."""
+        self._file.seek(0)
+        shutil.copyfileobj(self._file, archive)
+        archive.write(self._compressor.flush())
+
+
+def describe_content(content: Spool | bytes) -> dict[str, Any]:
+    """Return a member's entry in the manifest."""
+    if isinstance(content, Spool):
+        return {"size": content.size, "sha256": content.hasher.hexdigest()}
+    return {"size": len(content), "sha256": hashlib.sha256(content).hexdigest()}
+
+
+def require_unused(path: Path) -> None:
+    """Raise UsageError if there is something at this path."""
+    if os.path.lexists(path):
+        raise UsageError(f"{path} already exists, and a backup replaces no file.", "Choose another name.")
+
+
+def write_archive(path: Path, members: Mapping[str, Spool | bytes], modes: Mapping[str, int]) -> None:
+    """Write an archive that only its owner can read. It gets its name when it is complete and synced.
+
+    Raises: UsageError, OSError.
+    """
+    handle, name = tempfile.mkstemp(prefix=".votesync-backup-", suffix=".partial", dir=path.parent)
+    draft = Path(name)
+    try:
+        with open(handle, "wb") as archive:
+            for name, content in members.items():
+                header = tarfile.TarInfo(name)
+                header.size = describe_content(content)["size"]
+                header.mode = modes.get(name, 0o600)
+                header.mtime = int(time.time())
+                archive.write(gzip.compress(header.tobuf()))
+                if isinstance(content, Spool):
+                    content.copy_to(archive)
+                else:
+                    archive.write(gzip.compress(content))
+                archive.write(gzip.compress(bytes(-header.size % tarfile.BLOCKSIZE)))
+            archive.write(gzip.compress(bytes(2 * tarfile.BLOCKSIZE)))
+        chown_to_invoking_user(draft)
+        system.sync_path(draft)
+        with ignore_refusal():
+            os.link(draft, path)  # unlike a rename, this fails if the name is taken
+            draft.unlink()
+        if draft.exists():  # the file system has no hard links
+            require_unused(path)
+            draft.rename(path)
+        system.sync_path(path.parent)
+    finally:
+        draft.unlink(missing_ok=True)
+
+
+class ArchiveReader:
+    """Reads an archive once, from front to back, and never further than its manifest allows.
+
+    Everything raises CheckFailed for an archive that is not intact, and EnvironmentFault for a newer format.
+    """
+
+    def __init__(self, path: Path, file: IO[bytes]) -> None:
+        self._path = path
+        file.seek(0)
+        self._stream = gzip.GzipFile(fileobj=file)
+        self._allowed = _MAX_HEADER
+        with self._convert_errors():
+            self._tar = tarfile.open(fileobj=cast(IO[bytes], self), mode="r|")  # noqa: SIM115 - the caller closes the file
+            first = self._tar.next()
+            if first is None or first.name != MANIFEST or first.size > _MAX_MANIFEST:
+                raise ValueError(f"it does not begin with {MANIFEST}")
+            stored = json.load(self._open_member(first))
+            check_format(str(path), stored.get("format") if isinstance(stored, dict) else None, FORMAT)
+            self.manifest = _parse_manifest(stored)
+
+    def read(self, size: int) -> bytes:
+        """Return the next bytes for `tarfile`, which would otherwise load a header of any size."""
+        data = self._stream.read(size)
+        self._allowed -= len(data)
+        if self._allowed < 0:
+            raise ValueError("it has more bytes than its manifest says")
+        return data
+
+    def read_members(self) -> Iterator[tuple[tarfile.TarInfo, Iterator[bytes]]]:
+        """Yield each member with its content, which the caller has to read to the end."""
+        missing = dict(self.manifest.files)
+        with self._convert_errors():
+            while (member := self._tar.next()) is not None:
+                entry = missing.pop(member.name, None)
+                if entry is None:
+                    raise ValueError(f"{member.name!r} is not in its manifest")
+                if member.size != entry["size"]:
+                    raise ValueError(f"{member.name!r} does not have the size that its manifest says")
+                yield member, self._read_content(member, entry["sha256"])
+            while self.read(_CHUNK):
+                pass  # gzip checks its sum at the end
+            if missing:
+                raise ValueError(f"{min(missing)!r} is missing")
+            if self._stream.tell() < self._tar.offset + 2 * tarfile.BLOCKSIZE:
+                raise EOFError
+
+    def _read_content(self, member: tarfile.TarInfo, sha256: str) -> Iterator[bytes]:
+        hasher = hashlib.sha256()
+        with self._convert_errors():
+            content = self._open_member(member)
+            while chunk := content.read(_CHUNK):
+                hasher.update(chunk)
+                yield chunk
+            if hasher.hexdigest() != sha256:
+                raise ValueError(f"{member.name!r} does not have the SHA-256 sum that its manifest says")
+
+    def _open_member(self, member: tarfile.TarInfo) -> IO[bytes]:
+        if not member.isreg() or member.issparse():
+            raise ValueError(f"{member.name!r} is a link or a special file")
+        self._allowed = member.size + _MAX_HEADER
+        return cast(IO[bytes], self._tar.extractfile(member))
+
+    @contextlib.contextmanager
+    def _convert_errors(self) -> Iterator[None]:
+        try:
+            yield
+        except (ValueError, RecursionError, EOFError, OSError, zlib.error, tarfile.TarError) as error:
+            reason = "it is truncated" if isinstance(error, EOFError) else error
+            raise CheckFailed(f"{self._path} is not an intact backup: {reason}.", "Use another backup.") from None
+
+
+def _parse_manifest(stored: Any) -> Manifest:
+    """Return the manifest in a JSON value, without the fields that later versions may add. Raises: ValueError."""
+    for name, kind in get_type_hints(Manifest).items():
+        value = stored.get(name) if isinstance(stored, dict) else None
+        if type(value) is not (get_origin(kind) or kind) or (isinstance(value, list) and {*map(type, value)} - {str}):
+            raise ValueError(f"its manifest has no valid `{name}`")
+    manifest = Manifest(*(stored[field.name] for field in fields(Manifest)))
+    for name, entry in manifest.files.items():
+        if name not in {OUTPUT_FILE, TEXT_BLOCKS, CHECKPOINT} and not is_project_member(name):
+            raise ValueError(f"the path {name!r} is not allowed in a backup")
+        if not isinstance(entry, dict) or not isinstance(entry.get("size"), int) or "sha256" not in entry:
+            raise ValueError(f"its manifest has no valid entry for {name!r}")
+    needed = {OUTPUT_FILE, TEXT_BLOCKS, *(PROJECT + name for name in manifest.compose_files)}
+    checks = {
+        "files": manifest.compose_files and needed <= manifest.files.keys(),
+        "engine": manifest.engine in ENGINES,
+        "tag": re.fullmatch("[0-9a-f]{16}", manifest.tag),
+        "revoked_keys": all(re.fullmatch("[0-9a-f]{64}", key) for key in manifest.revoked_keys),
+    }
+    for name, is_valid in checks.items():
+        if not is_valid:
+            raise ValueError(f"its manifest has no valid `{name}`")
+    return manifest
+
+
+def is_project_member(name: str) -> bool:
+    """Return whether a member stays in the project's directory. Of `.votesync`, only the keys and the identity are allowed."""
+    if not name.startswith(PROJECT) or "\0" in name or {"", ".", ".."} & set(name.split("/")):
+        return False
+    path = Path(name.removeprefix(PROJECT).lower())  # some file systems ignore the case
+    paths = StatePaths.of(Path())
+    return not path.is_relative_to(paths.root) or path == paths.cluster_id or paths.tls in path.parents

@@ -1,0 +1,212 @@
+"""Prepares a project from a backup: unpacks it, and recovers a cluster from its file, as `votesync recover` does.
+
+`.votesync/restore` exists from the first step to the last. Meanwhile no other command uses the project, and another restore of
+the same archive does the rest. It keeps the project's files, so that the user can correct one in between.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import os
+import shutil
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+from typing import IO
+
+from node_runtime.file_system import file_size, ignore_refusal, is_same_path, remove_tree
+from node_runtime.recovery.saved_file import SavedFile
+from node_runtime.recovery.survivors import LOCAL_DISK
+from node_runtime.state_paths import StatePaths
+from votesync_cli import system
+from votesync_cli.advice import ProjectFlags, format_command
+from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.base import Engine
+from votesync_cli.cluster.engines.context import compose_sources, resolve_project_name
+from votesync_cli.cluster.project import recovery
+from votesync_cli.cluster.project.project_files import (
+    HISTORY_DIR,
+    hold_lock,
+    make_directory,
+    replace_atomically,
+    translate_os_errors,
+)
+from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
+from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations.backup.archive import CHECKPOINT, MANIFEST, PROJECT, TEXT_BLOCKS, ArchiveReader, Manifest
+from votesync_cli.operations.backup.percentage import show_percentage
+from votesync_cli.operations.backup.settings import find_outside_data
+from votesync_cli.operations.draft import ComposeDraft, draft_compose_file
+from votesync_cli.operations.recovery import phases
+from votesync_cli.operations.recovery.remains import read_remains
+from votesync_cli.operations.saving import save_draft
+from votesync_cli.progress import print_note
+from votesync_cli.result import format_size
+
+
+def check_archive(reader: ArchiveReader, file: IO[bytes]) -> None:
+    """Read the rest of an archive, and write nothing. Raises: CheckFailed."""
+    with show_percentage("Checking the archive", file.tell, os.fstat(file.fileno()).st_size):
+        for _, chunks in reader.read_members():
+            for _ in chunks:
+                pass  # reading checks them
+
+
+def restore_backup(global_options: GlobalOptions, path: Path, file: IO[bytes]) -> ComposeProject:
+    """Prepare the project of an open archive in the current directory, for the engine in the options.
+
+    Raises: VotesyncError.
+    """
+    directory = Path.cwd()
+    staging = StatePaths.of(directory).restore
+    reader = ArchiveReader(path, file)
+    manifest = reader.manifest
+    with translate_os_errors(directory):
+        if not (staging / MANIFEST).exists():
+            _require_empty(directory, path)
+            _require_space(directory, manifest)
+        check_archive(reader, file)
+        make_directory(staging)
+        with hold_lock(staging / "lock", 0.0, "Another votesync is restoring a backup here"):
+            _unpack(ArchiveReader(path, file), directory, staging)
+            project = _prepare_project(global_options, manifest, staging)
+            for name in OUTPUT_FILE, TEXT_BLOCKS, CHECKPOINT:
+                (staging / name).unlink(missing_ok=True)
+            finished = staging.rename(staging.with_suffix(".finished"))
+        remove_tree(finished)
+        system.sync_path(project.state_dir)
+    return project
+
+
+def _require_empty(directory: Path, archive: Path) -> None:
+    paths = StatePaths.of(directory)
+    for entry in sorted([*directory.iterdir(), *paths.root.glob("*")]):
+        if entry not in {paths.root, paths.restore, directory / "lost+found"} and not is_same_path(entry, archive):
+            raise UsageError(
+                f"{directory} is not empty: it has {entry.name}.", "Create an empty directory, and run the command there."
+            )
+
+
+def _require_space(directory: Path, manifest: Manifest) -> None:
+    """Refuse unless there is room for the members, the restored file, and its size once more for each node."""
+    needed = sum(entry["size"] for entry in manifest.files.values()) + manifest.size * (1 + manifest.nodes)
+    free = shutil.disk_usage(directory).free
+    if needed > free:
+        raise EnvironmentFault(
+            f"Restoring this backup needs at least {format_size(needed)}, but only {format_size(free)} are free.",
+            "Free some disk space, or use a directory on another disk.",
+        )
+
+
+def _unpack(reader: ArchiveReader, directory: Path, staging: Path) -> None:
+    encoded = reader.manifest.encode()
+    if (staging / MANIFEST).exists() and (staging / MANIFEST).read_bytes() != encoded:
+        raise UsageError("Another backup is partly restored here.", "Name that archive again, or use an empty directory.")
+    with replace_atomically(staging / MANIFEST) as draft:
+        draft.write_bytes(encoded)
+    for leftover in staging.glob(".*"):
+        leftover.unlink()
+    for member, chunks in reader.read_members():
+        target = directory / member.name.removeprefix(PROJECT) if member.name.startswith(PROJECT) else staging / member.name
+        if os.path.lexists(target):
+            continue
+        with replace_atomically(target) as draft, draft.open("wb") as stream:
+            with ignore_refusal():
+                draft.chmod(member.mode & 0o777)
+            stream.writelines(chunks)
+
+
+def _prepare_project(global_options: GlobalOptions, manifest: Manifest, staging: Path) -> ComposeProject:
+    draft = _draft_project(global_options, manifest)
+    project = draft.project
+    engine_name = global_options.engine or manifest.engine
+    for name in dict.fromkeys([engine_name, "local"]):
+        if selection.exists_on_engine(name, project):
+            raise CheckFailed(
+                f"A cluster named {project.name} exists on the {name} engine.",
+                f"Run the command again with -p and another name, or after {format_command('down', ProjectFlags(project.name))}"
+                " in that cluster's directory.",
+            )
+    if project.name != resolve_project_name(GlobalOptions()):  # or else a plain `down` could mean the original
+        _add_variable("COMPOSE_PROJECT_NAME", project.name)
+    if global_options.project not in {None, manifest.project}:
+        project.paths.cluster_id.unlink(missing_ok=True)
+    # The local engine writes the journals for every engine, since it cannot touch another directory's cluster.
+    with contextlib.closing(selection.connect_engine("local")) as engine:
+        plan = phases.read_plan(project)
+        if plan is None:
+            save_draft(draft)
+            plan = _prepare_journals(engine, project, manifest, staging)
+        (staging / OUTPUT_FILE).unlink()
+        project = phases.install_recovery(global_options, engine, project, plan)
+    old = phases.old_generation_dir(project, plan)
+    if not any(map(Path.is_file, old.rglob("*"))):
+        remove_tree(old)
+    history = project.shared_dir / HISTORY_DIR
+    for record in recovery.read_recoveries(history):
+        recovery.record_recovery(history, record | {"backup": manifest.created})
+    selection.record_last_engine(project, engine_name)
+    return project
+
+
+def _draft_project(global_options: GlobalOptions, manifest: Manifest) -> ComposeDraft:
+    """Return the unpacked project, adapted to this machine and the engine. Refuse one that would write elsewhere."""
+
+    def are_files_found() -> bool:
+        found = compose_sources(global_options).files
+        return len(found) == len(manifest.compose_files) and all(map(is_same_path, found, manifest.compose_files))
+
+    if not are_files_found():
+        _add_variable("COMPOSE_FILE", os.pathsep.join(manifest.compose_files))
+    if not are_files_found():
+        raise UsageError("A variable selects other compose files than the backup's.", "Unset COMPOSE_FILE, and try again.")
+    try:
+        draft = draft_compose_file(global_options, {}, force=False)
+    except UsageError as error:
+        error.hint = "The project's files are unpacked here. Correct or complete them, and run the command again."
+        raise
+    if outside := find_outside_data(draft.project):
+        raise UsageError(
+            f"The nodes would keep data in {outside}, but a restore writes only to this directory.",
+            "Change that path in the files that are now unpacked here, and run the command again.",
+        )
+    return draft
+
+
+def _add_variable(name: str, value: str) -> None:
+    with open(".env", "ab") as file:
+        file.write(os.fsencode(f"\n{name}='{value}'\n"))
+    print_note(f"Set {name} to {value} in .env, so that every command in this directory uses it.")
+
+
+def _prepare_journals(engine: Engine, project: ComposeProject, manifest: Manifest, staging: Path) -> phases.RecoveryPlan:
+    recovery.record_generation(project, max(manifest.generation, recovery.current_generation(project)))
+    saved = SavedFile(
+        LOCAL_DISK,
+        str(staging / OUTPUT_FILE),
+        manifest.size,
+        text_blocks=_read_offsets(staging / TEXT_BLOCKS),
+        revoked_keys=frozenset(map(bytes.fromhex, manifest.revoked_keys)),
+        checkpoint=str(staging / CHECKPOINT) if CHECKPOINT in manifest.files else "",
+        tag=bytes.fromhex(manifest.tag),
+    )
+    remains = replace(read_remains(engine, project, (), quick=True), survivors=(), files=[saved])
+    output = recovery.RecoveryDir(project).output
+    with show_percentage("Writing the journals", lambda: file_size(output), manifest.size):
+        plan, salvage = phases.prepare_recovery(engine, project, remains)
+    with output.open("rb") as stream:
+        if salvage.damaged or hashlib.file_digest(stream, "sha256").hexdigest() != manifest.files[OUTPUT_FILE]["sha256"]:
+            raise CheckFailed(
+                f"The backup's {OUTPUT_FILE} is not as votesync's nodes write it.", "Use another backup, in an empty directory."
+            )
+    return plan
+
+
+def _read_offsets(path: Path) -> Iterator[int]:
+    with path.open("rb") as lines:
+        while line := lines.readline(32):
+            if not line.strip().isdigit():
+                raise CheckFailed(f"The backup's {TEXT_BLOCKS} is invalid.", "Use another backup, in an empty directory.")
+            yield int(line)
