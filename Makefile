@@ -186,7 +186,7 @@ $(BENCHES): $(RUNS)
 	@touch $@
 
 bench: $(BENCHES) ## Compare with etcd, PySyncObj, Redis and NATS, and update the published figures (BENCH=compare|nodes|…)
-	@bash tests/support/fetch_unstable.sh .servers etcd-server nats-server
+	@bash tests/support/fetch_unstable.sh .servers etcd-server etcd-client nats-server
 	PATH="$(CURDIR)/.servers/usr/bin:$(CURDIR)/.servers/usr/sbin:$$PATH" $(BIN)/python -m benchmarks $(BENCH)
 
 clean: ## Remove what the other targets created

@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 from benchmarks import compare, curves, jetstream, machine, report, round_cost, single, start, store, tables, watching, writers
+from benchmarks.backup import measure_backups
 from benchmarks.docker_up import compare_sizes, compare_with_compose
 from benchmarks.load import measure_curves
 from benchmarks.loops import compare_loops
@@ -44,6 +45,7 @@ RUNS: Mapping[str, Run] = {
     "long-log": lambda o: curves.long_log(o.dir, o.messages),
     "start": lambda o: start.start(o.dir, o.repetitions or 3),
     "verify": lambda o: single.verify(o.dir, o.blocks, o.repetitions or 3),
+    "backup": lambda o: measure_backups(o.dir, o.megabytes, o.repetitions or 3),
     "up": lambda o: single.up(o.dir, o.repetitions or 5),
     "docker-up": lambda o: compare_with_compose(o.dir, o.repetitions or 3),
     "docker-sizes": lambda o: compare_sizes(o.dir, o.repetitions or 3),
@@ -75,6 +77,7 @@ def parser() -> argparse.ArgumentParser:
     options.add_argument("--lines", type=int, default=3_000, help="writers: lines of each of the ten processes")
     options.add_argument("--messages", type=int, default=curves.MARKS[-1], help="long-log: how long the log gets")
     options.add_argument("--blocks", type=int, default=2_000_000, help="verify: blocks of the file")
+    options.add_argument("--megabytes", type=int, nargs="+", default=[30, 300], help="backup: sizes of the file")
     options.add_argument("--no-save", action="store_true", help="print the tables only, keep no result")
     return options
 

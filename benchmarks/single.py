@@ -36,8 +36,8 @@ def verify(directory: Path, blocks: int, repetitions: int) -> Result:
             _write_file(file, blocks, round_size)
             times, plain, memory = [], [], []
             for _ in range(repetitions):
-                plain.append(_run(["wc", "-l", str(file)])[0] + _run(["sha256sum", str(file)])[0])
-                took, peak = _run(python("-m", "votesync_cli", "verify", str(file)), Path(place), (0, 3))
+                plain.append(measure_command(["wc", "-l", str(file)])[0] + measure_command(["sha256sum", str(file)])[0])
+                took, peak = measure_command(python("-m", "votesync_cli", "verify", str(file)), Path(place), (0, 3))
                 times.append(took)
                 memory.append(peak)
             rates = [blocks / took for took in times]
@@ -65,7 +65,7 @@ def _write_file(file: Path, blocks: int, round_size: int) -> None:
             written += len(many)
 
 
-def _run(command: Sequence[str], cwd: Path | None = None, codes: Sequence[int] = (0,)) -> tuple[float, float]:
+def measure_command(command: Sequence[str], cwd: Path | None = None, codes: Sequence[int] = (0,)) -> tuple[float, float]:
     """Seconds that a command takes, and its memory at the peak in MB.
 
     Raises: BenchmarkError where it fails.
@@ -89,9 +89,9 @@ def up(directory: Path, repetitions: int) -> Result:
     for _ in range(repetitions):
         with tempfile.TemporaryDirectory(prefix="votesync-bench-", dir=directory) as place:
             try:
-                times.append(_run([*votesync, "up", "--nodes", "5", "--messages", "0"], Path(place))[0])
+                times.append(measure_command([*votesync, "up", "--nodes", "5", "--messages", "0"], Path(place))[0])
             finally:
-                downs.append(_run([*votesync, "down", "-v"], Path(place))[0])
+                downs.append(measure_command([*votesync, "down", "-v"], Path(place))[0])
     facts = [
         fact("`votesync up --nodes 5` until formed", "s", times),
         fact("`votesync down -v`", "s", downs),

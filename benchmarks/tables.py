@@ -228,6 +228,17 @@ def docker_sizes(result: Result) -> str:
     return f"{table(columns, rows)}\n\n{result['versions']}; {describe_runs(len(runs))}. The idle cost is measured once."
 
 
+def render_backups(result: Result) -> str:
+    """Return a column for each system and size."""
+    columns = result["columns"]
+    rows = []
+    for name in next(iter(columns.values())):
+        rows.append([name, *(spread_text(spread(figures[name])) if name in figures else "–" for figures in columns.values())])
+    return (
+        f"{table(('', *columns), rows)}\n\netcd {result['etcd']}; {describe_runs(result['runs'])}. A restore is measured once."
+    )
+
+
 RENDERERS: Mapping[str, Callable[[Result], str]] = {
     "compare": ratios,
     "writers": writers,
@@ -244,6 +255,7 @@ RENDERERS: Mapping[str, Callable[[Result], str]] = {
     "long-log": long_log,
     "start": facts,
     "verify": facts,
+    "backup": render_backups,
     "docker-up": docker_up,
     "docker-sizes": docker_sizes,
     **dict.fromkeys(("up", "failover", "send", "top", "live"), facts),

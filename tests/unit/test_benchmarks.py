@@ -139,7 +139,8 @@ def test_the_pages_show_the_stored_results():
 
 
 def test_all_published_results_are_from_one_commit_and_machine():
-    assert len({tables.describe_setup(store.load(name)) for name in RUNS}) == 1, "make bench, and make bench BENCH=docker"
+    names = RUNS.keys() - {"backup"}  # its table is compared with no other, and names its own commit and machine
+    assert len({tables.describe_setup(store.load(name)) for name in names}) == 1, "make bench, and make bench BENCH=docker"
 
 
 def test_the_readme_repeats_the_measured_figures():
