@@ -350,14 +350,14 @@ class LocalEngine(Engine):
         Raises: EnvironmentFault if another program has taken one of the service's ports, or a copy has any of the project's.
         """
         recorded = lifecycle.state
-        for other in recorded.ports:
-            self._reserve_idle_ports(project, lifecycle, other)
         for port in recorded.ports.get(name, {}).values():
             if not self._reservations.reserve(str(_engine_dir(project)), port):
                 raise EnvironmentFault(
                     f"Port {port} of {name} is now in use by another program.",
                     f"Stop that program, or run {format_command('down')} and {format_retry()} to get new ports.",
                 )
+        for other in recorded.ports:
+            self._reserve_idle_ports(project, lifecycle, other)
         held = self._reservations.held
         descriptors = []
         for ports in recorded.ports.values():
@@ -376,7 +376,7 @@ class LocalEngine(Engine):
             is_reserved = self._reservations.reserve(str(_engine_dir(project)), port)
             if not is_reserved and (copy := find_copy_on_port(lifecycle.state, port)):
                 raise EnvironmentFault(
-                    f"Port {port} of {name} is now in use by the project in {copy.parent.parent.parent}.",
+                    f"Port {port} of {name} is now in use by another program, a node in {copy.parent.parent.parent}.",
                     f"Run {format_command('down')} and {format_retry()} to get new ports.",
                 )
 

@@ -65,9 +65,10 @@ def test_invariant_123_the_moved_project_keeps_its_ports_and_the_copy_gets_other
 
 def test_invariant_123_a_copy_in_the_old_place_starts_no_service_with_the_ports_of_the_original(local, original, tmp_path):
     copy = project_in((tmp_path / "copy").rename(tmp_path / "lab"))
-    for each in copy.services:
-        with pytest.raises(EnvironmentFault, match=f"in use by the project in {original.directory}"):
-            local.start(copy, each.name)
+    with pytest.raises(EnvironmentFault, match="now in use by another program"):
+        local.start(copy, "cluster_sync_1")
+    with pytest.raises(EnvironmentFault, match=f"a node in {original.directory}"):
+        local.start(copy, "client_1")
 
 
 @pytest.mark.parametrize("place", ["copy", "lab"])
