@@ -39,7 +39,7 @@ def are_all_waiting(project: ComposeProject) -> bool:
 
 
 def stage_journals(project: ComposeProject) -> None:
-    """Set aside each node's journal and its copy of the file. A node without a copy writes one from its journal.
+    """Set aside each node's journal and its copy of the file. A node without a copy gets the shared file.
 
     Raises: EnvironmentFault.
     """
@@ -52,7 +52,8 @@ def stage_journals(project: ComposeProject) -> None:
             if data_dir := data_dirs.get(node.id):
                 for path in (*(data_dir / JOURNAL_DIR).iterdir(), *(data_dir / name for name in VOTER_FILES)):
                     link_or_copy(path, draft / node.name / path.relative_to(data_dir))
-                link_or_copy(project.outputs[node.id], draft / node.name / OUTPUT_FILE)
+                copy = project.outputs[node.id]
+                link_or_copy(copy if copy.exists() else project.shared_dir / OUTPUT_FILE, draft / node.name / OUTPUT_FILE)
         for path in (*draft.rglob("*"), draft):
             system.sync_path(path)
         draft.rename(staging.uploads)

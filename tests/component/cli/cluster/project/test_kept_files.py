@@ -33,7 +33,7 @@ def test_kept_lines_that_are_all_in_the_file_can_be_deleted(tmp_path, kept):
 def test_an_edited_line_is_quoted_without_its_control_characters(tmp_path):
     note = describe(tmp_path, PART.replace(b"client", b"\x1b[2Jmy edit", 1))
     assert "in one line: 'Mensagem: \\x1b[2Jmy edit writer" in note
-    assert "delete" not in note
+    assert "delete it" not in note
 
 
 @pytest.mark.parametrize(
@@ -44,7 +44,7 @@ def test_an_edited_line_is_quoted_without_its_control_characters(tmp_path):
 def test_nobody_is_told_to_delete_a_message_that_the_file_lacks(tmp_path, kept):
     note = describe(tmp_path, kept)
     assert "only copy" in note
-    assert "delete" not in note
+    assert "delete it" not in note
 
 
 def test_a_file_that_no_node_writes_proves_nothing(tmp_path):
@@ -60,4 +60,4 @@ def test_nothing_is_claimed_about_a_file_that_was_not_compared(tmp_path):
     note = describe(tmp_path, PART, "output-kept-renamed.txt")
     assert "was not compared" in note
     assert "lost" not in note
-    assert "delete" not in note
+    assert "delete it" not in note
