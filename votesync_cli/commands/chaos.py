@@ -35,6 +35,7 @@ from votesync_cli.cluster.engines.context import (
 )
 from votesync_cli.cluster.engines.node_status import no_links_error, query_node_statuses, wait_for_client_ports
 from votesync_cli.cluster.project import project_files
+from votesync_cli.cluster.project.path_text import remove_directories
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands import completions
 from votesync_cli.commands.options import ClusterOptions, parse_duration_option
@@ -45,7 +46,7 @@ from votesync_cli.evidence.reading.voting import logs_votes
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.up.steps import start_cluster
-from votesync_cli.operations.verification import CheckOptions, check_run, record_verdict
+from votesync_cli.operations.verification import CheckOptions, check_run, list_private_directories, record_verdict
 from votesync_cli.progress import is_progress_on_terminal, print_note, print_progress
 from votesync_cli.result import CommandResult, PagePart, plural
 from votesync_cli.views.cluster_advice import explain_missing_majority
@@ -264,9 +265,10 @@ def _create_record_dir(project: ComposeProject, steps: Sequence[PlannedFault], s
 
 
 def _save_verdict(run_evidence: RunEvidence, result: ChaosResult) -> None:
-    """Save the verdict as text and as JSON."""
-    project_files.write_file(result.record / "verdict.txt", _render_text(result.page))
-    _write_json_lines(result.record / "verdict.jsonl", list(result.to_json()))
+    """Save the verdict as text and as JSON. Both are packed with the run, so they name no directory of this machine."""
+    private = list_private_directories(run_evidence)
+    project_files.write_file(result.record / "verdict.txt", remove_directories(_render_text(result.page), private))
+    _write_json_lines(result.record / "verdict.jsonl", remove_directories(list(result.to_json()), private))
     record_verdict(run_evidence, "chaos", result.to_json())
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Literal, NamedTuple
 
 from node_runtime.state_paths import StatePaths
-from votesync_cli.advice import format_command
+from votesync_cli.advice import format_command, get_project_flags
 from votesync_cli.cluster.project.node_source import find_source_edits
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import Inconclusive
@@ -151,6 +151,18 @@ def _find_source_dir(run_evidence: RunEvidence) -> Path | None:
     return paths.project_directory if paths else None
 
 
+def list_private_directories(run_evidence: RunEvidence) -> list[Path]:
+    """Return the directories of this machine that a verdict may name: the project's, and those of mounts outside of it."""
+    directories = []
+    if project := run_evidence.project:
+        directories += [project.directory, *(mount.source.parent for node in project.nodes for mount in node.volumes)]
+    elif run_evidence.run and (paths := StatePaths.around_run(run_evidence.run.path)):
+        directories.append(paths.project_directory)
+    if typed_file := get_project_flags().file:  # suggested commands repeat it, perhaps with a symbolic link
+        directories.insert(0, typed_file.parent)
+    return directories
+
+
 def record_verdict(
     run_evidence: RunEvidence, command: str, rows: Iterable[Row], options: CheckOptions = DEFAULT_OPTIONS
 ) -> RunVerdict:
@@ -166,5 +178,5 @@ def record_verdict(
     is_wanted = options.saves == "always" or (options.saves == "if it differs" and stored.word not in ("", verdict.word))
     if is_wanted and run is not None and run_evidence.overrides == NO_OVERRIDES and StatePaths.around_run(run.path):
         with store.warn_on_failure("the verdict is not recorded"):
-            write_verdict(run.path, verdict)
+            write_verdict(run.path, verdict, list_private_directories(run_evidence))
     return verdict

@@ -1,8 +1,10 @@
 """`votesync chaos` on the local engine: the three verdicts, and what it leaves behind."""
 
+import gzip
 import json
 import re
 import sys
+from functools import partial
 
 import pytest
 
@@ -88,3 +90,24 @@ def test_a_dry_run_shows_the_schedule(tmp_path):
     assert "--kinds cannot be" in votesync(tmp_path, "chaos", "--kinds", "meteor", code=2).stderr
     (schedule,) = {votesync(tmp_path, "chaos", "--seed", "4", "--dry-run").stdout for _ in range(2)}
     assert schedule.startswith("Seed 4: ")
+
+
+def test_no_file_of_a_packed_run_names_the_directory_of_the_project(make_cluster, tmp_path_factory):
+    cluster = make_cluster("packed", 1)
+    elsewhere = tmp_path_factory.mktemp("elsewhere")
+    run = partial(votesync, elsewhere, "--file", str(cluster.directory / "compose.yml"))
+    cluster.up("--clients", "0", "--faults")
+    run("send", "paid 12")
+    run("chaos", "--for", "1s", "--seed", "1", "--kinds", "skew", code=3)
+    run("stop", "all")
+    output = cluster.project.output
+    output.write_bytes(output.read_bytes().replace(b"paid 12", b"paid 99"))
+    run("verify", code=1)
+    run("down")
+    for _ in range(2):  # the second archive has the verdict on the recorded run
+        run("runs", "pack", "--force", "-o", "run.tar.gz")
+        content = gzip.decompress((elsewhere / "run.tar.gz").read_bytes())
+        assert b"was changed after it was written" in content
+        assert b"INCONCLUSIVE: seed 1, recorded in" in content
+        assert [line for line in content.splitlines() if bytes(elsewhere.parent) in line] == []
+        run("verify", "--run", "latest", code=1)

@@ -10,12 +10,13 @@ from __future__ import annotations
 import hashlib
 import json
 import os
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from pathlib import Path
 from typing import Any
 
+from votesync_cli.cluster.project.path_text import remove_directories
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.evidence.runs import store
 
@@ -54,7 +55,7 @@ class RunVerdict:
 
     def with_check(self, command: str, rows: Iterable[Row], moment: datetime, sha256: str = "") -> RunVerdict:
         """Return the verdict after one more check by `verify`, `grade` or `chaos`."""
-        new_rows = [_strip_directories(row) for row in rows]
+        new_rows = [row | {key: os.path.basename(row[key]) for key in row.keys() & {"file", "record"}} for row in rows]
         if command != "chaos":
             merged = replace(self, verify=self._merge_rules(new_rows, sha256), sha256=sha256)
         elif _find_totals(self.chaos).get("verdict") == "FAIL":
@@ -120,11 +121,6 @@ def _join_rows(rules: Sequence[Row], totals: Row) -> list[Row]:
     return [*rules, totals | {"verdict": word, "failed": failed, "not_checked": unchecked}]
 
 
-def _strip_directories(row: Mapping[str, Any]) -> Row:
-    """Return a row without directories of this machine, since a packed run is for others."""
-    return {key: os.path.basename(value) if key in {"file", "record"} else value for key, value in row.items()}
-
-
 # --- on disk ---
 
 
@@ -148,9 +144,10 @@ def _mark_row_of_grade(row: Row) -> Row:
     return row
 
 
-def write_verdict(directory: Path, verdict: RunVerdict) -> None:
-    """Write `verdict.json`. Raises: EnvironmentFault."""
-    write_file(directory / store.VERDICT, json.dumps(verdict.to_json(), indent=1, ensure_ascii=False, default=str) + "\n")
+def write_verdict(directory: Path, verdict: RunVerdict, private: Iterable[Path] = ()) -> None:
+    """Write `verdict.json` without the `private` directories, since a packed run is for others. Raises: EnvironmentFault."""
+    content = remove_directories(verdict.to_json(), [directory, *private])
+    write_file(directory / store.VERDICT, json.dumps(content, indent=1, ensure_ascii=False, default=str) + "\n")
 
 
 def hash_checked_bytes(file: Path, size: int) -> str:

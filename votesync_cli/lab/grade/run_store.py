@@ -41,7 +41,7 @@ class RunStore:
                 rows = _verdict_rows(report, broken)
                 if origin:
                     rows[-1]["origin_mono"] = origin
-                write_verdict(run.path, RunVerdict().with_check("grade", rows, store.now()))
+                write_verdict(run.path, RunVerdict().with_check("grade", rows, store.now()), [cluster.directory])
                 return Path(shutil.move(run.path, tempfile.mkdtemp(dir=self._scratch), copy_function=copy_file))
         return None
 
