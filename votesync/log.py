@@ -392,11 +392,11 @@ class AsyncLog:
         driver.submit(call)
         return task
 
-    async def is_written(self, error: Unknown) -> bool:
+    async def is_written(self, error: Unknown | NotWritten) -> bool:
         """Ask the nodes about a message whose outcome was unknown.
 
         Args:
-            error: The error that was raised for the message.
+            error: The error that was raised for the message. For `NotWritten`, the answer is False, and no node is asked.
 
         Returns:
             Whether the message is in the file by now. False may still become True later.
@@ -404,6 +404,8 @@ class AsyncLog:
         Raises:
             Timeout: No node has answered within the timeout of the log.
         """
+        if isinstance(error, NotWritten):
+            return False
         access = self.locator.location().access
         query = _written_query(error)
         try:
@@ -628,11 +630,11 @@ class Log:
             driver.finish()
         return post
 
-    def is_written(self, error: Unknown) -> bool:
+    def is_written(self, error: Unknown | NotWritten) -> bool:
         """Ask the nodes about a message whose outcome was unknown.
 
         Args:
-            error: The error that was raised for the message.
+            error: The error that was raised for the message. For `NotWritten`, the answer is False, and no node is asked.
 
         Returns:
             Whether the message is in the file by now. False may still become True later.
@@ -640,6 +642,8 @@ class Log:
         Raises:
             Timeout: No node has answered within the timeout of the log.
         """
+        if isinstance(error, NotWritten):
+            return False
         locator = self._settings.locator
         try:
             return bool(run_query(_written_query(error), locator.location().access, self._timeout))

@@ -298,3 +298,15 @@ def test_the_command_line_gives_own_lines_back(log, cluster):
     assert [row["text"] for row in rows] == [entry.text for entry in entries]
     assert rows[-1]["offset"] == entries[-1].offset
     assert votesync_in(cluster.directory, "file", "--since", "2100-01-01", *own).stdout == ""
+
+
+def test_a_message_that_was_refused_is_not_written(log, cluster):
+    with pytest.raises(votesync.NotWritten) as refusal:
+        log.append("two\nlines")
+    assert log.is_written(refusal.value) is False
+
+    async def ask():
+        async with votesync.open_async(cluster.directory) as other:
+            return await other.is_written(refusal.value)
+
+    assert asyncio.run(ask()) is False
