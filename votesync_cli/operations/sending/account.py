@@ -29,6 +29,7 @@ class SendAccount:
 
     def __init__(self, job: SendJob, options: RepeatedOptions) -> None:
         self.line_count = 0  # how many lines were read
+        self.has_gap = False  # the nodes have refused the first open message, because earlier numbers are missing
         self._job = job
         self._options = options
         self._session = job.session
@@ -83,7 +84,9 @@ class SendAccount:
         next_line = self._open[0][0] if self._open else self.line_count + 1
         first_unsent = uncertain[-1] + 1 if uncertain else next_line
         sentences = []
-        if uncertain:
+        if uncertain and self.has_gap:
+            sentences.append(f"{_name_lines(uncertain[0], uncertain[-1])} cannot be written while earlier numbers are missing.")
+        elif uncertain:
             sentences.append(f"{_name_lines(uncertain[0], uncertain[-1])} may be written, now or later.")
         if first_unsent <= self.line_count:
             verb = "was" if first_unsent == self.line_count else "were"
@@ -118,7 +121,9 @@ class SendAccount:
         if not self._can_repeat(sent):
             return f"{format_command(f'file --session {session}{access}')} shows what has arrived."
         words = f"send{access}"
-        if is_uncertain:
+        if self.has_gap:
+            words += f" --session {session}"
+        elif is_uncertain:
             words += f" --session {session} --number {sent[0].seq}"
         elif self._job.first is not None:
             words += f" --session {session} --number {self._job.first + self._written}"
@@ -128,7 +133,8 @@ class SendAccount:
             words += f" --time {self.next_time}"
         if options.encoding is not None:
             words += f" --encoding {quote_word(options.encoding)}"
-        return f"To continue without duplicates, pass the input from line {next_line} on to {format_command(words)}."
+        purpose = "after the last number of the session" if self.has_gap else "without duplicates"
+        return f"To continue {purpose}, pass the input from line {next_line} on to {format_command(words)}."
 
     def _can_repeat(self, sent: Sequence[Message]) -> bool:
         """Return whether `send --number` would give each message in `sent` the sequence number that it already has.

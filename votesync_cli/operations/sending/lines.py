@@ -85,6 +85,7 @@ def _send_batches(route: Route, source: InputLines, account: SendAccount, stop: 
             raise
         result = describe_replies(batch.list_replies(session, failure), before, source.encoding)
         if failure is not None:
+            account.has_gap = failure.code == "gap"
             ending = _describe_end(source, account)
             if not source.is_stream and not account.has_sent:
                 ending = [f"{_count_missing(account.line_count, account)} Nothing was sent."]

@@ -197,3 +197,16 @@ def test_a_bad_line_is_not_blamed_on_another_encoding(line, encoding, cause):
     said = " ".join(describe_replies(batch.list_replies("s", None), 0, encoding).errors)
     assert cause in said
     assert "UTF" not in said
+
+
+def test_a_number_that_leaves_a_gap_is_not_suggested_again():
+    class GapRoute(Route):
+        def deliver(self, batch):
+            super().deliver(batch)
+            return SendFailure("s", "gap", "seq 5 leaves a gap; expected 2")
+
+    (result,) = run(GapRoute(acked=0), [b"a\nb\n"], SendJob("s", first=5))
+    assert result.errors[-2].startswith("Lines 1 to 2 cannot be written while earlier numbers are missing.")
+    assert result.errors[-1].endswith(
+        "last number of the session, pass the input from line 1 on to `votesync send --session s`."
+    )
