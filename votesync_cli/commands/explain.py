@@ -1,8 +1,9 @@
-"""`votesync explain`: how a block got its position in the file."""
+"""`votesync explain`: how a message got its position in the file."""
 
 from __future__ import annotations
 
 import re
+import sys
 from dataclasses import replace
 from itertools import islice
 from pathlib import Path
@@ -40,10 +41,10 @@ def explain(
     votes: VotesOption = None,
     history: HistoryOption = None,
 ) -> Explanation:
-    """Explain how a block got into the file: when it was sent, proposed, voted on and written, and its longest wait.
+    """Explain how a message got into the file: when it was sent, proposed, voted on and written, and its longest wait.
 
     Examples:
-      votesync explain 40     the block in line 40 of output.txt
+      votesync explain 40     the message in line 40 of output.txt
       votesync explain r12    round 12
       votesync explain 2:3    the third message of session 2
     """
@@ -78,6 +79,8 @@ def explain(
         edits = [f"Line {asked_line} of the edited file was written as line {line}."] if line != asked_line else []
         if asked_file != explained_file and _read_line(asked_file, asked_line) != _read_line(explained_file, line):
             edits.append(f"Line {asked_line} has been changed since. This is what the nodes wrote.")
+    if sys.stdout.isatty() and not global_options.json:
+        explanation = explanation.for_terminal()
     return replace(explanation, why=(*edits, *explanation.why, *origin))
 
 
@@ -104,6 +107,6 @@ def _explain_target(target: re.Match[str], line: int, reader: RunReader) -> Expl
     explanation = explain_line(what, line, index, run_evidence.history_lines, run_evidence.file_lines())
     if explanation is None:
         raise Inconclusive(
-            f"{run_evidence.file} has no block or separator on line {line}.", "To count its lines: wc -l output.txt"
+            f"{run_evidence.file} has no message or separator on line {line}.", "To count its lines: wc -l output.txt"
         )
     return explanation

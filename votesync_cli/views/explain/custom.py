@@ -35,7 +35,7 @@ def explain_custom(question: re.Match[str], line: int, recording: Recording, fil
     else:
         file_round = next((round_ for round_ in run.rounds if round_.ordinal == int(question["round"])), None)
     if file_round is None:
-        raise Inconclusive(f"The file has no block or round {question[0]}.", f"It has {len(run.rounds):,} rounds.")
+        raise Inconclusive(f"The file has no message or round {question[0]}.", f"It has {len(run.rounds):,} rounds.")
     block = file_round.block or next(iter(file_round.blocks), None)
     sent = None
     if block is not None:

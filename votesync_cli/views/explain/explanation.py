@@ -13,7 +13,7 @@ from __future__ import annotations
 import itertools
 import sys
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
 from node_runtime.protocol.blocks import render_block
@@ -116,6 +116,12 @@ class Explanation:
         for sentence in self.missing:
             parts += ["", sentence]
         return tuple(parts)
+
+    def for_terminal(self) -> Explanation:
+        """Return a copy that speaks of messages, as `verify` does on a terminal. Pipes and JSON keep the word "block"."""
+        position = (self.round, self.file_round, self.message)
+        reworded = dict(zip(_describe_position(*position), _describe_position(*position, "message"), strict=True))
+        return replace(self, why=tuple(reworded.get(sentence, sentence) for sentence in self.why))
 
     def _format_step(self, step: ExplainedStep) -> tuple[str, str, str]:
         prefix = "" if step.is_exact else "~"
@@ -462,7 +468,9 @@ def _describe_writers(trace: RoundTrace, hold: TurnHold, block: Block | None) ->
 _OUTCOME_TEXTS = {"fail": "received a rejection", "unknown": "ended without an answer"}
 
 
-def _describe_position(round_number: int | None, file_round: FileRound | None, message: SentMessage | None) -> Iterator[str]:
+def _describe_position(
+    round_number: int | None, file_round: FileRound | None, message: SentMessage | None, noun: str = "block"
+) -> Iterator[str]:
     """Yield sentences on the position of the block or round in the file, and on the block's neighbors."""
     if file_round is None:
         if message is not None and message.outcome != "ok":
@@ -483,17 +491,17 @@ def _describe_position(round_number: int | None, file_round: FileRound | None, m
             subject = f"Line {file_round.last_line} is the end of {name}, which"
         else:
             subject = name[0].upper() + name[1:]
-        yield f"{subject} has {plural(len(blocks), 'block')} ({lines}, from byte {file_round.start:,})."
+        yield f"{subject} has {plural(len(blocks), noun)} ({lines}, from byte {file_round.start:,})."
         return
     position = blocks.index(block)
-    yield f"Lines {block.line} and {block.line + 1} are block {position + 1} of {len(blocks)} in {name} ({lines})."
+    yield f"Lines {block.line} and {block.line + 1} are {noun} {position + 1} of {len(blocks)} in {name} ({lines})."
     neighbors = []
     if position > 0:
         neighbors.append(f"after {_describe_neighbor(blocks[position - 1], block)}")
     if position + 1 < len(blocks):
         neighbors.append(f"before {_describe_neighbor(blocks[position + 1], block)}")
     if neighbors:
-        yield f"Within a round, blocks are sorted by time, then node: this one comes {', and '.join(neighbors)}."
+        yield f"Within a round, {noun}s are sorted by time, then node: this one comes {', and '.join(neighbors)}."
 
 
 def _describe_neighbor(other: Block, block: Block) -> str:

@@ -74,7 +74,7 @@ def test_explain_names_what_went_wrong_with_a_message(run):
     lost = votesync(run, "explain", "c0:2", "--run", ".").stdout
     assert "Message c0:2 was acknowledged, but it is not in the file." in lost
     assert "Node 0 printed KeyError: 'b'" in lost
-    assert "has no block or round r9" in votesync(run, "explain", "r9", "--run", ".", code=3).stderr
+    assert "has no message or round r9" in votesync(run, "explain", "r9", "--run", ".", code=3).stderr
 
 
 @pytest.mark.parametrize(
@@ -128,3 +128,11 @@ def test_a_failure_is_shown_with_the_messages_before_it_on_the_clock_of_the_verd
     shown = votesync(run, "timeline", "--run", ".", "--plain", "--verdict", "verdict.jsonl").stdout
     assert "at 0.020000 seconds, round 2: violation of: one-writer" in shown
     assert [f"{text} to" in shown for text in ("early -41", "early -40", "late 110", "late 120")] == [False, True, True, False]
+
+
+@pytest.mark.parametrize("target", ["1", "r1"])
+def test_explain_speaks_of_messages_only_on_a_terminal(run, target):
+    words = ("explain", target, "--run", ".")
+    assert "block" not in votesync(run, *words, is_terminal=True).stdout
+    assert "block" in votesync(run, *words).stdout
+    assert "block" in " ".join(json.loads(votesync(run, *words, "--json", is_terminal=True).stdout)["why"])
