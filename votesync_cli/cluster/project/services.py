@@ -194,7 +194,8 @@ class Service:
     @property
     def display_name(self) -> str:
         """The name in messages, such as `node 4`. It is that of the service if votesync has chosen the number."""
-        return self.name if self.role == "links" or self.has_assumed_role else f"{self.role} {self.id}"
+        is_numbered = self.role == "node" or self.has_declared_id
+        return f"{self.role} {self.id}" if is_numbered and not self.has_assumed_role else self.name
 
     @property
     def has_declared_id(self) -> bool:

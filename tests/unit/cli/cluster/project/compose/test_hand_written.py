@@ -291,3 +291,8 @@ def test_up_gives_one_advice_for_all_its_reasons(tmp_path):
     text = summarize_start(StartResult(read(tmp_path), "docker", [], None, False, **reasons)).text
     assert all(reason in text for reason in ("continues an earlier run", "The job init", "node.py was changed"))
     assert text.count("`votesync") == text.count("`votesync up --fresh`") == 1
+
+
+@pytest.mark.parametrize(("environment", "title"), [({}, "load"), ({"ID": "alice"}, "load"), ({"ID": "0"}, "client 0")])
+def test_a_client_is_called_by_a_number_only_if_the_file_gives_it_one(tmp_path, environment, title):
+    assert replace(read(tmp_path).nodes[0], name="load", role="client", environment=environment).display_name == title
