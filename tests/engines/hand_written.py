@@ -361,6 +361,21 @@ def test_a_job_is_built_like_a_node_named_after_an_edit_and_removed_by_down(proj
 
 
 @on_docker
+def test_an_edited_database_is_named_until_the_advised_command_has_run(project):
+    write_listeners(project)
+    node = {**NODE, "depends_on": ["db"]}
+    services = {"a": node, "b": node, "db": {"build": NODE["build"], "command": "sleep 600", "init": True}}
+    (project.directory / "compose.yml").write_text(json.dumps({"services": services}), "utf-8")
+    project.cli(*UP)
+    project.edit("compose.yml", "sleep 600", "sleep 601")
+    said = project.cli(*UP).stdout
+    assert "Nothing was restarted.\nThe service db was edited" in said
+    assert "up -d --no-deps db`" in said
+    project.compose("up", "-d", "--no-deps", "db")
+    assert "Everything is up to date" in project.cli(*UP).stdout
+
+
+@on_docker
 def test_a_job_is_built_after_the_image_of_the_node_or_the_job_from_which_it_starts(project):
     write_listeners(project)
     (project.directory / "Dockerfile.job").write_text("FROM lab-a\nCMD test -e /app/new\n", "utf-8")

@@ -19,7 +19,7 @@ from votesync_cli.cluster.engines.base import EXITED_STATES, NodeStatus
 from votesync_cli.cluster.project.services import DECLARE_CLIENT_HINT, OUTPUT_FILE, ComposeProject
 from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.operations.file_watch import describe_older_lines
-from votesync_cli.operations.up.compose_backend import describe_outdated_job
+from votesync_cli.operations.up.compose_backend import describe_outdated_job, describe_outdated_service
 from votesync_cli.operations.up.steps import StartResult
 from votesync_cli.result import CommandResult, Said, Table, plural
 
@@ -66,10 +66,11 @@ def summarize_start(started: StartResult) -> Said:
     )
     keeps_programs = _keeps_programs(started)
     if not started.changes:
-        may_be_outdated = started.outdated_jobs or started.edit_note or (keeps_programs and started.engine == "local")
+        has_edits = started.outdated_jobs or started.outdated_services or started.edit_note
+        may_be_outdated = has_edits or (keeps_programs and started.engine == "local")
         headline += " Nothing was restarted." if may_be_outdated else " Everything is up to date."
     advise = _advise_on_built_in_cluster if project.node_kind.is_built_in else _advise_on_own_nodes
-    lines = [headline, *advise(started)]
+    lines = [headline, *map(describe_outdated_service, started.outdated_services), *advise(started)]
     if project.insecure_warning:
         lines.append(project.insecure_warning)
     unstarted = [name for name in project.other_services if name not in started.dependencies]

@@ -51,6 +51,7 @@ class Backend(ABC):
         self.previous = previous
         self.steps: Sequence[Operation] = ()
         self.outdated_jobs: Sequence[str] = ()  # outside of the cluster: edited or added, and not run
+        self.outdated_services: Sequence[str] = ()  # the other dependencies that were edited, and not recreated
         self.can_roll_back = True
         self.has_claimed_engine = False  # until then, no service has been touched
         self._has_resources = False

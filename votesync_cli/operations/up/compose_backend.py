@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 
-from votesync_cli.advice import advise_fresh_start, format_command, format_retry
+from votesync_cli.advice import advise_fresh_start, format_command, format_compose_command, format_retry, quote_word
 from votesync_cli.cluster.deploy.composed_steps import expect_steps, list_changes
 from votesync_cli.cluster.deploy.exits import ServiceExited, check_services, explain_timeout
 from votesync_cli.cluster.deploy.failures import QUOTED_LINES
@@ -45,6 +45,12 @@ def describe_outdated_job(name: str) -> str:
     return f"The job {name} was edited or has no container. It is not run beside running nodes, whose file it might change."
 
 
+def describe_outdated_service(name: str) -> str:
+    """Return the sentences that name another dependency, such as a database, which `up` does not recreate."""
+    command = format_compose_command(f"up -d --no-deps {quote_word(name)}")
+    return f"The service {name} was edited, but keeps its old container. To apply the edit, run {command}."
+
+
 class ComposeBackend(Backend):
     """The steps of `up`, if Compose decides what to recreate."""
 
@@ -64,7 +70,7 @@ class ComposeBackend(Backend):
 
     def plan_steps(self) -> None:
         self.steps = self._ask_for_steps(dry_run=False)
-        self.outdated_jobs = self._list_outdated_jobs()
+        self._find_outdated_dependencies()
 
     def _ask_for_steps(self, *, dry_run: bool) -> Sequence[Operation]:
         """Find out what is going to happen, and return it. In a `dry_run`, the images have not been built."""
@@ -220,14 +226,15 @@ class ComposeBackend(Backend):
         satisfied = {*self.compose.list_running_services(), *finished, *self._old_exits}
         return [name for name in needed if name not in satisfied]
 
-    def _list_outdated_jobs(self) -> list[str]:
-        """Return the jobs outside of the cluster that the steps do not run, and that may not have run as they are now."""
-        jobs = self.project.other_jobs.difference(self._list_missing_dependencies(self.steps))
-        if not jobs:
-            return []
-        forecast = self.compose.forecast(self.project.needed_services)
-        current = self.compose.map_exits(jobs).keys() - (forecast.recreated if forecast else ())
-        return sorted(jobs - current)
+    def _find_outdated_dependencies(self) -> None:
+        """Find the other services that the steps leave alone, and that may not have been started as they are now."""
+        left_alone = set(self.project.needed_services).difference(self._list_missing_dependencies(self.steps))
+        forecast = self.compose.forecast(self.project.needed_services) if left_alone else None
+        edited = left_alone.intersection(forecast.recreated if forecast else ())
+        jobs = left_alone & self.project.other_jobs
+        current = self.compose.map_exits(jobs).keys() - edited if jobs else set()
+        self.outdated_jobs = sorted(jobs - current)
+        self.outdated_services = sorted(edited - jobs)
 
     def read_job_output(self) -> Iterator[str]:
         for name in sorted(self.project.other_jobs.intersection(self._old_exits)):
@@ -241,7 +248,10 @@ class ComposeBackend(Backend):
 
     def predict_steps(self) -> Sequence[Operation]:
         self.steps = self._ask_for_steps(dry_run=True)
-        if jobs := self._list_outdated_jobs():
+        self._find_outdated_dependencies()
+        for name in self.outdated_services:
+            print_note(describe_outdated_service(name))
+        if jobs := self.outdated_jobs:
             print_note(" ".join([*map(describe_outdated_job, jobs), advise_fresh_start(self.project.directory)]))
         return self.steps
 

@@ -58,6 +58,7 @@ class StartResult(NamedTuple):
     has_begun_again: bool = False
     dependencies: Sequence[str] = ()
     outdated_jobs: Sequence[str] = ()
+    outdated_services: Sequence[str] = ()
     edit_note: str = ""  # on a node that was left running although its script has changed
 
 
@@ -133,6 +134,7 @@ def _report_result(backend: Backend, nodes: Sequence[NodeStatus] | None, watch: 
         has_begun_again=watch.has_begun_again,
         dependencies=backend.list_dependencies(),
         outdated_jobs=backend.outdated_jobs,
+        outdated_services=backend.outdated_services,
         edit_note=describe_edited_script(backend.project, (each for each in backend.before if each.service not in changed)),
     )
 
