@@ -1,8 +1,15 @@
 """The live page's lessons on a real cluster, without a browser."""
 
+import contextlib
+import json
+import subprocess
+import sys
+from http.client import HTTPConnection
+from urllib.parse import urlsplit
+
 import pytest
 
-from tests.support.waiting import until
+from tests.support.waiting import LIMIT, until
 from votesync_cli.cluster.engines.context import open_project
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.lab.demo.steps import is_healthy
@@ -41,3 +48,28 @@ def test_a_step_that_sends_a_message_ends_only_when_the_page_has_its_round(make_
         finally:
             watcher.stopped.set()
             watcher.join()
+
+
+def test_ending_live_heals_the_faults_of_its_lesson(make_cluster):
+    cluster = make_cluster("ended", 3)
+    cluster.up("--clients", "0", "--faults")
+    command = [sys.executable, "-m", "votesync_cli", "live", "--json"]
+    with subprocess.Popen(command, cwd=cluster.directory, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as live:
+        try:
+            url = urlsplit(json.loads(live.stdout.readline())["url"])
+            headers = {"X-Votesync-Key": url.fragment.removeprefix("key="), "Content-Type": "application/json"}
+
+            def control(operation):
+                with contextlib.closing(HTTPConnection(url.netloc, timeout=LIMIT)) as connection:
+                    connection.request("POST", "/lesson", json.dumps({"op": operation, "name": "split-brain"}), headers)
+                    return connection.getresponse().status == 200
+
+            until(lambda: control("start"), "the lesson begins")
+            assert control("do")
+            assert "partition" in cluster.cli("fault", "list").stdout
+            live.terminate()
+            _, said = live.communicate(timeout=LIMIT)
+        finally:
+            live.kill()
+    assert "Ending the lesson" in said
+    assert cluster.cli("fault", "list").stdout == "No active faults.\n"

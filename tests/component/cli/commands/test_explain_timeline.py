@@ -51,7 +51,7 @@ def test_json_is_one_object(run):
 @pytest.mark.parametrize(
     ("what", "code", "says"),
     [
-        ("99", 3, "no block or separator on line 99"),
+        ("99", 3, "no message or separator on line 99"),
         ("r99", 3, "rounds 2 to 6"),
         ("9:1", 3, "Message 1 of client 9"),
         ("x", 2, "is not a line, a round or a message"),
