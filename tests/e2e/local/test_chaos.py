@@ -107,7 +107,7 @@ def test_no_file_of_a_packed_run_names_the_directory_of_the_project(make_cluster
     for _ in range(2):  # the second archive has the verdict on the recorded run
         run("runs", "pack", "--force", "-o", "run.tar.gz")
         content = gzip.decompress((elsewhere / "run.tar.gz").read_bytes())
-        assert b"was changed after it was written" in content
+        assert b'"cause": "changed"' in content
         assert b"INCONCLUSIVE: seed 1, recorded in" in content
         assert [line for line in content.splitlines() if bytes(elsewhere.parent) in line] == []
         run("verify", "--run", "latest", code=1)
