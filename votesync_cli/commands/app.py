@@ -47,7 +47,7 @@ COMMANDS = {
     "unpause": ("commands.nodes", "Resume paused nodes"),
     "fault": ("commands.fault", "Inject faults into links and clocks, list them, heal them"),
     "chaos": ("commands.chaos", "Inject random faults under load, then check the result"),
-    "explain": ("commands.explain", "Explain how a block got its position in the file"),
+    "explain": ("commands.explain", "Explain how a message got its place in the file"),
     "timeline": ("commands.timeline", "Draw a run as a space-time diagram"),
     "report": ("commands.report", "Create a one-page report of a run"),
     "runs": ("commands.runs", "Manage recorded runs"),
