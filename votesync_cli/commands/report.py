@@ -95,10 +95,10 @@ def compute_report(run_evidence: RunEvidence) -> RunReport:
     index = reader.index_votes()
     recording = index.read_outline()
     if not (run_evidence.file.is_file() or histories or recording.events):
-        raise Inconclusive(
-            "Nothing to report: there is no output.txt, no client history and no vote log.",
-            f"Start a cluster with {format_command('up')}, or name a recorded run with --run.",
-        )
+        hint = f"Start a cluster with {format_command('up')}, or name a recorded run with --run."
+        if run_evidence.is_growing:
+            hint = f"The nodes run, and {format_command('verify')} shows how far they have come."
+        raise Inconclusive("Nothing to report: there is no output.txt, no client history and no vote log.", hint)
     has_votes = logs_votes(run_evidence.node_kind, index.list_outline_lines())
     if not has_votes and (run := run_evidence.run):
         recording.members = list(run.node_names or range(run.nodes))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterable
 
 from votesync_cli.cluster.engines.base import ServiceState
@@ -18,6 +19,7 @@ def describe_edited_script(project: ComposeProject, observed: Iterable[ServiceSt
             continue
         for path in filter(None, map(nodes[state.service].host_path, state.container_facts.scripts)):
             with suppress_and_log(OSError):  # the command may change its directory first
-                if path.stat().st_mtime > state.started_at:
+                # A file from an archive may have a time in the future, which no start would ever be newer than.
+                if state.started_at < path.stat().st_mtime <= time.time():
                     return f"{shorten_path(path)} was changed after {state.service} had started."
     return ""

@@ -210,7 +210,7 @@ def test_after_some_messages_a_deadlock_is_named_if_the_clients_hold_silent_conn
     assert ("(a deadlock)" in said) == ("its node answers it" in said) == ("may be done" in said) == (kind == "connection")
 
 
-@pytest.mark.parametrize(("age", "is_named"), [(10, True), (2000, False)])
+@pytest.mark.parametrize(("age", "is_named"), [(10, True), (2000, False), (-7200, False)])
 def test_verify_names_a_mounted_script_that_is_newer_than_its_node(lab, tmp_path, age, is_named):
     lab.project.file.write_text(COMPOSE.replace(":/shared", ":/shared, .:/app"), "utf-8")
     lab.project.output.write_bytes(file_of(ROUNDS))
