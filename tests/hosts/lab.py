@@ -73,6 +73,12 @@ class Lab:
         shutil.copytree(self.directory / ".votesync" / "tls", backup.directory / ".votesync" / "tls")
         return backup
 
+    def read_from_nodes(self):
+        """Return the messages as the nodes send them over the network."""
+        access = self.directory / "team.votesync"
+        access.write_text(self.votesync("access"))
+        return self.votesync("file", "--access", str(access), "--messages").splitlines()
+
     def authority(self):
         """The project's certificates."""
         return open_authority(self.directory / ".votesync", self.directory.name)

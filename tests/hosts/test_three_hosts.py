@@ -42,6 +42,23 @@ def test_a_cluster_runs_on_three_hosts_and_gets_new_keys_after_a_leak(three, lab
     assert three.docker(1, "service", "ls", "--quiet") == ""
 
 
+def test_a_project_of_this_machine_takes_its_messages_to_the_swarm(lab):
+    lab.votesync("up", "--engine", "local", "--nodes", "1", "--clients", "0")
+    lab.votesync("send", "before")
+    lab.votesync("down")
+    lab.votesync("up", "--engine", "swarm")
+    assert lab.read_from_nodes() == ["before"]
+    verdict = lab.rows("verify", "--strict")[-1]
+    assert (verdict["verdict"], verdict["repairs"], verdict.get("may_be_stale")) == ("PASS", [], None)
+    lab.votesync("down")
+    assert "No node of the swarm was reached" in lab.run("file").stderr
+    stale = lab.run("verify")
+    assert "No node of the swarm was reached" in stale.stderr
+    assert "may be stale" in stale.stdout.splitlines()[-1]
+    assert lab.rows("verify")[-1]["may_be_stale"] is True
+    assert "journals are on the swarm's hosts" in lab.fail("up", "--engine", "local")
+
+
 @pytest.mark.long
 def test_a_cluster_survives_a_cut_and_replaces_the_node_of_a_lost_host(one_manager, lab):
     three = one_manager

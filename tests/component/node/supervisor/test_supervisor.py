@@ -373,6 +373,17 @@ def test_a_local_copy_is_not_kept_if_another_nodes_copy_has_all_of_it(begin, tmp
     assert (list(local.parent.iterdir()), local.read_bytes(), capsys.readouterr().err) == ([local], _rounds("a"), "")
 
 
+def test_the_data_of_a_cluster_on_this_machine_is_not_replaced_by_a_hosts(begin, project):
+    engine, _ = _engine(project, begin, sys.executable, "-c", TALKER)
+    assert engine.measure_remote_output(project) is None, "a node that has lost its disk confirms nothing"
+    local = [_put(project.nodes[0].data_dir / name, b"here") for name in ("state", "journal/00000001.log")]
+    _put(project.directory / "state/data/journal/00000001.log", b"there")
+    _put(project.directory / "state/shared/output.txt", _rounds("a"))
+    assert engine.measure_remote_output(project) == len(_rounds("a"))
+    assert "another cluster in this directory" in engine.fetch_files(project)[0]
+    assert [path.read_bytes() for path in local] == [b"here"] * 2
+
+
 def test_an_outdated_listing_does_not_cut_a_local_copy(begin, tmp_path):
     rounds = _rounds(*["x" * 1000] * (CHUNK_SIZE // 1000))
     _put(tmp_path / "state/shared/output.txt", rounds * 2)

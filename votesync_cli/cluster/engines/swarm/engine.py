@@ -300,7 +300,8 @@ class SwarmEngine(Engine):
         """Stop a service before its removal, and copy the histories that exist only in its volume."""
         self.stop(project, name, 5.0)
         with self.supervisors.connect(project, name) as link:
-            if not project.services:  # without a valid compose file, the target directory is unknown
+            # Without a valid compose file, the target directory is unknown.
+            if not project.services or mirror.has_other_cluster_here(project):
                 return
             for file in mirror.remote_files(link):
                 if mirror.is_history(file.name):

@@ -12,6 +12,7 @@ from typing import BinaryIO, NamedTuple
 from node_runtime.file_system import ignore_refusal
 from node_runtime.protocol.blocks import KEPT_PREFIX, SEPARATOR
 from votesync_cli.cluster.engines.polling import query_in_parallel
+from votesync_cli.cluster.engines.selection import recorded_engine
 from votesync_cli.cluster.engines.swarm.connection import SupervisorConnection
 from votesync_cli.cluster.engines.swarm.supervisors import Supervisors
 from votesync_cli.cluster.project.project_files import (
@@ -22,8 +23,9 @@ from votesync_cli.cluster.project.project_files import (
     translate_os_errors,
 )
 from votesync_cli.cluster.project.services import ComposeProject, Service
+from votesync_cli.cluster.project.uploads import find_local_journals
 from votesync_cli.debug_log import suppress_and_log
-from votesync_cli.errors import VotesyncError
+from votesync_cli.errors import CheckFailed, VotesyncError
 from votesync_cli.progress import print_warning
 
 _JOURNAL = "data/journal/"
@@ -45,6 +47,11 @@ def remote_files(connection: SupervisorConnection) -> list[RemoteFile]:
     Raises: VotesyncError.
     """
     return [RemoteFile(*row) for row in connection.ask("files", timeout=30.0).header["files"]]
+
+
+def has_other_cluster_here(project: ComposeProject) -> bool:
+    """Return whether the directory has journals of its own, and has not started the swarm's services."""
+    return bool(find_local_journals(project)) and recorded_engine(project) != "swarm"
 
 
 def measure_output(supervisors: Supervisors, project: ComposeProject) -> int | None:
@@ -109,6 +116,9 @@ def _fetch_matching(
     supervisors: Supervisors, project: ComposeProject, names: Iterable[str], is_wanted: Callable[[str], bool]
 ) -> dict[str, VotesyncError]:
     """Copy the wanted files of the services `names`, and delete outdated copies of journal files. Return errors by service."""
+    if has_other_cluster_here(project):
+        refusal = CheckFailed("They would replace the data of another cluster in this directory.", "Use another directory.")
+        return dict.fromkeys(names, refusal)
     longest: dict[Path, tuple[str, RemoteFile]] = {}  # several nodes' files may map to one local path; the longest is copied
 
     def listing(name: str) -> list[RemoteFile]:

@@ -12,8 +12,10 @@ from docker.errors import APIError
 from node_runtime import tls
 from tests.support.cli import votesync
 from tests.support.projects import generated
+from tests.support.stopped_cluster import OUTPUT, has_run
 from votesync_cli.cluster.deploy.exits import explain_timeout
 from votesync_cli.cluster.deploy.plan import effective_operations, plan
+from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.docker.sdk_errors import DockerUnusable
 from votesync_cli.cluster.engines.swarm import labels
 from votesync_cli.cluster.engines.swarm.connection import connect_supervisor
@@ -22,9 +24,12 @@ from votesync_cli.cluster.engines.swarm.engine import SwarmEngine
 from votesync_cli.cluster.engines.swarm.manager import SwarmManager
 from votesync_cli.cluster.engines.swarm.placement import place_services
 from votesync_cli.cluster.engines.swarm.supervisors import local_directory, suggest_other_manager
-from votesync_cli.cluster.project import journals, recovery
+from votesync_cli.cluster.project import journals, recovery, uploads
 from votesync_cli.cluster.project.certificates import authority_of
+from votesync_cli.cluster.project.state import Intent, ProjectState
 from votesync_cli.errors import CheckFailed, EnvironmentFault, TimedOut
+from votesync_cli.operations.survey import diagnose_project
+from votesync_cli.operations.up.journal_move import move_journals
 from votesync_cli.operations.up.planned_backend import refuse_outage
 
 
@@ -300,3 +305,78 @@ def test_the_suggested_manager_is_one_that_answers(tmp_path, monkeypatch):
         )
         hint = suggest_other_manager(project, DockerUnusable("It is off.", "Start it"))
     assert hint == "Start it, or use another manager: `export DOCKER_HOST=ssh://you@localhost`."
+
+
+# --- a change of the engine ---
+
+
+@pytest.fixture
+def local_project(tmp_path):
+    """A project whose journals are on this machine."""
+    project = describe(tmp_path / "first", clients=0)
+    has_run(project)
+    selection.record_last_engine(project, "local")
+    return project
+
+
+def read_journals(directory):
+    files = (path for path in directory.glob("cluster_sync_*/**/*") if path.is_file())
+    return {path.relative_to(directory): path.read_bytes() for path in files if path.name not in {"lock", "output.txt"}}
+
+
+def test_journals_that_leave_for_a_swarm_cannot_vote_here_and_come_back_after_a_failure(engine, local_project):
+    project = local_project
+    before = read_journals(project.paths.data)
+    staging = recovery.RecoveryDir(project)
+
+    def fail_to_start():
+        assert read_journals(staging.uploads) == before
+        assert [path.read_bytes() for path in staging.uploads.glob("*/output.txt")] == [OUTPUT] * 3
+        assert not project.paths.list_journal_owners()
+        assert diagnose_project(engine, project).state is ProjectState.STOPPED
+        raise TimedOut("No host answers.", "Try again.")
+
+    assert diagnose_project(engine, project).state is ProjectState.STOPPED
+    with pytest.raises(TimedOut), move_journals(engine, project):
+        fail_to_start()
+    assert read_journals(project.paths.data) == before
+    assert not staging.path.exists()
+
+
+@pytest.mark.parametrize("uploaded", [1, 3])
+def test_a_new_swarm_does_not_start_on_the_copies_of_a_lost_one(engine, local_project, uploaded):
+    uploads.stage_journals(local_project)
+    for node in local_project.nodes[:uploaded]:
+        shutil.rmtree(recovery.RecoveryDir(local_project).uploads / node.name)
+    assert diagnose_project(engine, local_project).state is ProjectState.CANNOT_MOVE
+
+
+def test_a_node_without_its_journal_does_not_become_a_new_voter_on_a_swarm(engine, local_project):
+    shutil.rmtree(local_project.nodes[1].data_dir)
+    assert diagnose_project(engine, local_project).state is ProjectState.CANNOT_MOVE
+
+
+def test_a_swarms_old_journals_do_not_take_the_place_of_later_ones_here(engine, local_project):
+    start(engine, local_project)
+    assert diagnose_project(engine, local_project).state is ProjectState.IN_USE
+    stop(engine, local_project)
+    assert diagnose_project(engine, local_project).state is ProjectState.TWO_CLUSTERS
+    selection.record_last_engine(local_project, "swarm")  # as 0.14.0 left a project that it had started on a swarm
+    assert not diagnose_project(engine, local_project).prevents(Intent.WAIT)
+    recovery.record_generation(local_project, 1)
+    assert diagnose_project(engine, local_project).state is ProjectState.TWO_CLUSTERS
+
+
+def test_a_copy_with_another_name_prefers_the_engine_of_the_original(local_project):
+    copy = replace(local_project, name="staging")
+    assert selection.find_last_engine(copy) == "local"
+    selection.record_last_engine(copy, "docker")
+    assert [selection.find_last_engine(each) for each in (local_project, copy)] == ["local", "docker"]
+
+
+def test_only_the_keys_of_a_project_that_has_run_on_a_swarm_lead_there(tmp_path):
+    project = describe(tmp_path)
+    authority_of(project).node_certificate(0)
+    assert selection.find_last_engine(project) is None
+    authority_of(project).operator_certificate()
+    assert selection.find_last_engine(project) == "swarm"
