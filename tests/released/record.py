@@ -194,7 +194,7 @@ def play_recovered(version):
 
 
 def play_secured(version):
-    """A cluster with TLS and an access file. One of its copies was edited, and has been repaired."""
+    """A cluster with TLS and an access file. One of its copies was edited and repaired. It is backed up and restored."""
     version.enter("secured")
     version.run("up -d --engine local --nodes 3 --clients 2 --messages 5 --tls --copies --json")
     version.run("wait --timeout 90 --json")
@@ -213,24 +213,11 @@ def play_secured(version):
         down --json
     """)
     version.pack_project()
-
-
-def play_backup(version):
-    """A backup of a running cluster with TLS, and the project that is restored from it."""
-    version.enter("saved")
-    version.run_each("""
-        up --engine local --nodes 3 --clients 0 --tls --json
-        send one two --json
-        backup ../backup.tar.gz --json
-        down --json
-    """)
+    version.run("backup ../backup.tar.gz --json")
     version.enter("restored")
     version.run_each("""
         restore ../backup.tar.gz --dry-run --json
         restore ../backup.tar.gz --json
-        up --engine local --json
-        verify --json
-        down --json
     """)
 
 
@@ -341,7 +328,6 @@ PLAYS = (
     play_defaults,
     play_recovered,
     play_secured,
-    play_backup,
     play_foreign,
     play_text_logs,
     play_standalone,

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import IO
 
 from node_runtime.file_system import file_size, ignore_refusal, is_same_path, remove_tree
+from node_runtime.protocol.layout import STATE_DIR_NAME
 from node_runtime.recovery.saved_file import SavedFile
 from node_runtime.recovery.survivors import LOCAL_DISK
 from node_runtime.state_paths import StatePaths
@@ -45,6 +46,12 @@ from votesync_cli.operations.saving import save_draft
 from votesync_cli.progress import print_note
 from votesync_cli.result import format_size
 
+_LOST_AND_FOUND = "lost+found"  # an empty disk has it
+
+
+class _NameTaken(CheckFailed):
+    """A cluster with the project's name exists."""
+
 
 def check_archive(reader: ArchiveReader, file: IO[bytes]) -> None:
     """Read the rest of an archive, and write nothing. Raises: CheckFailed."""
@@ -64,14 +71,20 @@ def restore_backup(global_options: GlobalOptions, path: Path, file: IO[bytes]) -
     reader = ArchiveReader(path, file)
     manifest = reader.manifest
     with translate_os_errors(directory):
-        if not (staging / MANIFEST).exists():
+        is_first_attempt = not (staging / MANIFEST).exists()
+        if is_first_attempt:
             _require_empty(directory, path)
             _require_space(directory, manifest)
         check_archive(reader, file)
         make_directory(staging)
         with hold_lock(staging / "lock", 0.0, "Another votesync is restoring a backup here"):
             _unpack(ArchiveReader(path, file), directory, staging)
-            project = _prepare_project(global_options, manifest, staging)
+            try:
+                project = _prepare_project(global_options, manifest, staging)
+            except _NameTaken:
+                if is_first_attempt:  # `down` may have to run here, if the cluster's directory was deleted
+                    _remove_unpacked(directory, manifest, path)
+                raise
             for name in OUTPUT_FILE, TEXT_BLOCKS, CHECKPOINT:
                 (staging / name).unlink(missing_ok=True)
             finished = staging.rename(staging.with_suffix(".finished"))
@@ -83,7 +96,7 @@ def restore_backup(global_options: GlobalOptions, path: Path, file: IO[bytes]) -
 def _require_empty(directory: Path, archive: Path) -> None:
     paths = StatePaths.of(directory)
     for entry in sorted([*directory.iterdir(), *paths.root.glob("*")]):
-        if entry not in {paths.root, paths.restore, directory / "lost+found"} and not is_same_path(entry, archive):
+        if entry not in {paths.root, paths.restore, directory / _LOST_AND_FOUND} and not is_same_path(entry, archive):
             raise UsageError(
                 f"{directory} is not empty: it has {entry.name}.", "Create an empty directory, and run the command there."
             )
@@ -118,13 +131,23 @@ def _unpack(reader: ArchiveReader, directory: Path, staging: Path) -> None:
             stream.writelines(chunks)
 
 
+def _remove_unpacked(directory: Path, manifest: Manifest, archive: Path) -> None:
+    """Remove what this command has put into a directory that was empty."""
+    names = {name.split("/")[1] for name in manifest.files if name.startswith(PROJECT)} | {".env", STATE_DIR_NAME}
+    for path in map(directory.joinpath, names - {_LOST_AND_FOUND}):
+        if path.is_dir():
+            remove_tree(path)
+        elif not is_same_path(path, archive):
+            path.unlink(missing_ok=True)
+
+
 def _prepare_project(global_options: GlobalOptions, manifest: Manifest, staging: Path) -> ComposeProject:
     draft = _draft_project(global_options, manifest)
     project = draft.project
     engine_name = global_options.engine or manifest.engine
     for name in dict.fromkeys([engine_name, "local"]):
         if selection.exists_on_engine(name, project):
-            raise CheckFailed(
+            raise _NameTaken(
                 f"A cluster named {project.name} exists on the {name} engine.",
                 f"Run the command again with -p and another name, or after {format_command('down', ProjectFlags(project.name))}"
                 " in that cluster's directory.",
