@@ -52,7 +52,8 @@ class Evidence:
     is_running: bool = False  # the nodes may have been writing while the evidence was collected
     is_original: bool = False  # all nodes write this very file, so it must have everything that they logged as written
     is_project: bool = False  # the file and the journals are those of the project that suggested commands act on
-    # Other nodes than votesync's repair nothing, and their blocks may name the writer instead of the node that was asked.
+    # Two things differ for a user's nodes. They do not repair a damaged file. And a `Container` line may name the node that
+    # wrote the message, whereas with built-in nodes it names the node to which the client sent the message.
     node_kind: NodeKind = BUILT_IN
     sections: PrintedSections | None = None  # what custom nodes have printed about their critical sections
     unfinished_hint: str = ""  # why they would have left the last round unfinished, if that is known

@@ -235,7 +235,9 @@ def _explain_failure(engine: Engine, project: ComposeProject) -> Iterator[None]:
         yield
     except (CheckFailed, CommandFailed, TimedOut) as error:
         flags = get_project_flags()
-        if not isinstance(error, CheckFailed):  # whose advice is about the data, and no second attempt
+        # Advice to run `up` again repeats the options of this `up`. After a failed check of the data, the advice is to repair
+        # the data instead, so its commands need only the options that select the project.
+        if not isinstance(error, CheckFailed):
             flags = get_retry_flags(has_started=isinstance(error, ServiceExited | TimedOut))
         with suppress_and_log(VotesyncError), advise_for(flags):  # the first error matters more
             diagnosis = diagnose_project(engine, project, thorough=True)

@@ -59,7 +59,10 @@ class UpRun:
             separate_hard_links(self._engine, self._project, self._backend.before)
 
     def _start_fresh(self, moves: list[removal.Move]) -> None:
-        """Move the data aside. The images and the ports come first, so that it stays where it is if they cannot be had."""
+        """Move the data aside.
+
+        The images are built and the ports are reserved first. So the data stays in place if a build fails or a port is taken.
+        """
         if not self._engine.capabilities.has_remote_files:  # other hosts are prepared for the data that they have
             with self.undo_on_failure():
                 self._backend.prepare_resources()

@@ -63,7 +63,7 @@ class PullProgress:
 def pull_image(api: APIClient, name: str, hint: str) -> None:
     """Pull an image. A display shows every change of the progress; a log gets a line now and then.
 
-    Raises: EnvironmentFault, with `hint` if the image cannot be had.
+    Raises: EnvironmentFault, with `hint` if the image cannot be pulled.
     """
     repository, tag = parse_repository_tag(name)
     progress = PullProgress()
