@@ -19,6 +19,8 @@ TESTS := $(VENV)/.votesync-tests
 SERVERS := $(VENV)/.votesync-servers
 FUZZES := $(VENV)/.votesync-fuzz
 BENCHES := $(VENV)/.votesync-benches
+DOCS_VENV := $(VENV)/docs-tools
+BUILDS_DOCS := $(DOCS_VENV)/.installed
 # The tools that check the page's scripts. Both run on Node.js 18, and depend on nothing but their own binaries.
 BIOME_VERSION := 2.6.11
 TYPESCRIPT_VERSION := 5.9.3
@@ -42,7 +44,7 @@ JOBS ?= 2
 BENCH ?= all
 MARKS ?= not long
 
-.PHONY: help venv demo check $(CHECKS) types-linux types-darwin scripts test smoke test-rest $(SUITES) tours long long-tests docker-suite crashes sim sim-long verdicts mutants fuzz soak python-api configuration pictures bench clean
+.PHONY: help venv demo check $(CHECKS) types-linux types-darwin scripts test smoke test-rest $(SUITES) tours long long-tests docker-suite crashes sim sim-long verdicts mutants fuzz soak docs python-api configuration pictures bench clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^##@/ { printf "\n%s\n", substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  make %-14s%s\n", $$1, $$2 }' \
@@ -79,8 +81,8 @@ $(TESTS): $(RUNS) requirements-dev.txt
 test: $(TESTS) ## Run the checks, the quick suites and the smoke tests, with real clusters; about four minutes on two slow cores
 	@$(BIN)/python -m tests.run_all check $(QUICK_SUITES) smoke
 
-test-rest: $(TESTS) ## Run what else a change has to pass before it lands: scripts, the slow suites and tours; about an hour
-	@MARKS="not long and not smoke" $(BIN)/python -m tests.run_all scripts $(SLOW_SUITES) tours
+test-rest: $(TESTS) ## Run what else a change has to pass before it lands: scripts, docs, the slow suites and tours; about an hour
+	@MARKS="not long and not smoke" $(BIN)/python -m tests.run_all scripts docs $(SLOW_SUITES) tours
 
 check: $(TESTS) ## Lint, types, directions of imports, form of the code (alone: make lint, types, imports, form)
 	@$(MAKE) -s --jobs 2 --keep-going $(if $(filter output-sync,$(.FEATURES)),--output-sync) $(CHECKS)
@@ -170,6 +172,15 @@ soak: $(TESTS) ## Put a cluster under load and faults, and watch its memory: mak
 	@$(BIN)/python -m tests.soak --seconds $(or $(SECONDS),3600) --seed $(or $(SEED),1)
 
 ##@ Documentation
+
+$(BUILDS_DOCS): docs/requirements.txt | $(RUNS)
+	@echo "Installing Zensical (once)" >&2
+	@$(BIN)/python -m venv $(DOCS_VENV)
+	@$(DOCS_VENV)/bin/python -m pip install --prefer-binary -qq --disable-pip-version-check --no-compile --requirement $<
+	@touch $@
+
+docs: $(BUILDS_DOCS) ## Build the manual as a site with a search, in build/docs/site; a broken link fails it
+	@$(DOCS_VENV)/bin/python docs/make_site.py
 
 python-api: $(TESTS) ## Update docs/reference/python-api.md from the signatures and docstrings
 	@$(BIN)/python -m docs.make_python_api

@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from docs.make_site import list_navigation, write_pages
+
 ROOT = Path(__file__).resolve().parent.parent
 DOCS = ROOT / "docs"
 PAGES = sorted([*ROOT.glob("*.md"), *DOCS.rglob("*.md"), ROOT / "benchmarks" / "README.md"])
@@ -64,6 +66,21 @@ def test_the_pages_that_help_texts_errors_and_comments_name_exist():
 def test_the_index_lists_every_page():
     listed = {target for target, _ in find_links(DOCS / "README.md")}
     assert [page.name for page in DOCS.rglob("*.md") if page.name != "README.md" and not {page, page.parent} & listed] == []
+
+
+def test_the_site_has_every_page_in_its_navigation_and_every_target_of_a_link(tmp_path):
+    write_pages(ROOT, tmp_path)
+    navigation = str(list_navigation(ROOT))
+    assert [page for page in DOCS.rglob("*.md") if page.relative_to(ROOT).as_posix() not in navigation] == []
+    targets = {target for page in PAGES for target, _ in find_links(tmp_path / page.relative_to(ROOT))}
+    assert [target for target in targets if not target.is_file()] == []
+    assert (ROOT / "examples/client.py").read_text("utf-8") in (tmp_path / "examples/client.py.md").read_text("utf-8")
+
+
+def test_a_broken_link_fails_the_site(tmp_path):
+    (tmp_path / "README.md").write_text("`[code](first.md)` and [a link](second.md)", "utf-8")
+    with pytest.raises(SystemExit, match=r"README\.md links to second\.md"):
+        write_pages(tmp_path, tmp_path / "pages")
 
 
 def test_the_python_page_lists_what_was_released_and_only_what_exists():
