@@ -157,3 +157,14 @@ def test_a_backup_goes_to_docker_and_back(make_project, base_image):
         assert f"on the {engine} engine" in project.cli(*UP).stdout
         project.cli("send", engine)
     assert read_saved_texts(back_up(project)) == ["first", "docker", "local"]
+
+
+def test_a_restore_leaves_a_cluster_of_its_name_alone(make_project, base_image):
+    lab = make_project(VOTESYNC_BASE_IMAGE=base_image)
+    lab.cli(*START, "--nodes", "1", "--engine", "docker")
+    archive = back_up(lab)
+    old = lab.directory.rename(lab.directory.with_name("old"))
+    lab.directory.mkdir()
+    assert "exists on the docker engine" in lab.cli("restore", archive, code=1).stderr
+    old.rename(lab.directory)  # fails unless that is empty
+    lab.cli("send", "still running")

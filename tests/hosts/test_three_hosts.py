@@ -9,6 +9,7 @@ import pytest
 
 from node_runtime.protocol.config import Address
 from tests.released.versions import code_of
+from tests.support.backups import read_saved_file
 from tests.support.leaks import check_steps_after_a_leak
 from tests.support.waiting import until
 from votesync_cli.progress import redirect_progress
@@ -38,6 +39,8 @@ def test_a_cluster_runs_on_three_hosts_and_gets_new_keys_after_a_leak(three, lab
         program = "import votesync\nwith votesync.open() as log: log.append('verify needs its history')"
         subprocess.run([sys.executable, "-c", program], cwd=lab.directory, env=os.environ | variables, check=True)
     lab.grows("with the new keys")
+    written = lab.votesync("file").encode()
+    assert read_saved_file(lab.rows("backup")[0]["archive"]).startswith(written)
     lab.finish()
     assert three.docker(1, "service", "ls", "--quiet") == ""
 

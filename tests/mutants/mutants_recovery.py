@@ -11,6 +11,8 @@ OLD_FILE = "recovery/old_file.py"
 SOURCES = "recovery/sources.py"
 EVIDENCE = "recovery/evidence.py"
 FILE = "disk/shared_file.py"
+EXPORT = "recovery/export.py"
+BACKUPS = ("tests/component/node/recovery/test_export.py", "tests/component/cli/commands/test_backup.py")
 MISTAKES = ("tests/simulation/test_mistakes.py",)
 FILE_TESTS = ("tests/component/node/disk/test_shared_file.py",)
 TESTS = ("tests/simulation/test_recovery.py",)
@@ -102,6 +104,8 @@ MUTANTS = (
         "if True:",
         MISTAKES,
     ),
+    Mutant("a backup ends with the shortest journal", "110", EXPORT, "[majority(len(quorum.voters)) - 1]", "[0]", BACKUPS),
+    Mutant("a backup is older than the file", "116", EXPORT, "last.end, file.size) >= 0", "0, 0) >= 0", BACKUPS),
     Mutant("a recovery ignores hashes", "117", EVIDENCE, "self._proven.append(self._hashes)", "pass", MISTAKES),
     Mutant("a disagreement is not reported", "117", EVIDENCE, "self.disagreements.append(disagreement)", "pass", MISTAKES),
 )

@@ -43,7 +43,7 @@ from votesync_cli.operations.draft import ComposeDraft, draft_compose_file
 from votesync_cli.operations.recovery import phases
 from votesync_cli.operations.recovery.remains import read_remains
 from votesync_cli.operations.saving import save_draft
-from votesync_cli.progress import print_note
+from votesync_cli.progress import print_note, redirect_steps
 from votesync_cli.result import format_size
 
 _LOST_AND_FOUND = "lost+found"  # an empty disk has it
@@ -157,7 +157,7 @@ def _prepare_project(global_options: GlobalOptions, manifest: Manifest, staging:
     if global_options.project not in {None, manifest.project}:
         project.paths.cluster_id.unlink(missing_ok=True)
     # The local engine writes the journals for every engine, since it cannot touch another directory's cluster.
-    with contextlib.closing(selection.connect_engine("local")) as engine:
+    with contextlib.closing(selection.connect_engine("local")) as engine, redirect_steps(lambda _: None):
         plan = phases.read_plan(project)
         if plan is None:
             save_draft(draft)

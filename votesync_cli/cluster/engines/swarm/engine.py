@@ -44,7 +44,7 @@ from votesync_cli.cluster.engines.swarm.first_start import JOURNAL_LOST, FirstSt
 from votesync_cli.cluster.engines.swarm.logs import keep_logs_in_sync, log_copy_path, sync_logs
 from votesync_cli.cluster.engines.swarm.manager import HEARTBEAT_VARIABLE, SwarmManager
 from votesync_cli.cluster.engines.swarm.supervisors import Supervisors, local_directory
-from votesync_cli.cluster.engines.swarm.volumes import read_range
+from votesync_cli.cluster.engines.swarm.volumes import VolumeReader
 from votesync_cli.cluster.engines.tunnels import start_tunnel
 from votesync_cli.cluster.project.certificates import authority_of
 from votesync_cli.cluster.project.node_kinds import is_runtime_command
@@ -72,11 +72,13 @@ class SwarmEngine(Engine):
         self.manager = manager
         self.supervisors = Supervisors(manager)
         self.first_starts = FirstStarts(manager, self.supervisors)
+        self._volumes = VolumeReader(self.supervisors)
         self._has_created = False  # then a rollback may remove the nodes that run now
 
     def close(self) -> None:
         """Wait until new nodes have been started, and close the connections."""
         self.first_starts.close()
+        self._volumes.close()
         self.manager.close()
 
     # --- the project as a whole ---
@@ -205,12 +207,10 @@ class SwarmEngine(Engine):
         return mirror.measure_output(self.supervisors, project)
 
     def list_remote_files(self, project: ComposeProject, name: str) -> Mapping[str, int]:
-        with self.supervisors.connect(project, name) as link:
-            return {file.name: file.size for file in mirror.remote_files(link)}
+        return self._volumes.list_sizes(project, name)
 
     def read_remote_file(self, project: ComposeProject, name: str, path: str, offset: int, minimum: int) -> bytes:
-        with self.supervisors.connect(project, name) as link:
-            return read_range(link, path, offset, minimum)
+        return self._volumes.read_range(project, name, path, offset, minimum)
 
     def read_remote_output(self, project: ComposeProject, offset: int, wait: float) -> bytes:
         """Read from the first copy that has bytes at `offset`. Any copy will do, since each is a prefix of the longest."""

@@ -1,0 +1,74 @@
+"""A backup ends after every decided round, and continues with another journal if a host fails at any request."""
+
+import itertools
+from dataclasses import replace
+
+import pytest
+
+from node_runtime.core.log import ORIGIN
+from node_runtime.errors import JournalError
+from node_runtime.protocol.config import NodeConfig
+from node_runtime.recovery.export import ExportSink, LogExport, find_last_needed_round
+from node_runtime.recovery.quorum import Quorum
+from node_runtime.recovery.remote_storage import RemoteStorage
+from node_runtime.recovery.survivors import LOCAL_DISK, Survivor, inspect_live_journal, locate_journal
+from tests.e2e.workspace import Workspace
+from tests.support import stopped_cluster
+
+
+class Collector(ExportSink):
+    def __init__(self):
+        self.data = bytearray()
+
+    def write_file(self, data):
+        self.data += data
+
+
+@pytest.mark.parametrize(
+    ("ends", "needed"),
+    [
+        ([(1, 5), (1, 7), (1, 9)], 7),  # rounds 8 and 9 have no majority
+        ([(1, 5), (1, 9)], 9),  # the third journal may have them
+        ([(1, 9), (2, 6)], 6),  # a later leader has replaced them
+    ],
+)
+def test_a_backup_reaches_every_round_that_may_be_decided(ends, needed):
+    survivors = [
+        Survivor(locate_journal(LOCAL_DISK, b"", node, ""), last=replace(ORIGIN, term=term, index=index))
+        for node, (term, index) in enumerate(ends)
+    ]
+    assert find_last_needed_round(survivors, Quorum((0, 1, 2), tuple(range(len(ends)))), []).index == needed
+
+
+def open_failing_host(directory, reads):
+    """Return the storage of a host that answers so many reads."""
+    counter = itertools.count()
+
+    def read(path, offset, minimum):
+        if next(counter) >= reads:
+            raise OSError("the host is down")
+        with open(path, "rb") as file:
+            file.seek(offset)
+            return file.read(2 * minimum)
+
+    return RemoteStorage(lambda: {str(path): path.stat().st_size for path in directory.rglob("*")}, read)
+
+
+def test_another_journal_continues_where_a_host_has_failed(tmp_path, monkeypatch):
+    monkeypatch.setattr(stopped_cluster, "OUTPUT", stopped_cluster.file_with(4000))  # several frames
+    lab = Workspace(tmp_path)
+    lab.cli("generate", "--nodes", "2", "--clients", "0")
+    stopped_cluster.has_run(lab.project)
+    tag = NodeConfig.from_env(lab.project.nodes[0].environment).cluster_tag
+    first, second = (locate_journal(LOCAL_DISK, tag, node.id, str(node.data_dir)) for node in lab.project.nodes)
+    reached = set()
+    for reads in range(4):
+        sink = Collector()
+        export = LogExport(inspect_live_journal(second).last, [], sink)
+        failing = replace(first, storage=open_failing_host(tmp_path, reads))
+        with pytest.raises(JournalError, match="the host is down"):
+            export.run([failing])
+        reached.add(len(sink.data))
+        export.run([failing, second])
+        assert sink.data == stopped_cluster.OUTPUT
+    assert len(reached) > 1, "a host has failed in the middle"
