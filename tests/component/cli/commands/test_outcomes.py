@@ -12,7 +12,7 @@ from tests.support.printing_nodes import NODE, ROUNDS, TRACEBACK, open_nodes
 from tests.support.verify_builders import blocks, file_of
 from votesync_cli.evidence.reading import networks
 from votesync_cli.evidence.runs import recorder, store
-from votesync_cli.evidence.runs.starts import Start, hash_end
+from votesync_cli.evidence.runs.starts import Start
 
 CLIENT = "  client{0}: {{image: a, x-votesync: {{role: client}}}}\n"
 COMPOSE = "services:\n" + "".join(line.format(number) for line in (NODE, CLIENT) for number in range(2))
@@ -49,7 +49,7 @@ def change(lab, name, **fields):
 def record_start(lab, **fields):
     file = lab.project.output
     size = file.stat().st_size if file.exists() else 0
-    recorder.record_starts(lab.project, [Start(size, hash_end(file, size), **fields)], has_emptied_file=False)
+    recorder.record_starts(lab.project, [replace(Start.at(file, size), **fields)], has_emptied_file=False)
 
 
 def show(lab, command="verify", code=0):
