@@ -16,12 +16,12 @@ from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.following import ClusterFollower, read_file_stamp
 from votesync_cli.evidence.reading.open_messages import find_open_messages
-from votesync_cli.evidence.votelog.events import Leader, LogReader, Start, StepDown, Timeout
+from votesync_cli.evidence.votelog.events import Event, Leader, LogReader, Start, StepDown, Timeout
 from votesync_cli.evidence.votelog.stream import HOLD_BACK_SECONDS
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import format_note, print_progress
 
-# The reader needs the faults to correct the times of a node whose clock is skewed.
+# The faults show which links are cut, and let the reader correct the times of a node whose clock is skewed.
 _NEEDED_LINE = re.compile(r'"event": ?"(leader|step_down|timeout|start|fault|heal)"')
 
 
@@ -35,7 +35,7 @@ class ChaosNews:
         self._watches_file = not engine.capabilities.has_remote_files
         self._reader = LogReader()
         self.started_at = now = time.time()
-        self._stalls = StallDetector(len(project.nodes), leader, now)
+        self._stalls = StallDetector(tuple(node.id for node in project.nodes), leader, now)
         self._seen: set[str] = set()  # a log that is opened again repeats the lines that a skewed clock has dated ahead
         self.follower = ClusterFollower(
             global_options, engine, project, now, None, lambda line: bool(_NEEDED_LINE.search(line))
@@ -52,8 +52,9 @@ class ChaosNews:
                 if line.line in self._seen:
                     continue
                 self._seen.add(line.line)
-                if isinstance(event := self._reader.read(line.line), Leader | StepDown | Timeout | Start):
+                if isinstance(event := self._reader.read(line.line), Event):
                     self._stalls.apply(event)
+                if isinstance(event, Leader | StepDown | Timeout | Start):
                     self.held.append((min(event.ts, now), f"  {event.fill(event.sentence)}"))
         except VotesyncError as error:  # the follower opens the log again
             self.held.append((now, format_note(error.message)))

@@ -9,9 +9,10 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 
+from votesync_cli.evidence.votelog.active_faults import ActiveFaults
+from votesync_cli.evidence.votelog.cluster_state import ClusterState, NodeState
 from votesync_cli.evidence.votelog.events import Event, Leader, Start, StepDown
 from votesync_cli.evidence.votelog.outages import MIN_OUTAGE_US, find_stalls
-from votesync_cli.majority import count_minority
 
 _STALL_S = MIN_OUTAGE_US / 1e6
 
@@ -20,17 +21,19 @@ _STALL_S = MIN_OUTAGE_US / 1e6
 class StallDetector:
     """Follows one file. Times are in Unix seconds. `leader` is the last known one, and None if the nodes have never had one."""
 
-    node_count: int
+    voters: tuple[int, ...]
     leader: int | None
     written_at: float
     stalled_since: float | None = None
+    _faults: ActiveFaults = field(default_factory=ActiveFaults)
     _is_deposed: bool = False
     _blocked_since: float | None = None  # without a leader or a majority
     _blocked: dict[float, float] = field(default_factory=dict)  # the end of each such time by its start, since the last write
     _waiting_since: float = 0.0  # no open message is older
 
     def apply(self, event: Event) -> None:
-        """Learn from an event whether the cluster has a leader."""
+        """Learn from an event whether the cluster has a leader, and which links are cut."""
+        self._faults.apply(event)
         if isinstance(event, Leader):
             self.leader = event.node
             self._is_deposed = False
@@ -44,7 +47,7 @@ class StallDetector:
 
         `down` are the nodes that do not run. `measure_wait` returns for how long the oldest open message has waited, or 0.
         """
-        if self._is_deposed or self.leader in down or len(down) > count_minority(self.node_count):
+        if self._is_deposed or self.leader in down or not self._has_majority(down):
             self._blocked_since = self._blocked_since or now
             self._blocked[self._blocked_since] = now
         else:
@@ -62,6 +65,10 @@ class StallDetector:
         if self.stalled_since is None:
             return None
         return self.stalled_since + _STALL_S, f"has not grown for {_STALL_S:g} s"
+
+    def _has_majority(self, down: Collection[int]) -> bool:
+        nodes = {node: NodeState(process="down" if node in down else "running") for node in self.voters}
+        return bool(ClusterState(nodes, self.voters, faults=self._faults.list_faults(down)).has_majority)
 
     def _find_stall(self, now: float) -> float | None:
         """Return the start of a stall that lasts until now, if there is one."""

@@ -8,14 +8,20 @@ from votesync_cli.chaos.stalls import StallDetector
 from votesync_cli.evidence.votelog.events import LogReader
 
 
-def watch(*, sent_at=999, down=(), steps_down=None, nodes=3, back_at=999):
+def watch(*, sent_at=999, down=(), steps_down=None, nodes=3, back_at=999, cut_off=()):
     """Return the news of the nodes, led by node 0, that write at 100 and at 110. Their faults begin at 104."""
-    detector = StallDetector(nodes, 0, 100)
+    detector = StallDetector(tuple(range(nodes)), 0, 100)
+    reader = LogReader()
     news = []
     for now in (quarter / 4 for quarter in range(400, 441)):
         if now == 104 and steps_down is not None:
             event = {"ts": now, "mono": 1, "node": steps_down, "event": "step_down", "term": 2, "reason": "no majority"}
-            detector.apply(LogReader().read(json.dumps(event)))
+            detector.apply(reader.read(json.dumps(event)))
+        if cut_off and now in (104, back_at):
+            others = [node for node in range(nodes) if node not in cut_off]
+            rule = {"id": 1, "kind": "cut", "from": others, "to": cut_off, "injection": {"id": "a"}}
+            event = {"ts": now, "mono": 1, "node": 0, "event": "fault" if now == 104 else "heal", "fault": "cut", "term": 1}
+            detector.apply(reader.read(json.dumps(event | {"detail": rule})))
         wait = max(0, now - sent_at)
         news.append(detector.update(now, now // 10 * 10, down if 104 <= now < back_at else (), lambda wait=wait: wait))
     return list(filter(None, news))
@@ -39,3 +45,17 @@ def test_half_of_the_nodes_cannot_write(nodes, down, stalls):
 @pytest.mark.parametrize(("sent_at", "announced_at"), [(104.5, 105), (106, 107)])
 def test_a_time_without_a_leader_and_a_wait_are_one_stall_if_they_overlap(sent_at, announced_at):
     assert watch(down=[0], back_at=105, sent_at=sent_at)[0] == (announced_at, "has not grown for 1 s")
+
+
+@pytest.mark.parametrize(
+    ("state", "stalls"),
+    [
+        ({"cut_off": [2]}, False),
+        ({"cut_off": [2], "down": [1]}, True),
+        ({"cut_off": [2, 3], "nodes": 4}, True),
+        ({"cut_off": [2, 3], "nodes": 4, "back_at": 104.5}, False),
+    ],
+    ids=str,
+)
+def test_a_partition_without_a_majority_stalls_before_the_leader_notices(state, stalls):
+    assert watch(**state)[:1] == ([(105, "has not grown for 1 s")] if stalls else [])
