@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import BinaryIO
 
 from node_runtime.file_system import file_size
 from node_runtime.recovery.salvage import LogSink, Salvage
+from node_runtime.recovery.survivors import Survivor
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.project import journals
 from votesync_cli.cluster.project.project_files import (
@@ -39,7 +41,7 @@ def save_unwritten_messages(engine: Engine, project: ComposeProject) -> None:
     """Complete the file if it is behind the journals of stopped nodes. If that is impossible, warn of the loss."""
     try:
         remains = read_remains(engine, project, (), quick=True)
-        size = _find_acknowledged_size(remains)
+        size = find_acknowledged_size(remains.survivors, remains.quorum.voters)
         if size > max((file.size for file in remains.files), default=0):
             with convert_recovery_errors(project):
                 _complete_output(project, remains, size)
@@ -47,13 +49,12 @@ def save_unwritten_messages(engine: Engine, project: ComposeProject) -> None:
         print_warning(f"The journals may have had messages that the file lacks. {error.message}")
 
 
-def _find_acknowledged_size(remains: Remains) -> int:
+def find_acknowledged_size(survivors: Sequence[Survivor], voters: Collection[int]) -> int:
     """Return how much of the file may have been acknowledged: what is known to be decided, or a majority may have had."""
-    ends = sorted(survivor.last.end for survivor in remains.survivors if survivor.is_readable)
-    if not ends:
-        return 0
-    minority = count_minority(len(remains.quorum.voters))
-    return max(ends[min(minority, len(ends) - 1)], *(survivor.last_decided.end for survivor in remains.survivors))
+    ends = sorted(survivor.last.end for survivor in survivors if survivor.is_readable and survivor.node in voters)
+    if len(ends) <= count_minority(len(voters)):  # the lost journals are a majority, and may have had anything
+        return max((survivor.last.end for survivor in survivors), default=0)
+    return max(ends[count_minority(len(voters))], *(survivor.last_decided.end for survivor in survivors))
 
 
 def _complete_output(project: ComposeProject, remains: Remains, size: int) -> None:

@@ -272,12 +272,15 @@ class VoteIndex:
         return written
 
     def count_votes(self) -> Counter[int]:
-        """Return for each round the largest number of nodes that voted for the same content."""
+        """Return for each round the largest number of voters that voted for the same content. Learners do not count."""
         counts = Counter[int]()
         for (index, _), nodes in self.votes.items():
-            counts[index] = max(counts[index], nodes.bit_count())
+            if voters := self.voters_at(index):
+                counts[index] = max(counts[index], (nodes & voters.nodes).bit_count())
         for index, ranged in self.implied_votes.items():  # in one term, all votes for a round are for the same content
-            counts[index] = max(counts[index], *Counter(vote.term for vote in ranged).values())
+            if voters := self.voters_at(index):
+                by_term = Counter(vote.term for vote in ranged if voters.nodes >> vote.node & 1)
+                counts[index] = max([counts[index], *by_term.values()])
         return counts
 
     def written_turns(self) -> Iterator[WrittenTurns]:

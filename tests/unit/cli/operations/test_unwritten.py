@@ -1,0 +1,40 @@
+"""How much of the file `down -v` saves from the journals: all that a majority of the voters may have had."""
+
+import pytest
+
+from node_runtime.recovery.survivors import Survivor, local_journal
+from tests.support.journal_builders import TAG, chain
+from tests.support.verify_builders import good_rounds
+from votesync_cli.operations.unwritten import find_acknowledged_size
+
+ROUNDS = chain(good_rounds(4, sessions=1))
+
+
+@pytest.mark.parametrize(
+    ("voters", "others", "decided", "saved"),
+    [
+        ([3], [], 0, 3),
+        ([1, 2], [], 0, 1),
+        ([3, 1, 2], [], 0, 2),
+        ([4, 1, 2, 3], [], 0, 2),
+        ([4, 1, 2, 3], [], 3, 3),
+        ([4, None, 2, 3], [], 0, 3),
+        ([4, None, None, 3], [], 0, 4),
+        ([2, None, None, None], [], 0, 2),
+        ([None, None], [], 0, 0),
+        ([3, 3, 2], [1], 0, 3),
+        ([3, 3, 3, 3], [1, 1], 0, 3),
+        ([3, 2, 2], [3, 3], 0, 2),
+        ([1, None, None], [3], 0, 3),
+    ],
+)
+def test_the_rounds_that_may_have_been_acknowledged(voters, others, decided, saved):
+    """A number is the last round in a journal, and None a lost one. The `others` are learners or former members."""
+    survivors = [Survivor(local_journal(TAG, node, "", "")) for node in range(len(voters + others))]
+    for survivor, last in zip(survivors, voters + others, strict=True):
+        if last:
+            survivor.is_readable = True
+            survivor.last = ROUNDS[last - 1]
+    if decided:
+        survivors[0].last_decided = ROUNDS[decided - 1]
+    assert find_acknowledged_size(survivors, range(len(voters))) == saved * ROUNDS[0].end
