@@ -1,0 +1,436 @@
+"""Whether a majority of the journals is left, and how they are replaced by a recovery or moved between engines."""
+
+import contextlib
+import json
+import os
+import shutil
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from node_runtime.net.faults.store import save_faults
+from tests.support.memory_engine import MemoryEngine
+from tests.support.sketches import (
+    DATA,
+    FILE,
+    MARKERS,
+    change_service,
+    client_state,
+    list_files,
+    make_files,
+    node_state,
+    sketch_project,
+    watch_syncs,
+)
+from tests.support.stopped_cluster import OUTPUT, file_with, has_run
+from votesync_cli.cluster.engines import selection, swarm
+from votesync_cli.cluster.engines.base import ContainerFacts, NodeStatus
+from votesync_cli.cluster.project import recovery, uploads
+from votesync_cli.cluster.project.node_kinds import EDITED
+from votesync_cli.errors import CheckFailed, CommandFailed, UsageError
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations.recovery import phases
+from votesync_cli.operations.recovery.remains import find_compacted_bytes, read_remains
+from votesync_cli.operations.stale_copy import check_hosts_file
+from votesync_cli.operations.survey import can_read_journals, diagnose_project, warn_of_unfit_journals
+from votesync_cli.operations.unwritten import save_unwritten_messages
+from votesync_cli.operations.up.journal_move import move_journals
+
+pytestmark = pytest.mark.smoke
+
+A, B, C, D = (f"{DATA}/cluster_sync_{number}" for number in (1, 2, 3, 4))
+STATES = [f"{node}/state" for node in (A, B, C, D)]
+UPLOADS = ".votesync/recovery/upload"
+FROM_SWARM = ".votesync/last-engine-lab=swarm"
+FROM_LOCAL = ".votesync/last-engine-lab=local"
+
+
+def sketch_four(directory, **fields):
+    project = sketch_project(directory, 4, **fields)
+    return replace(
+        project,
+        services=tuple(replace(node, environment=node.environment | {"SEGMENT_BYTES": "65536"}) for node in project.nodes),
+    )
+
+
+@pytest.fixture(scope="module")
+def original(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("original")
+    has_run(sketch_four(directory))
+    return directory
+
+
+@pytest.fixture
+def lab(original, tmp_path):
+    """Four nodes that have written three messages."""
+    return sketch_four(shutil.copytree(original, tmp_path / "lab"))
+
+
+def change_files(project, removed=(), added=()):
+    for path in (project.directory / name for name in removed):
+        shutil.rmtree(path) if path.is_dir() else path.unlink()
+    make_files(project.directory, *added)
+
+
+def make_swarm(*, has_journals=False, services=(), is_older=False):
+    engine = MemoryEngine()
+    engine.name, engine.capabilities, engine.services = "swarm", swarm.CAPABILITIES, dict(enumerate(services))
+    engine.has_remote_journals = lambda _: has_journals
+    engine.has_older_generation = lambda _: is_older
+    return engine
+
+
+def answer(node, connections=3, **fields):
+    peers = {str(peer): {"connected": peer < connections} for peer in range(3)}
+    return NodeStatus(f"cluster_sync_{node + 1}", node, "running", {"healthy": True, "peers": peers} | fields)
+
+
+HELD = [answer(node, healthy=False, faults=[{"kind": "hold"}, {"kind": "cut"}]) for node in range(4)]
+LONGER_COPY = f"shared_data/node_0/output.txt={file_with(4).decode()}"
+
+
+@pytest.mark.parametrize(
+    ("removed", "added", "options", "state"),
+    [
+        ([], [], {"thorough": True}, "stopped"),
+        ([A], [], {}, "minority lost"),
+        ([A, B], [], {}, "majority lost"),
+        ([A, B, MARKERS], [], {}, "majority lost"),
+        ([A, MARKERS], [], {}, "stopped"),
+        ([DATA], [], {}, "file only"),
+        ([DATA, "shared_data"], [], {"thorough": True}, "new"),
+        ([DATA, FILE], [], {"thorough": True}, "backup needed"),
+        ([], [f"{MARKERS}/node_0=replaced\n"], {"thorough": True}, "minority lost"),
+        # Journals are read only if something looks wrong.
+        ([], STATES[:2], {}, "stopped"),
+        ([], STATES[:2], {"thorough": True}, "majority lost"),
+        ([], [*STATES[:2], '.votesync/recovery/plan.json={"generation": 1}'], {}, "majority lost"),
+        ([], STATES[:1], {"observed": [node_state(0, "exited", exit_code=1)]}, "minority lost"),
+        ([], STATES[:1], {"observed": [node_state(0, "exited"), client_state(0, "exited", exit_code=1)]}, "stopped"),
+        ([], [LONGER_COPY], {}, "journals older"),
+        ([], [LONGER_COPY], {"statuses": [answer(0)]}, "running"),
+        # The journal of a running node may only look damaged.
+        ([B], STATES[:1], {"observed": [node_state(0)]}, "minority lost"),
+        ([B], STATES[:1], {"observed": [node_state(0, is_misplaced=True), client_state(0)]}, "majority lost"),
+        ([B], STATES[:1], {"observed": [node_state(0)], "thorough": True}, "majority lost"),
+        ([B], STATES[:1], {"statuses": [answer(0)], "thorough": True}, "minority lost"),
+        ([A, B], [], {"statuses": [answer(3)]}, "majority lost"),
+        ([], [], {"statuses": [answer(0, 2)]}, "running"),
+        ([], [], {"statuses": [answer(0, 1)]}, "stopped"),
+        ([], [], {"statuses": [answer(0, role="refusing")]}, "file refused"),
+        ([], [], {"statuses": HELD}, "elections held"),
+        ([], [], {"statuses": [*HELD[:3], answer(3, faults=[{"kind": "hold", "left_ms": 5}, {"kind": "cut"}])]}, "running"),
+        ([], [], {"statuses": [*HELD[:3], answer(3, role="leader", faults=[{"kind": "hold"}])]}, "running"),
+        ([], [], {"observed": [node_state(0, is_misplaced=True)]}, "misplaced"),
+        ([], [], {"observed": [node_state(0, config_hash="old")]}, "outdated"),
+        ([], [], {"observed": [node_state(0, "exited", config_hash="old")]}, "stopped"),
+        ([], [], {"observed": [node_state(0, container_facts=ContainerFacts(replicas=2))]}, "outdated"),
+        ([FILE], [f"{FILE}>missing.txt"], {}, "stopped"),
+        ([FILE], [f"{FILE}>unmounted/output.txt"], {}, "link broken"),
+        ([A], [f"{A}>unmounted"], {}, "link broken"),
+        ([], [".votesync/generation=1"], {}, "old generation"),
+        ([], [f"{A}/journal/1.base"], {}, "copies needed"),
+    ],
+)
+def test_the_state_of_four_nodes(lab, removed, added, options, state):
+    change_files(lab, removed, added)
+    observed = [replace(each, config_hash=each.config_hash or lab.nodes[0].config_hash) for each in options.get("observed", ())]
+    assert diagnose_project(MemoryEngine(), lab, **{"statuses": ()} | options | {"observed": observed}).state.label == state
+
+
+@pytest.mark.parametrize(("kinds", "state"), [(["hold", "move"], "elections held"), (["move"], "faults stored")])
+def test_the_faults_of_a_stopped_node_count(lab, kinds, state):
+    save_faults(f"{lab.directory / D}/faults", [{"kind": kind, "from": [3]} for kind in kinds], 0)
+    assert diagnose_project(MemoryEngine(), lab, observed=[node_state(3, "exited")], statuses=HELD[:3]).state.label == state
+
+
+@pytest.mark.parametrize(("exists", "state"), [(True, "other engine"), (None, "new")])
+def test_another_engine_counts_only_if_it_has_services(tmp_path, monkeypatch, exists, state):
+    monkeypatch.setattr(selection, "exists_on_engine", lambda *_: exists)
+    assert diagnose_project(MemoryEngine(), sketch_project(tmp_path)).state.label == "new"
+    make_files(tmp_path, ".votesync/engine-lab=local")
+    assert diagnose_project(MemoryEngine(), sketch_project(tmp_path)).state.label == state
+
+
+def test_nodes_of_the_user_s_do_not_continue_the_journals(lab):
+    custom = sketch_project(lab.directory, 4, EDITED)
+    assert diagnose_project(MemoryEngine(), custom).state.label == "other implementation"
+    assert diagnose_project(MemoryEngine(custom, custom.nodes), custom).state.label == "stopped"
+    assert not can_read_journals(MemoryEngine(), custom)
+    assert not can_read_journals(MemoryEngine(), change_service(lab, 0, volumes=()))
+    assert not can_read_journals(make_swarm(), lab)
+
+
+@pytest.mark.parametrize(
+    ("nodes", "removed", "added", "programs", "warning"),
+    [
+        (4, [], [], {"votesync", "compose"}, ""),
+        (3, [], [], {"votesync"}, "cannot change its members"),
+        (2, [], [], set(), "2 are not enough"),
+        (2, [DATA, "shared_data"], [], {"votesync", "compose"}, ""),
+        (2, [], [".votesync/engine-lab=swarm"], {"votesync"}, ""),
+    ],
+)
+def test_which_programs_can_continue_the_journals_of_four_nodes(lab, capsys, nodes, removed, added, programs, warning):
+    change_files(lab, removed, added)
+    assert warn_of_unfit_journals(sketch_project(lab.directory, nodes, settings={"first": 4})) == programs
+    assert warning in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("removed", "added", "hosts", "state"),
+    [
+        ([], [], {}, "stopped"),
+        ([A], [], {}, "cannot move"),
+        ([], STATES[:1], {}, "cannot move"),
+        (STATES, [], {}, "cannot move"),
+        (STATES, [f"{UPLOADS}/cluster_sync_{number}/" for number in (1, 2, 3, 4)], {}, "stopped"),
+        ([DATA], [], {}, "file only"),
+        ([DATA], [], {"has_journals": True}, "new"),
+        ([], [FROM_LOCAL, ".votesync/swarm/"], {"has_journals": True}, "two clusters"),
+        ([], [FROM_SWARM], {"has_journals": True}, "two clusters"),
+        ([], [FROM_SWARM, ".votesync/swarm/"], {"has_journals": True}, "stopped"),
+        (STATES, [], {"has_journals": True}, "stopped"),
+        (STATES, [], {"has_journals": True, "is_older": True}, "two clusters"),
+        ([DATA, FILE], [], {"has_journals": True, "is_older": True}, "new"),
+        ([], [FROM_SWARM], {"services": [client_state(0)]}, "in use"),
+        ([], [".votesync/engine-lab=swarm"], {"services": [client_state(0)]}, "stopped"),
+        ([], [".votesync/engine-lab=swarm"], {"services": [client_state(0)], "is_older": True}, "in use"),
+        (STATES, [], {"services": [client_state(0)], "is_older": True}, "stopped"),
+    ],
+)
+def test_the_state_for_a_start_on_a_swarm(lab, removed, added, hosts, state):
+    change_files(lab, removed, added)
+    diagnosis = diagnose_project(make_swarm(**hosts), lab)
+    assert diagnosis.state.label == state
+    assert ("only copies" in diagnosis.explanation) == (state == "cannot move" and removed == STATES)
+    if state == "two clusters":
+        assert f"up --engine {'local' if FROM_LOCAL in added else 'docker'}" in diagnosis.next_step
+
+
+@pytest.mark.parametrize(
+    ("removed", "last", "on_hosts", "state"),
+    [
+        (STATES, FROM_SWARM, True, "journals on hosts"),
+        (STATES, FROM_SWARM, None, "journals on hosts"),
+        (STATES, FROM_SWARM, False, "cannot move"),
+        ([DATA], FROM_SWARM, None, "file only"),
+        ([DATA], FROM_LOCAL, True, "file only"),
+        ([], FROM_SWARM, True, "stopped"),
+    ],
+)
+def test_the_state_for_a_start_here_after_a_swarm(lab, monkeypatch, removed, last, on_hosts, state):
+    monkeypatch.setattr(selection, "has_journals_on_engine", lambda *_: on_hosts)
+    change_files(lab, removed, [last])
+    assert diagnose_project(MemoryEngine(), lab).state.label == state
+
+
+def test_the_journal_of_a_member_that_has_left_the_file_still_votes(lab):
+    change_files(lab, [A, FILE], [f"{DATA}/cluster_sync_old/"])
+    engine = MemoryEngine()
+    remains = read_remains(
+        engine, replace(lab, services=lab.nodes[:3]), [node_state(node, problem="It is off.") for node in (0, 1)]
+    )
+    assert (remains.quorum.able_to_vote, remains.has_messages, engine.calls) == ((1, 2, 3), True, ["fetch lab"])
+    assert ([each.problem for each in remains.survivors], find_compacted_bytes(lab)) == (["It is off", "", "", ""], 0)
+    assert read_remains(engine, lab, []).survivors[0].problem == "its journal is gone"
+
+
+@pytest.mark.parametrize(
+    ("fields", "reason"), [({"volumes": ()}, "has no data directory"), ({"environment": {"ID": "x"}}, "ID")]
+)
+def test_journals_that_cannot_be_found_are_reported(tmp_path, capsys, fields, reason):
+    project = change_service(sketch_project(tmp_path), 1, **fields)
+    with pytest.raises(UsageError, match=reason):
+        read_remains(MemoryEngine(), project, [])
+    save_unwritten_messages(MemoryEngine(), project)
+    assert "may have had messages that the file lacks" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(("content", "said"), [(OUTPUT, []), (OUTPUT[:-5], ["Added 5 bytes"])], ids=["whole", "behind"])
+def test_the_file_is_completed_but_no_backup_that_shares_it(lab, tmp_path, progress, content, said):
+    lab.output.write_bytes(content)
+    os.link(lab.output, tmp_path / "backup")
+    make_files(lab.shared_dir, "node_0/output.txt=")
+    save_unwritten_messages(MemoryEngine(), lab)
+    assert (lab.output.read_bytes(), (tmp_path / "backup").read_bytes()) == (OUTPUT, content)
+    assert [line.partition(" to ")[0] for line in progress] == said
+
+
+# --- a recovery ---
+
+
+@pytest.fixture
+def install(monkeypatch):
+    """Installs a plan. A sketch has no compose file to draft."""
+
+    def run(project, plan, engine, **options):
+        saved = []
+        monkeypatch.setattr(phases, "draft_compose_file", lambda *_, force: SimpleNamespace(project=project, force=force))
+        monkeypatch.setattr(phases, "save_draft", saved.append)
+        phases.install_recovery(GlobalOptions(engine="swarm"), engine, project, plan, **options)
+        assert [draft.force for draft in saved] == [False], "a compose file that the user has edited stays"
+
+    return run
+
+
+@pytest.mark.parametrize("is_remote", [False, True])
+def test_a_recovery_keeps_all_old_data_and_retracts_lost_acknowledgements(lab, monkeypatch, install, is_remote):
+    project = replace(lab, services=lab.nodes[:2], settings={"first": 4})
+    ack = json.dumps({"event": "ok", "session": "writer", "seq": 4}) + "\n"
+    leftovers = [".votesync/recovery/history/left.jsonl", f"{A}-recovered/left", f"{DATA}/.votesync-recovered/left"]
+    change_files(
+        lab,
+        [B, C],
+        [f"shared_data/history/client_1.jsonl={ack}", "shared_data/history/client_2.old.jsonl", FROM_LOCAL, *leftovers],
+    )
+    engine = make_swarm() if is_remote else MemoryEngine(project, project.nodes)
+    engine.name = "swarm" if is_remote else "docker"
+    is_synced = watch_syncs(monkeypatch)
+    phases.require_movable_journals(project)
+    plan, _ = phases.prepare_recovery(engine, project, read_remains(engine, project, []))
+    assert (plan.generation, plan.size, plan.lost_acks, plan.old_keys) == (1, len(OUTPUT), 1, {})
+    assert phases.read_plan(project) == (plan if is_remote else None)
+    assert all(is_synced(project.paths.recovery / name) for name in ("history", "history/client_1.jsonl"))
+    install(project, plan, engine)
+    (old,) = phases.list_old_journal_dirs(project, plan)
+    assert old.name.endswith("generation-0")
+    assert sorted(os.listdir(old)) == ["cluster_sync_1", "cluster_sync_4", "history"]
+    history = "client_1.generation-0.jsonl" if is_remote else "client_1.jsonl"
+    assert list_files(lab.shared_dir / "history") == {history, "client_2.old.jsonl", "recoveries.json"}
+    assert ((old / "history/client_1.jsonl").read_text(), "unknown" in (lab.shared_dir / "history" / history).read_text()) == (
+        ack,
+        True,
+    )
+    assert (recovery.current_generation(project), project.paths.members.read_text(), phases.read_plan(project)) == (
+        1,
+        "2 4\n",
+        None,
+    )
+    assert (project.paths.recovery.exists(), selection.find_last_engine(project)) == (
+        is_remote,
+        "swarm" if is_remote else "local",
+    )
+    assert ((lab.directory / MARKERS / "node_0").read_text() == "replaced\n") is is_remote
+    assert (
+        [name for name in list_files(lab.directory) if "left" in name or "recovery/history" in name]
+        == list(engine.services)
+        == []
+    )
+    with move_journals(MemoryEngine(), project):
+        assert read_remains(MemoryEngine(), project, []).quorum.able_to_vote == (0, 1)
+
+
+@pytest.mark.parametrize(
+    ("content", "is_resumed", "output", "is_moved"),
+    [
+        (file_with(1), False, OUTPUT, False),
+        (file_with(4), True, file_with(4), False),
+        (file_with(4), False, OUTPUT, True),
+        (OUTPUT + b"junk", True, OUTPUT, True),
+        (b"x" + file_with(4)[1:], True, OUTPUT, True),
+    ],
+    ids=["behind", "continued", "longer", "junk", "other"],
+)
+def test_a_recovery_moves_a_file_aside_that_does_not_fit(
+    lab, tmp_path, install, progress, content, is_resumed, output, is_moved
+):
+    project = replace(lab, services=lab.nodes[:1])
+    plan, _ = phases.prepare_recovery(MemoryEngine(), project, read_remains(MemoryEngine(), project, []))
+    (project.paths.recovery / "cluster_sync_1").rename(tmp_path / "staged")
+    shutil.move(tmp_path / "staged", project.paths.data / "recovered/cluster_sync_1")  # as 0.10.0 has left it
+    make_files(lab.shared_dir, f"output-{plan.stamp}.txt=earlier", f"output.txt={content.decode()}")
+    os.link(lab.output, tmp_path / "backup")
+    install(project, replace(plan, engine="local"), MemoryEngine(), is_resumed=is_resumed)
+    assert (lab.output.read_bytes(), (tmp_path / "backup").read_bytes(), len(progress)) == (output, content, is_moved)
+    assert {path.read_bytes() for path in lab.shared_dir.glob("output-*")} == {b"earlier", *[content] * is_moved}
+    assert (read_remains(MemoryEngine(), project, []).quorum.able_to_vote, list_files(lab.paths.data / "recovered")) == (
+        (0,),
+        set(),
+    )
+
+
+@pytest.mark.parametrize(
+    ("step", "file", "reason"),
+    [
+        (phases.read_plan, ".votesync/recovery/plan.json", "Cannot read"),
+        (phases.require_movable_journals, f"{D}>.", "more than the cluster's data"),
+    ],
+)
+def test_a_recovery_that_cannot_work_is_refused(tmp_path, step, file, reason):
+    make_files(tmp_path, file)
+    with pytest.raises(CheckFailed, match=reason):
+        step(sketch_project(tmp_path))
+
+
+# --- between engines ---
+
+
+@pytest.mark.parametrize(
+    ("hosts", "failure", "is_here"),
+    [
+        ({}, "", False),
+        ({"has_journals": True}, "", True),
+        ({}, "early", True),
+        ({}, "after a start", False),
+        ({}, "after an upload", False),
+        ({"services": [client_state(0)]}, "early", False),
+    ],
+)
+def test_a_journal_can_vote_in_only_one_place(tmp_path, monkeypatch, progress, hosts, failure, is_here):
+    project = sketch_project(tmp_path, 3, copies=True)
+    make_files(tmp_path, f"{FILE}=shared", "shared_data/node_0/output.txt=own", *STATES[:2], f"{A}/journal/1", f"{B}/journal/1")
+    make_files(tmp_path, f"{UPLOADS}/left")
+    engine = make_swarm(**hosts)
+    is_synced = watch_syncs(monkeypatch)
+    with pytest.raises(CommandFailed) if failure else contextlib.nullcontext(), move_journals(engine, project):
+        if "has_journals" not in hosts:
+            assert [path.read_text() for path in sorted((tmp_path / UPLOADS).glob("*/output.txt"))] == ["own", "shared"]
+            assert all(is_synced(tmp_path / name) for name in (A, UPLOADS, f"{UPLOADS}/..", ".votesync"))
+            assert "journals of 2 nodes" in progress[0]
+        engine.has_remote_journals = lambda _: failure == "after a start"
+        change_files(project, [f"{UPLOADS}/cluster_sync_2"] * (failure == "after an upload"))
+        if failure:
+            raise CommandFailed("It has failed.", "")
+    assert ((tmp_path / A / "state").exists(), (tmp_path / UPLOADS / "cluster_sync_1/state").exists()) == (is_here, not is_here)
+    assert engine.calls == ["discard lab"] * (not hosts)
+
+
+def test_taking_journals_back_overwrites_no_state_file(tmp_path):
+    make_files(
+        tmp_path,
+        f"{A}/state=newer",
+        f"{C}/",
+        f"{MARKERS}/node_1",
+        f"{UPLOADS}/cluster_sync_1/state",
+        f"{UPLOADS}/cluster_sync_3/state",
+    )
+    uploads.take_back_journals(sketch_project(tmp_path))
+    assert (list_files(tmp_path), (tmp_path / A / "state").read_text()) == (
+        {f"{A}/state", f"{C}/state", f"{MARKERS}/node_1"},
+        "newer",
+    )
+
+
+@pytest.mark.parametrize(
+    ("option", "files", "size", "has_journals", "result"),
+    [
+        ("swarm", [], 4, True, (4, False)),
+        ("swarm", [], 3, False, (3, True)),
+        ("auto", [FROM_SWARM], None, True, (0, True)),
+        ("auto", [FROM_SWARM], None, False, (0, False)),
+        ("auto", [".votesync/engine-lab=swarm", STATES[0]], None, False, (0, True)),
+        ("auto", [FROM_SWARM, STATES[0]], 9, True, (0, False)),
+        ("local", [FROM_SWARM], 9, True, (0, False)),
+    ],
+)
+def test_a_copy_of_four_bytes_is_confirmed_by_hosts_that_have_as_many(
+    tmp_path, monkeypatch, capsys, option, files, size, has_journals, result
+):
+    engine = make_swarm(has_journals=has_journals)
+    engine.measure_remote_output = lambda _: size
+    monkeypatch.setattr(selection, "connect_engine", lambda _: engine)
+    make_files(tmp_path, FILE, *files)
+    assert check_hosts_file(GlobalOptions(engine=option), sketch_project(tmp_path)) == result
+    assert bool(capsys.readouterr().err) == result[1]

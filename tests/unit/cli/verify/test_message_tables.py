@@ -1,0 +1,366 @@
+"""What the rules say about files of a few messages: without a history, with a whole one, and with a part of one."""
+
+import pytest
+
+from node_runtime.protocol.blocks import SEPARATOR
+from tests.support.verify_builders import blocks, closed_round, report, verdicts, write_history, write_output
+from votesync_cli.cluster.project.node_kinds import EDITED, HAND_WRITTEN, WITHOUT_PEERS
+from votesync_cli.sections.reader import CriticalSection, PrintedSections
+from votesync_cli.verify.check import Evidence, check, check_missing
+from votesync_cli.verify.client_starts import ClientStart, ClientStarts
+from votesync_cli.verify.history import MessageContent, read_histories
+from votesync_cli.verify.matching import SessionMatcher
+from votesync_cli.verify.rules_copies import check_copies
+
+ROUND = closed_round((0, "a", 1, "1"))
+BLOCK = blocks((0, "a", 2, "2"))
+FREE_FORM = b"Container 0 \nMensagem: hello\n"
+CUSTOM = {"node_kind": EDITED}
+
+
+def write_messages(words):
+    """Return a round for each word, such as `a1`: message 1 of session a, whose time is 1 too."""
+    return b"".join(closed_round((0, word[0], int(word[1:]), word[1:])) for word in words.split())
+
+
+def describe(verdict):
+    example = verdict.counterexample
+    return f"{verdict.status}: {verdict.summary}" + (f" | {example.what} | {example.hint}" if example else "")
+
+
+@pytest.mark.parametrize(
+    ("words", "evidence", "remark", "note"),
+    [
+        ("a1 a2 a2", {}, "session a repeats the number 2 at line 7", ""),
+        ("a1 a1", {}, "session a repeats the number 1 at line 4", ""),
+        (
+            "a1 a2 a1",
+            {},
+            "session a goes from 2 to 1 at line 7. The client may have been started again there, as in a second run",
+            "",
+        ),
+        ("a1 a3", {}, "session a goes from 1 to 3 at line 4", ""),
+        ("a1 a3", CUSTOM, "", "lacks 1 message"),
+        ("a5 a6 a9", CUSTOM, "", "lacks 2 messages"),
+        ("a2 a9", CUSTOM, "session a goes from 2 to 9 at line 4", ""),
+        ("a5 a6 a2", CUSTOM, "session a goes from 6 to 2 at line 7", ""),
+        ("a1 a2 a2 a3", CUSTOM, "", "line"),
+        ("a1 b2 a3 b4 a5 b6", CUSTOM, "session a goes from 1 to 3 at line 7", ""),
+        ("a1 b2", CUSTOM, "", "The only message of session b has the number 2."),
+        ("a1 b2", {"is_bare": True}, "", ""),
+        ("a1 a2 b2", CUSTOM, "", ""),
+        ("a1 a2 a1", {"client_starts": ClientStarts([ClientStart(7)])}, "", "begins at line 7"),
+        ("a1 a2 a5", {"client_starts": ClientStarts([ClientStart(7)])}, "session a goes from 2 to 5 at line 7", ""),
+        ("a1 a2 a5", {"client_starts": ClientStarts([ClientStart(4, True)])}, "session a goes from 2 to 5 at line 7", ""),
+        (
+            "a1 b1 a5 b1 a5",
+            {"client_starts": ClientStarts([ClientStart(7, True), ClientStart(10), ClientStart(13)])},
+            "",
+            "begins at line 13",
+        ),
+    ],
+)
+def test_numbers_that_are_not_consecutive_are_pointed_out_but_fail_no_rule(tmp_path, words, evidence, remark, note):
+    checked = report(tmp_path, write_messages(words), **evidence)
+    assert (checked.failed, "".join(each.remark for each in checked.verdicts)) == ((), remark)
+    assert [note in sentence for sentence in checked.notes] == [True] * bool(note), checked.notes
+
+
+@pytest.mark.parametrize(
+    ("data", "size", "evidence", "rule", "result"),
+    [
+        (ROUND, None, {"recorded_size": len(ROUND)}, "complete", "PASS: the last round is complete"),
+        (ROUND, None, {"recorded_size": len(ROUND) + 1}, "complete", "FAIL: 1 violation | the file has"),
+        (b"", None, {}, "complete", "NOT CHECKED: needs at least one block"),
+        (ROUND + BLOCK, None, {}, "complete", "may complete the file | the last round starts at line 4"),
+        (BLOCK, None, CUSTOM, "complete", "FAIL: 1 violation | the file has 1 message, but no separator"),
+        (BLOCK, None, CUSTOM, "complete", "| Either the nodes were stopped"),
+        (BLOCK, None, {"is_bare": True, "unfinished_hint": "Ended."}, "complete", "| Ended."),
+        (BLOCK[:-1] + SEPARATOR, None, CUSTOM, "complete", "need a line of their own"),
+        (BLOCK[:-1] + SEPARATOR, None, {}, "complete", "starting them completes"),
+        (ROUND + BLOCK + b"#", len(ROUND + BLOCK), {}, "complete", "NOT CHECKED: checked for only 1 of 2 rounds"),
+        (ROUND + BLOCK, len(ROUND) + 1, {}, "complete", "NOT CHECKED: checked for only 1 of 2 rounds"),
+        (ROUND + b"junk\n", len(ROUND), {}, "framing", "PASS"),
+        (ROUND + b"junk\n", len(ROUND), {"recorded_size": 0}, "framing", "1 violation; 1 block, 1 separator | line 4:"),
+        (b"junk\n" + ROUND + ROUND, len(ROUND) + 7, {"recorded_size": 0}, "framing", "FAIL: 1 violation;"),
+        (ROUND + BLOCK + SEPARATOR + b"junk\n", len(ROUND + BLOCK), {"recorded_size": 0}, "framing", "| line 7:"),
+        (FREE_FORM + ROUND, None, {}, "framing", "PASS: 2 blocks, 1 separator; 1 free-form message"),
+        (
+            FREE_FORM + ROUND,
+            None,
+            {},
+            "order",
+            "2 blocks; 1 block sorted by time and node id within their rounds; 1 block without a valid time; needs a time",
+        ),
+        (BLOCK + FREE_FORM + ROUND, None, {}, "order", "FAIL: 1 violation; 2 blocks checked"),
+        (BLOCK + SEPARATOR + FREE_FORM + ROUND, None, {}, "order", "NOT CHECKED"),
+        (BLOCK + b"junk\n" + ROUND, None, {}, "order", "line 4 comes after line 1 in the same round, but has a smaller time"),
+        (BLOCK + SEPARATOR + b"junk\n" + ROUND, None, {}, "order", "PASS"),
+        (BLOCK + FREE_FORM + SEPARATOR + b"junk\n" + ROUND, None, {}, "order", "NOT CHECKED"),
+        (blocks((0, "a", 3, "3")) + BLOCK + ROUND, None, {}, "order", "2 violations"),
+        (FREE_FORM + ROUND, None, {}, "session-order", "1 of 2 sessions; 1 session with consecutively numbered messages;"),
+        (closed_round((0, "a", 1, "")), None, {}, "session-order", "NOT CHECKED"),
+        (ROUND, None, {"is_bare": True}, "agreement", "(--journals DIR)"),
+    ],
+    ids=lambda value: "" if isinstance(value, bytes) else None,
+)
+def test_the_rules_that_need_only_the_file(tmp_path, data, size, evidence, rule, result):
+    checked = check(write_output(tmp_path, data), Evidence(**evidence), size)
+    assert result in describe(next(each for each in checked.verdicts if each.rule == rule))
+    assert checked.unchecked_bytes == (len(data) - size if size and evidence else 0)
+    assert sum("(--journals DIR)" in each.needs for each in checked.verdicts) <= 1
+
+
+def test_a_missing_file_fails_only_if_it_had_content(tmp_path):
+    assert [check_missing(tmp_path / "file", Evidence(recorded_size=size)).exit_code for size in (0, 1)] == [3, 1]
+
+
+@pytest.mark.parametrize(
+    ("evidence", "has_history", "passes"),
+    [
+        (CUSTOM, False, False),
+        ({"node_kind": HAND_WRITTEN}, True, True),
+        ({"is_bare": True}, False, True),
+        ({"is_bare": True}, True, False),
+    ],
+)
+def test_who_may_leave_out_the_space_after_the_node(tmp_path, evidence, has_history, passes):
+    checked = report(tmp_path, ROUND.replace(b"0 \n", b"0\n"), [record(tmp_path, "1")] * has_history, **evidence)
+    assert (not checked.failed, "missing in 1 `Container` line." in "".join(checked.notes)) == (passes, passes)
+
+
+@pytest.mark.parametrize(
+    ("before", "evidence", "place"), [(b"", CUSTOM, "violation"), (b"junk\n", CUSTOM, "note"), (b"", {}, "")]
+)
+def test_mixed_lines_of_the_user_s_nodes_are_explained(tmp_path, before, evidence, place):
+    first, second = BLOCK.splitlines(True), blocks((1, "b", 3, "1")).splitlines(True)
+    sections = PrintedSections([CriticalSection(1, 2, 0)])
+    checked = report(
+        tmp_path, before + ROUND + first[0] + second[0] + first[1] + second[1] + SEPARATOR, sections=sections, **evidence
+    )
+    example = checked.failed[0].counterexample
+    is_plain = (
+        example.what.startswith(f"line {example.places[0].line}: "),
+        example.hint.startswith("Each message"),
+        example.on_terminal.startswith("line "),
+        len(example.quote.lines) == 1,
+    )
+    assert is_plain == (place != "violation",) * 4
+    assert (checked.notes[0].startswith("The writes overlapped"), len(checked.notes)) == (bool(place), 1 + (place == "note"))
+
+
+@pytest.mark.parametrize(
+    ("end", "is_project", "has_journal", "is_said"),
+    [
+        (b"\0", True, True, True),
+        (b"\0\n", True, True, True),
+        (b"x\nx", True, True, False),
+        (b"\0", False, True, False),
+        (b"\0", True, False, False),
+    ],
+)
+def test_zero_bytes_get_a_remedy_if_the_project_has_journals(tmp_path, end, is_project, has_journal, is_said):
+    assert bool(report(tmp_path, ROUND + end, journals=[tmp_path] * has_journal, is_project=is_project).notes) is is_said
+
+
+@pytest.mark.parametrize(
+    ("times", "kind", "exemption", "result", "notes"),
+    [
+        ([(1, 2), (3, 4)], EDITED, "", "PASS: 2 critical sections", ["No two nodes"]),
+        ([(1, 2), (3, 4), (5, 6)], WITHOUT_PEERS, "", "PASS", ["No two nodes", "The nodes printed 3"]),
+        ([(1, 2)], EDITED, "", "NOT CHECKED: checked for only 1 of 2", ["No two nodes"]),
+        ([(1, 3), (2, 4)], EDITED, "", "FAIL", []),
+        ([(1, 3), (2, 4)], EDITED, "Exempt.", "NOT CHECKED: 2 critical sections", ["Exempt."]),
+        ([(1, 3), (2, 4)], WITHOUT_PEERS, "", "NOT CHECKED: 2 critical sections", ["ID and PEERS"]),
+        ([(1, 3), (2, 4), (5, 6)], EDITED, "", "FAIL", ["The nodes printed 3"]),
+        ([(1, 3), (2, 4), (5, 6), (7, 8)], EDITED, "", "NOT CHECKED: 4 critical sections", ["neither a client's", "printed 4"]),
+    ],
+)
+def test_the_critical_sections_of_two_messages(tmp_path, times, kind, exemption, result, notes):
+    sections = PrintedSections([CriticalSection(*pair, node) for node, pair in enumerate(times)], exemption=exemption)
+    checked = report(tmp_path, write_messages("a1 a2"), node_kind=kind, sections=sections)
+    assert describe(next(each for each in checked.verdicts if each.rule == "one-writer")).startswith(result)
+    assert all(part in note for part, note in zip(notes, checked.notes, strict=True))
+    assert len(checked.repeated_notes) == result.startswith("PASS")
+
+
+def record(directory, words, session="a", *, exclusive=True, done=True, boot="b", shift=0, base=0, **fields):
+    """Write a history. Message `2` is sent at 20 and acknowledged at 25; `2?` gets no answer, and `2!` is refused."""
+    lines = [{"event": "begin", "from": int(words[0]), "boot": boot, "mono": 0, "ts": 1.0, "exclusive": exclusive}]
+    for word in words.split():
+        seq = int(word[0])
+        lines.append({"event": "invoke", "seq": seq, "time": base + seq, "text": word[0], "node": 0, "mono": 10 * seq + shift})
+        if word[1:] != "?":
+            lines.append({"event": "fail" if word[1:] else "ok", "seq": seq, "mono": 10 * seq + 5 + shift})
+    lines += [{"event": "done", "mono": 99, "ts": 2.0}] * done
+    return write_history(directory / f"{session}.jsonl", [line | {"session": session} | fields for line in lines])
+
+
+SHARED = {"exclusive": False}
+
+
+@pytest.mark.parametrize(
+    ("sent", "options", "written", "kinds", "required"),
+    [
+        ("1 2", {}, "1 2 2 9", "RECORDED:0 RECORDED:1 REPEATED:1 UNKNOWN", 2),
+        ("1 2", {}, "9 2 1", "UNKNOWN:0 RECORDED:1 SWAPPED:0", 2),
+        ("1? 2? 3", {}, "2 3", "RECORDED:1 RECORDED:2", 2),
+        ("1? 2", SHARED, "2 2", "TOO_EARLY:1 RECORDED:1", 2),
+        ("1? 2", SHARED, "1 2", "RECORDED:0 RECORDED:1", 2),
+        ("1? 2", SHARED, "9 2 9", "UNCOVERED RECORDED:1 UNCOVERED", 2),
+        ("2", {}, "9 2 9", "UNCOVERED RECORDED:0 UNCOVERED", 2),
+        ("1 3", {}, "1 9 3", "RECORDED:0 UNCOVERED RECORDED:2", 3),
+        ("1 2", {"done": False}, "1 2 2 9", "RECORDED:0 RECORDED:1 UNCOVERED UNCOVERED", 2),
+        ("1? 2", {"done": False}, "2 2 1", "RECORDED:1 UNCOVERED SWAPPED:0", 2),
+        ("1 2", {"done": False}, "1 1 2 2", "RECORDED:0 REPEATED:0 RECORDED:1 REPEATED:1", 2),
+        ("1 2", SHARED, "1 1 2 2", "RECORDED:0 REPEATED:0 RECORDED:1 REPEATED:1", 2),
+        ("2 3", SHARED, "9 2 2", "UNCOVERED RECORDED:0 UNCOVERED", 3),
+        ("1 2", SHARED | {"done": False}, "1 1", "RECORDED:0 REPEATED:0", 2),
+        # Two clients may choose the same time, but do not read the same microsecond from their clocks.
+        ("1", SHARED, "1 1", "RECORDED:0 UNCOVERED", 1),
+        ("1", SHARED | {"base": 2 * 10**15}, "1 1", "RECORDED:0 REPEATED:0", 1),
+        ("1", SHARED | {"base": 2 * 10**15 - 1}, "1 1", "RECORDED:0 UNCOVERED", 1),
+        ("1? 2", SHARED | {"base": 2 * 10**15, "done": False}, "9 2 1", "UNCOVERED RECORDED:1 UNCOVERED", 2),
+        # Without line numbers, an attempt with another time (') may be missing from the history.
+        ("1 2", SHARED | {"line": 0}, "9 1' 2 1", "UNKNOWN:0 UNCOVERED RECORDED:1 RECORDED:0", 2),
+        ("1 2", SHARED | {"line": 0}, "1' 1 1", "UNCOVERED RECORDED:0 REPEATED:0", 2),
+        ("1", SHARED, "1'", "UNKNOWN:0", 1),
+    ],
+)
+def test_which_message_a_block_is(tmp_path, sent, options, written, kinds, required):
+    matcher = SessionMatcher(read_histories([record(tmp_path, sent, **options)]).sessions[b"a"])
+    contents = [
+        MessageContent(0 if word[1:] else options.get("base", 0) + int(word), word[0].encode()) for word in written.split()
+    ]
+    assert [f"{kind.name}:{index}".removesuffix(":-1") for kind, index in map(matcher.match, contents)] == kinds.split()
+    assert matcher.count_required_blocks() == required
+
+
+@pytest.mark.parametrize(
+    ("sent", "options", "written", "rule", "result"),
+    [
+        ("1 2 3?", {}, "a1 a2", "no-loss", "PASS: 2 acknowledged messages from 1 session"),
+        (
+            "1 2 3",
+            {},
+            "a1",
+            "no-loss",
+            'FAIL: 2 violations; 3 acknowledged messages from 1 session | message 2 of session a, "2", was',
+        ),
+        ("1? 2", {}, "", "no-loss", "was acknowledged but is not in the file"),
+        ("1 2", {}, "a1 a8 a9", "no-loss", 'line 4 of the file has "8" in its place'),
+        ("2", {}, "a2", "no-loss", "line 1 has it as number 1: an earlier message is missing"),
+        ("2", {}, "a2", "no-invention", "NOT CHECKED"),
+        (
+            "1 2",
+            {},
+            "a1 a9",
+            "no-invention",
+            "no client sent the message in line 4; the next message of session a is number 2",
+        ),
+        ("1", SHARED, "a9", "no-invention", "the next message of session a is number 1"),
+        ("1", SHARED, "a9", "no-duplicate", "needs an undamaged file"),
+        ("1", SHARED, "a9 a8", "no-duplicate", "needs the complete history of session a"),
+        ("1", {}, "a1 a9", "no-invention", "in line 4 |"),
+        (
+            "1",
+            {},
+            "a1 b1",
+            "no-invention",
+            "1 of 2 messages; 1 block found in the histories of 1 session; needs the complete history of session b",
+        ),
+        ("1?", {}, "", "real-time", "needs at least one block"),
+        ("1!", {}, "a1", "no-invention", "permanently rejected"),
+        ("1", {"node": 1}, "a1", "no-invention", "names node 0, but its client sent the message only to node 1"),
+        (
+            "1 2",
+            {"node": 1, "line": 0},
+            "a1 a2",
+            "no-invention",
+            "NOT CHECKED: 2 blocks found in the histories of 1 session; needs histories without missing lines",
+        ),
+        ("1 2", {}, "a1 a2 a2", "no-duplicate", "message 2 of session a in line 7 is a duplicate"),
+        ("1 3", {}, "a1 a3", "no-loss", "FAIL: 1 violation;"),
+        (
+            "1 2 3",
+            {},
+            "a1 a3 a2",
+            "session-order",
+            "1 session checked against the histories | session a: line 7 has message 2 after message 3",
+        ),
+        ("1 2? 3", {}, "a1 a3", "session-order", "PASS: 1 session in the same order as in the histories"),
+    ],
+)
+def test_the_rules_that_need_a_history(tmp_path, sent, options, written, rule, result):
+    assert result in describe(verdicts(tmp_path, write_messages(written), [record(tmp_path, sent, **options)])[rule])
+
+
+@pytest.mark.parametrize("between", [b"", b"junk\n", FREE_FORM], ids=["one batch", "two batches", "block by block"])
+@pytest.mark.parametrize(
+    ("options", "result"),
+    [
+        ({"shift": 4}, "acknowledged 1 µs before line 4 was sent"),
+        ({"shift": 5}, "compared with"),
+        ({"boot": "other"}, "NOT CHECKED: each client has its own clock"),
+    ],
+)
+def test_real_time_fails_only_if_an_answer_came_before_an_earlier_block_was_sent(tmp_path, between, options, result):
+    histories = [record(tmp_path, "1 2"), record(tmp_path, "1", "b", **options)]
+    verdict = verdicts(tmp_path, write_messages("a1 a2") + between + write_messages("b1"), histories)["real-time"]
+    assert (result in describe(verdict), verdict.violations) == (True, options == {"shift": 4})
+
+
+@pytest.mark.parametrize(
+    ("written", "places"),
+    [
+        ("a1 b1 a2 a1 a1", [("", 1), ("", 10)]),
+        ("a1 a9", [("", 4), ("a.jsonl", 4)]),
+        ("a9", [("", 1), ("a.jsonl", 2)]),
+        ("a1 a2 a9", [("", 7)]),
+    ],
+)
+def test_a_duplicate_and_an_invention_are_shown_with_what_was_expected(tmp_path, written, places):
+    rules = verdicts(tmp_path, write_messages(written), [record(tmp_path, "1 2")])
+    example = rules["no-duplicate"].counterexample or rules["no-invention"].counterexample
+    assert [(place.source[-7:], place.line) for place in example.places] == places
+
+
+@pytest.mark.parametrize(
+    ("time", "found"), [(b"0", '"1" with time 0'), (b"10", '"1" with time 10'), (b"01", '"1"'), (b"1.0", '"1"')]
+)
+def test_a_message_with_another_time_is_another_message(tmp_path, time, found):
+    verdict = verdicts(tmp_path, ROUND.replace(b"time: 1", b"time: " + time), [record(tmp_path, "1")])["no-loss"]
+    assert f'"1" with time 1, was acknowledged, but line 1 of the file has {found} in its place' in describe(verdict)
+
+
+@pytest.mark.parametrize(
+    ("texts", "result"),
+    [
+        (["2 2", "3 3"], "NOT CHECKED: checked for only 1 of 3"),
+        (["3 3", "2 2"], "FAIL: 1 violation"),
+        (["9 9", "3 3"], "FAIL: 2 violations"),
+    ],
+)
+def test_messages_in_other_words_are_not_lost_if_they_are_in_order(tmp_path, texts, result):
+    data = b"".join(FREE_FORM.replace(b"hello", text.encode()) for text in texts) + ROUND
+    rules = verdicts(tmp_path, data, [record(tmp_path, "1 2 3")])
+    assert describe(rules["no-loss"]).startswith(result)
+    assert ("line 2 lacks" in describe(rules["framing"])) == ("2 2" in texts)
+
+
+@pytest.mark.parametrize(
+    ("contents", "checked", "count", "what"),
+    [
+        (["ab", "a", "", None], 3, 0, ""),
+        (["ab", "ax", "ab", "a"], 4, 1, "the copy of node 1 differs from the others at byte 1"),
+        (["ab", "ax", "ab", "ax"], 4, 4, "the copies of node 0, node 1, node 2, node 3 differ at byte 1"),
+        (["ab", "ax", "ab", "xb"], 4, 2, "the copy of node 3 differs from the others at byte 0"),
+    ],
+)
+def test_which_of_four_copies_are_wrong(tmp_path, contents, checked, count, what):
+    copies = {node: tmp_path / str(node) for node in range(4)}
+    for node, content in enumerate(contents):
+        if content is not None:
+            copies[node].write_text(content)
+    result = check_copies(copies, {}, {3: 1}, is_final=True, hint="")
+    assert (result.coverage.checked, result.findings.count, result.findings.description) == (checked, count, what)
