@@ -17,6 +17,7 @@ import typer
 from votesync_cli.advice import advise_for
 from votesync_cli.cluster.project.compose.sources import OVERRIDES
 from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import EnvironmentFault, UsageError
 from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, EvidenceOverrides, EvidenceSource
 from votesync_cli.evidence.reading.finders import open_run_evidence
@@ -105,6 +106,7 @@ def verify(
                 sys.stdout.writelines(json.dumps(row, ensure_ascii=False) + "\n" for row in report.to_json())
             if is_for_program or not report.outcome:
                 raise
+            log_suppressed_error()
     if is_for_program:
         return replace(_move_details_to_stderr(report), is_strict=strict)
     return replace(report, is_strict=strict, is_brief=True)
