@@ -15,11 +15,12 @@ from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.deploy.edited_scripts import describe_edited_script
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, ServiceState
+from votesync_cli.cluster.engines.idle_clients import advise_on_sending
 from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.evidence.runs.file_copies import keep_file, keep_for_good, release_large_copy
-from votesync_cli.evidence.runs.starts import HASHED_BYTES, Start, advise_on_sending
+from votesync_cli.evidence.runs.starts import HASHED_BYTES, Start
 from votesync_cli.progress import print_note, print_warning
 
 

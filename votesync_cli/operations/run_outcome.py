@@ -8,13 +8,13 @@ from math import inf
 
 from votesync_cli.advice import advise_fresh_start, format_command
 from votesync_cli.cluster.deploy.failures import has_crashed, has_ended, has_finished
+from votesync_cli.cluster.engines.idle_clients import advise_on_sending
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import Inconclusive
 from votesync_cli.evidence.reading.earlier_starts import describe_older_lines, describe_untested_code
 from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.reading.missing_file import advise_on_missing_output, describe_rollback, has_no_messages
 from votesync_cli.evidence.reading.stall import describe_run, is_running_client
-from votesync_cli.evidence.runs.starts import advise_on_sending
 from votesync_cli.notes import Note
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.outcome import RunState, decide_outcome

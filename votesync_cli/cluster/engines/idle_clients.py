@@ -6,7 +6,7 @@ import math
 from collections.abc import Sequence
 
 from node_runtime.file_system import file_size
-from votesync_cli.advice import advise_fresh_start, format_command_line, format_command_list
+from votesync_cli.advice import advise_fresh_start, format_command, format_command_line, format_command_list
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, ServiceState
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.debug_log import log_suppressed_error
@@ -79,3 +79,12 @@ def _list_suggestions(project: ComposeProject) -> list[tuple[str, str]]:
     if project.clients:
         suggestions.insert(0, ("start clients", "each sends its messages once more"))
     return suggestions
+
+
+def advise_on_sending(project: ComposeProject) -> str:
+    """Return a clause that says how to give running nodes new messages, if no client runs."""
+    if project.repeatable_clients:
+        return f"run {format_command('start clients')}"
+    if project.node_kind.is_hand_written:
+        return "run your clients"
+    return f"run {format_command('send hello')}"

@@ -8,9 +8,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from votesync_cli.advice import format_command
-from votesync_cli.cluster.project.services import ComposeProject
-
 HASHED_BYTES = 4096
 
 
@@ -58,12 +55,3 @@ def _hash_end(file: Path, size: int) -> str:
     with file.open("rb") as stream:
         start = stream.seek(max(0, size - HASHED_BYTES))
         return hashlib.sha256(stream.read(size - start)).hexdigest()
-
-
-def advise_on_sending(project: ComposeProject) -> str:
-    """Return a clause that says how to give running nodes new messages, if no client runs."""
-    if project.repeatable_clients:
-        return f"run {format_command('start clients')}"
-    if project.node_kind.is_hand_written:
-        return "run your clients"
-    return f"run {format_command('send hello')}"
