@@ -199,9 +199,7 @@ def _run_chaos(
     """Inject the faults, wait until the healed cluster has written everything, and verify the result."""
     recorder.ensure_open_run(project, engine.name)
     record = _create_record_dir(project, steps, seed)
-    print_progress(f"Seed {seed}: {len(steps)} faults in {seconds:g} s, recorded in {record}.")
-    if news is None:
-        print_progress(_render_text([schedule_table(steps)]).rstrip())
+    _announce_run(steps, seed, seconds, record, shows_schedule=news is None)
     engine.fetch_files(project)
     traffic = evaluation.ClientTraffic.begin(project)
     run = ChaosRun(engine, project, steps, record / "deeds.jsonl", news)
@@ -247,6 +245,12 @@ def _run_chaos(
     )
     _save_verdict(run_evidence, result)
     return replace(result, report=replace(report, is_brief=True).page) if sys.stdout.isatty() else result
+
+
+def _announce_run(steps: Sequence[PlannedFault], seed: int, seconds: float, record: Path, *, shows_schedule: bool) -> None:
+    print_progress(f"Seed {seed}: {len(steps)} faults in {seconds:g} s, recorded in {record}.")
+    if shows_schedule:
+        print_progress(_render_text([schedule_table(steps)]).rstrip())
 
 
 def _reports_health(engine: Engine, project: ComposeProject) -> bool:
