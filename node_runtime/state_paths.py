@@ -87,7 +87,7 @@ class StatePaths:
 
     def list_engine_records(self) -> list[Path]:
         """Return for each project the file that names its engine, whether it has services or not."""
-        records = {}
+        records: dict[str, Path] = {}
         for prefix in (_LAST_ENGINE_PREFIX, _ENGINE_PREFIX):
             records |= {path.name.removeprefix(prefix): path for path in self.root.glob(f"{prefix}*")}
         return sorted(records.values())

@@ -7,12 +7,13 @@ from pathlib import Path
 import pytest
 
 from tests.support.sketches import FILE, client_state, make_files, node_state, sketch_project
+from votesync_cli.cluster.engines.idle_clients import advise_on_sending
 from votesync_cli.cluster.project.node_kinds import EDITED, HAND_WRITTEN
 from votesync_cli.cluster.project.services import BUILT_IN
 from votesync_cli.evidence.reading.earlier_runs import find_project_history, have_same_bytes, read_vote_logs
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.recorded_services import add_services, list_recorded_services, read_recorded_output
-from votesync_cli.evidence.runs.starts import Start, advise_on_sending
+from votesync_cli.evidence.runs.starts import Start
 
 NOON = datetime(2026, 11, 24, 12, tzinfo=UTC)
 RUN = store.Run(Path("run"), "lab", "local", 1, 0, NOON, NOON, NOON, final=True)
