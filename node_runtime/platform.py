@@ -21,6 +21,7 @@ from node_runtime.file_system import REFUSAL_ERRORS, ignore_refusal, is_same_pat
 IS_POSIX = os.name == "posix"
 O_BINARY = getattr(os, "O_BINARY", 0)  # for `os.open`: without it, Windows translates line ends
 O_NOFOLLOW = getattr(os, "O_NOFOLLOW", 0)
+O_NONBLOCK = getattr(os, "O_NONBLOCK", 0)
 STOP_SIGNALS = tuple(getattr(signal, name) for name in ("SIGINT", "SIGTERM", "SIGHUP", "SIGBREAK") if hasattr(signal, name))
 
 

@@ -14,10 +14,8 @@ MAX_OWNER_BYTES = 8192  # the owner of a reservation is the path of the engine's
 
 def find_other_owner(port: int, directory: Path) -> Path | None:
     """Return the directory for which a port was last reserved. None if that is `directory`, or if none is known."""
-    if not platform.IS_POSIX:
-        return None
     try:
-        fd = os.open(RESERVATIONS_DIR / str(port), os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
+        fd = os.open(RESERVATIONS_DIR / str(port), os.O_RDONLY | platform.O_NOFOLLOW | platform.O_NONBLOCK)
         try:
             owner = os.fsdecode(os.read(fd, MAX_OWNER_BYTES))
         finally:
