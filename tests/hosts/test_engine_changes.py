@@ -12,7 +12,7 @@ def test_messages_follow_a_project_to_a_swarm_and_back_and_there_again(lab):
     lab.votesync("up", "--nodes", "2")
     lab.votesync("send", "one")
     lab.votesync("down")
-    lab.votesync("up", "--engine", "swarm")
+    lab.votesync("up", "--engine", "swarm", "--publish", "31500")  # local clusters of other tests reserve the usual ports
     outdated = lab.back_up()
     lab.votesync("up", "--nodes", "3")
     assert "lacks node 2" in outdated.run("status").stderr
