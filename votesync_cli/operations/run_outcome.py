@@ -13,7 +13,7 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import Inconclusive
 from votesync_cli.evidence.reading.earlier_starts import describe_older_lines, describe_untested_code
 from votesync_cli.evidence.reading.evidence import RunEvidence
-from votesync_cli.evidence.reading.missing_file import advise_on_missing_output, describe_rollback, has_no_messages
+from votesync_cli.evidence.reading.missing_file import advise_on_missing_output, has_no_messages
 from votesync_cli.evidence.reading.stall import describe_run, is_running_client
 from votesync_cli.notes import Note
 from votesync_cli.verify.check import Evidence
@@ -71,7 +71,7 @@ def add_outcome(report: Report, run_evidence: RunEvidence, evidence: Evidence, *
         return report
     state = _read_state(report, run_evidence)
     outcome, sentence = decide_outcome(report, state)
-    older_lines = "" if state.untested_code or state.was_rolled_back else describe_older_lines(report, run_evidence, evidence)
+    older_lines = "" if state.untested_code else describe_older_lines(report, run_evidence, evidence)
     project = run_evidence.project if can_advise else None
     advice = ""
     if project and (state.untested_code or older_lines):
@@ -98,7 +98,6 @@ def _read_state(report: Report, run_evidence: RunEvidence) -> RunState:
     clients = [each for each in services if each.role == "client"]
     # One that ended before any node began has sent them nothing. It may be a job that prepares the directory.
     began_at = min((each.started_at or 0 for each in services if each.role == "node"), default=0)
-    project = run_evidence.project
     return RunState(
         finished_clients=[each.service for each in clients if has_finished(each) and (each.ended_at or inf) > began_at],
         running_clients=[each.service for each in clients if not has_ended(each)],
@@ -106,6 +105,5 @@ def _read_state(report: Report, run_evidence: RunEvidence) -> RunState:
         crashed=[each.service for each in services if has_crashed(each)],
         is_stalled=any(note.table for note in report.findings),
         is_past=run_evidence.has_recorded_services,
-        was_rolled_back=bool(project and not run_evidence.is_growing and describe_rollback(project)),
         untested_code=describe_untested_code(report, run_evidence),
     )

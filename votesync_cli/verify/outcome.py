@@ -36,7 +36,6 @@ class RunState(NamedTuple):
     crashed: Sequence[str] = ()
     is_stalled: bool = False  # the file has not grown for a long time
     is_past: bool = False  # this is the state in which the run was recorded
-    was_rolled_back: bool = False  # the last `up` has failed, and has removed its services
     untested_code: str = ""  # a sentence, if the current code has written none of the file
 
 
@@ -64,8 +63,6 @@ def decide_outcome(report: Report, state: RunState) -> tuple[Outcome, str]:
 def _list_unfinished(report: Report, state: RunState) -> list[str]:
     """Return a clause for each fact that keeps the run from being finished."""
     reasons = []
-    if state.was_rolled_back:
-        return ["the last start has failed, and was rolled back"]
     if state.crashed:
         reasons.append(f"{join_names(state.crashed)} crashed")
     if stopped := state.stopped_clients:
@@ -89,7 +86,7 @@ def _describe_progress(report: Report, state: RunState) -> str:
         return "The nodes have written nothing to the file."
     content = f"{plural(report.blocks, 'message')} in {plural(report.rounds, 'round')}"
     text = f"The file {'stops after' if state.is_stalled else 'has'} {content}, and breaks no rule."
-    if state.was_rolled_back or state.crashed or state.stopped_clients or report.unanswered or _list_problems(report):
+    if state.crashed or state.stopped_clients or report.unanswered or _list_problems(report):
         return text
     if state.is_stalled:
         text += " A client may wait for an answer, or be done without exiting."

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from votesync_cli.cluster.deploy.edited_scripts import describe_edited_script
 from votesync_cli.evidence.reading.evidence import RunEvidence
+from votesync_cli.evidence.reading.missing_file import describe_rollback
 from votesync_cli.evidence.runs.file_copies import describe_old_file
 from votesync_cli.evidence.runs.recorded_services import has_other_nodes
 from votesync_cli.evidence.runs.store import RUN_FILE
@@ -73,6 +74,9 @@ def describe_untested_code(report: Report, run_evidence: RunEvidence) -> str:
     may_be_edited = not run_evidence.node_kind.is_built_in or (project is not None and project.source_dir is not None)
     if report.unchecked_bytes or (report.failed and not may_be_edited):
         return ""
+    if project and not (project.node_kind.is_built_in or run_evidence.is_growing) and describe_rollback(project):
+        origin = ", so the file may be from earlier code" if report.size else ""
+        return f"The last start has failed and was rolled back{origin}. Fix the cause of that failure first."
     if project and (edit_note := describe_edited_script(project, run_evidence.services)):
         return edit_note
     if any(not start.keeps_nodes for start in starts):

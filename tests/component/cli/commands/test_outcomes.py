@@ -118,14 +118,16 @@ def test_a_dead_thread_is_not_hidden_by_clients_that_have_finished(lab):
     assert show(lab).endswith("Possible mistake: a node has had an uncaught error.")
 
 
-def test_a_start_that_was_rolled_back_is_not_finished_and_not_put_down_to_compose(lab):
+@pytest.mark.parametrize(("content", "code"), [(GOOD, 0), (UNSORTED, 1)], ids=["good", "unsorted"])
+def test_after_a_start_that_was_rolled_back_the_old_file_tests_nothing(lab, content, code):
+    lab.project.output.write_bytes(content)
     lab.remove_all()
-    lab.project.output.write_bytes(GOOD)
     log = lab.project.paths.locate_rollback_log(lab.project.name)
     log.touch()
     os.utime(log, (time.time() + 60,) * 2)
-    totals = read_totals(lab)
-    assert (totals["outcome"], totals["older_lines"]) == ("not-finished", "")
+    assert read_totals(lab, code)["outcome"] == "not-tested"
+    for said in (show(lab, code=code), lab.run("verify", code=code)):
+        assert f"may be from earlier code. Fix the cause of that failure first. {ADVICE}" in said
 
 
 def test_a_job_that_ended_before_the_nodes_began_is_no_sender(lab):
