@@ -286,7 +286,8 @@ def _list_moves(project: ComposeProject, stamp: str) -> Iterator[Move]:
     """Yield all that a cluster may have written, each with its target in a project that is on one disk."""
     old = project.paths.locate_old_data(stamp)
     for output in journals.find_outputs(project):
-        yield output, output.with_name(f"output-{stamp}.txt")
+        if file_size(output) or not project.node_kind.is_hand_written:  # such nodes may need the empty file of their project
+            yield output, output.with_name(f"output-{stamp}.txt")
     history = project.shared_dir / HISTORY_DIR
     old_history = project.shared_dir / f"{HISTORY_DIR}-{stamp}"
     entries = sorted(history.glob("*"))

@@ -48,6 +48,12 @@ def test_a_file_that_the_nodes_create_while_they_stop_is_moved_too(lab):
     assert [path.read_bytes() for path in lab.project.shared_dir.glob("output-*")] == [b"late\n"]
 
 
+def test_an_empty_file_stays_for_nodes_that_need_it(lab):
+    lab.project.output.write_bytes(b"")
+    lab.run("up", "--fresh", "--no-wait")
+    assert list(lab.project.shared_dir.glob("output*")) == [lab.project.output]
+
+
 def test_two_starts_within_a_second_keep_both_files(lab, monkeypatch):
     monkeypatch.setattr(journals, "timestamp", lambda seconds_later=0: f"20270101T{seconds_later:06}Z")
     for content in b"first", b"second":
