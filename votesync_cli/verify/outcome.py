@@ -43,10 +43,11 @@ def decide_outcome(report: Report, state: RunState) -> tuple[Outcome, str]:
     """Return the first outcome that applies, and a text that says what it rests on."""
     if state.untested_code:
         return Outcome.NOT_TESTED, f"Not tested. {state.untested_code}"
-    if report.failed:
+    reasons = _list_unfinished(report, state)
+    if report.failed and not (reasons and _only_lacks_end_of_round(report)):
         failures = [RULES[each.rule].failure if each.rule in RULES else each.detail for each in report.failed]
         return Outcome.MISTAKE, f"Mistake found: {'; '.join(failures)}."
-    if reasons := _list_unfinished(report, state):
+    if reasons:
         return Outcome.NOT_FINISHED, f"Not finished: {', and '.join(reasons)}. {_describe_progress(report, state)}"
     if not report.blocks:
         clients = f"{plural(len(state.finished_clients), 'client')} finished, but " if state.finished_clients else ""
@@ -58,6 +59,11 @@ def decide_outcome(report: Report, state: RunState) -> tuple[Outcome, str]:
     owner = f"{plural(len(state.finished_clients), 'client')} finished, and " if state.finished_clients else ""
     rounds = plural(report.rounds, "sorted round")
     return Outcome.NO_MISTAKE, f"No mistake found: {owner}{plural(report.blocks, 'message')} are in {rounds}."
+
+
+def _only_lacks_end_of_round(report: Report) -> bool:
+    """Return whether the one violation is an open last round, as any run leaves it that stops within a round."""
+    return all(each.rule == "complete" and each.counterexample and each.counterexample.places for each in report.failed)
 
 
 def _list_unfinished(report: Report, state: RunState) -> list[str]:
@@ -82,6 +88,8 @@ def _list_unfinished(report: Report, state: RunState) -> list[str]:
 
 def _describe_progress(report: Report, state: RunState) -> str:
     """Return how far an unfinished run has come. A client that never exits is no proof of a stall."""
+    if report.failed:
+        return f"The file ends within round {report.rounds + 1:,}, after {plural(report.blocks, 'message')} in all."
     if not report.blocks:
         return "The nodes have written nothing to the file."
     content = f"{plural(report.blocks, 'message')} in {plural(report.rounds, 'round')}"
@@ -120,5 +128,5 @@ def _explain_untested_order(report: Report) -> str:
         return "the messages of each round have the same time, so no times were compared. Check how the clients take the time."
     return (
         "each round has only one message, so nothing was compared."
-        " Either the nodes do not collect messages and vote on them, or no two clients sent at once."
+        " Messages that are sent at once belong in one vote, with a line of # only after the last of them."
     )

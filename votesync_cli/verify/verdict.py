@@ -429,7 +429,7 @@ def _list_outcome_fields(report: Report) -> dict[str, Any]:
 def _describe_outcome(report: Report, rows: Sequence[RuleRow]) -> Iterator[PagePart]:
     """Yield what a terminal shows of a run of the user's nodes: the rules, the notes, the outcome, and what to do next."""
     if report.failed:
-        yield from describe_failure(rows)
+        yield from describe_failure([row for row in rows if not row.has_compared_nothing])
         yield from _describe_causes(report)
     elif report.size and report.exit_code == 3:
         yield from describe_success(rows, report.unanswered, is_brief=True)
@@ -442,7 +442,7 @@ def _describe_outcome(report: Report, rows: Sequence[RuleRow]) -> Iterator[PageP
         yield from _describe_notes(notes, is_brief=True)
     yield from Sentences.of(notes).stall
     yield from _show_services(notes)
-    if report.failed:
+    if report.failed and report.outcome != "not-finished":
         yield report.sentence
     if report.outcome != "mistake":
         yield report.outcome_sentence

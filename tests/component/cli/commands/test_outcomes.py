@@ -69,6 +69,7 @@ RUNS = {
     "no times": (GOOD.replace(b"time:", b"tempo"), {}, 0, "order-not-tested", "no message has the form"),
     "stalled": (GOOD, RUNNING, 0, "not-finished", "client1 is still running. The file stops after 6 messages in 3 rounds"),
     "stalled at once": (None, RUNNING, 3, "not-finished", "client1 is still running. The nodes have written nothing"),
+    "stalled in a round": (blocks(ROUNDS[0][0]), RUNNING, 1, "not-finished", "ends within round 1, after 1 message"),
     "crashed": (GOOD, CRASHED, 0, "not-finished", "node1 crashed"),
     "stopped": (GOOD, {"client0": {"exit_code": 143}}, 0, "not-finished", "client0 was stopped"),
     "no file": (None, {}, 3, "not-tested", "2 clients finished, but the nodes have written nothing"),
@@ -90,7 +91,7 @@ def test_the_terminal_the_json_and_the_report_have_one_outcome_and_a_fresh_run_i
     assert totals["outcome"] == outcome
     assert words in totals["outcome_sentence"]
     said = show(lab, code=code)
-    assert said.endswith("violates order (2 messages in 1 round)." if code == 1 else totals["outcome_sentence"])
+    assert said.endswith("violates order (2 messages in 1 round)." if outcome == "mistake" else totals["outcome_sentence"])
     assert "--fresh" not in said
     if content is None:
         assert "`votesync verify` shows" in show(lab, "report", code=3)
@@ -128,6 +129,12 @@ def test_after_a_start_that_was_rolled_back_the_old_file_tests_nothing(lab, cont
     assert read_totals(lab, code)["outcome"] == "not-tested"
     for said in (show(lab, code=code), lab.run("verify", code=code)):
         assert f"may be from earlier code. Fix the cause of that failure first. {ADVICE}" in said
+
+
+def test_an_open_round_is_a_mistake_once_the_clients_have_finished(lab):
+    lab.project.output.write_bytes(blocks(ROUNDS[0][0]))
+    assert read_totals(lab, 1)["outcome"] == "mistake"
+    assert "PASS: framing NOT CHECKED" in show(lab, code=1), "one message shows no order"
 
 
 def test_a_job_that_ended_before_the_nodes_began_is_no_sender(lab):
