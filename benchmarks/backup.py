@@ -23,6 +23,7 @@ from benchmarks.systems.base import MEMBERS
 
 _CLI = python("-m", "votesync_cli")
 _TEXT_BYTES = 200
+_FILLERS = 15  # connections that fill etcd
 _VALUE_BYTES = 16_000  # the most that fits into one frame of HTTP/2; short values would take minutes to put
 
 Figures = dict[str, list[float]]
@@ -66,13 +67,18 @@ def _measure_etcd(place: Path, megabytes: Sequence[int], repetitions: int) -> It
     keys = itertools.count()
     with etcd.cluster(place / "etcd") as (_, ports), contextlib.closing(Caller(ports[0], timeout=120.0)) as caller:
 
-        def put(value: str = "probe") -> None:
-            caller.call("/etcdserverpb.KV/Put", field_bytes(1, b"%09d" % next(keys)) + field_bytes(2, value.encode()))
+        def put(value: str = "probe", connection: Caller = caller) -> None:
+            connection.call("/etcdserverpb.KV/Put", field_bytes(1, b"%09d" % next(keys)) + field_bytes(2, value.encode()))
+
+        def fill(count: int) -> None:
+            with contextlib.closing(Caller(ports[0], timeout=120.0)) as connection:
+                for _ in range(count):
+                    put(_make_text(_VALUE_BYTES), connection)
 
         command = ["etcdctl", f"--endpoints=127.0.0.1:{ports[1]}", "snapshot", "save"]
         for before, size in itertools.pairwise([0, *megabytes]):
-            for _ in range((size - before) * 10**6 // _VALUE_BYTES):
-                put(_make_text(_VALUE_BYTES))
+            with ThreadPoolExecutor(_FILLERS) as pool:
+                list(pool.map(fill, [(size - before) * 10**6 // (_VALUE_BYTES * _FILLERS)] * _FILLERS))
             yield size, _measure_saving(command, place, place / "snapshot.db", put, repetitions)
 
 
