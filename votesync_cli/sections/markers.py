@@ -16,7 +16,7 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from decimal import Decimal
-from itertools import zip_longest
+from itertools import pairwise, zip_longest
 from typing import NamedTuple
 
 # Java and Go print a float with an exponent, and leave out only zeros. C and C++ round it to 6 or 7 digits, which is no time.
@@ -29,6 +29,7 @@ _NAME_END = re.compile(r"(_|(?<!-)-|^RE)$")  # REENTER is another spelling of RE
 _BARE_MARKER = re.compile(r"^\s*(ENTER|LEAVE)\b|(?<![A-Z])(ENTER|LEAVE)\b\D{0,40}\d")
 _MILLISECOND = 1000
 _SECOND = 1_000_000
+_SECTIONS_FOR_PROOF = 20  # random numbers rise in so many sections once in a million runs
 # The number of digits of a Unix time shows its unit.
 _MICROSECONDS_PER_UNIT = {10: Decimal(_SECOND), 13: Decimal(_MILLISECOND), 16: Decimal(1), 19: Decimal("0.001")}
 
@@ -65,10 +66,25 @@ def find_markers(node: int, text: str) -> Iterator[Marker]:
                 yield Marker(time, word, node, resolution, prefix, line.strip(), bool(comma))
 
 
-def drop_doubtful_decimals(markers: Sequence[Marker]) -> Sequence[Marker]:
-    """Keep only the whole seconds before a comma, unless one has three digits after it. `1797553545,2` may name node 2."""
-    if any(marker.has_comma and marker.resolution <= _MILLISECOND for marker in markers):
-        return markers
+def has_decimal_commas(markers: Sequence[Marker], *, needs_proof: bool) -> bool:
+    """Return whether the numbers after the commas run like a clock. `1797553545,5002` may also name a port or a message.
+
+    A clock never goes back, and advances within a second. The proof is that it does so too often for chance, and that it starts
+    over, which a counter does not.
+    """
+    with_comma = [marker for marker in markers if marker.has_comma]
+    steps = [step for own in split_by_node(with_comma) for step in pairwise(own)]
+    sections = [(first.time, second.time) for first, second in steps if (first.word, second.word) == ("ENTER", "LEAVE")]
+    advances = sum(start < end and start // _SECOND == end // _SECOND for start, end in sections)
+    starts_over = any(end % _SECOND < start % _SECOND for start, end in sections)
+    goes_back = any(second.time < first.time for first, second in steps)
+    if goes_back or all(marker.resolution > _MILLISECOND for marker in with_comma):
+        return False
+    return starts_over and advances >= _SECTIONS_FOR_PROOF if needs_proof else advances > 0
+
+
+def cut_at_commas(markers: Sequence[Marker]) -> Sequence[Marker]:
+    """Keep only the whole seconds of each time that has a comma after them."""
     return [
         marker._replace(time=marker.time - marker.time % _SECOND, resolution=_SECOND) if marker.has_comma else marker
         for marker in markers

@@ -17,11 +17,12 @@ from votesync_cli.cluster.project.node_names import NUMBERED, NodeNames
 from votesync_cli.result import escape_text
 from votesync_cli.sections.markers import (
     Marker,
-    drop_doubtful_decimals,
+    cut_at_commas,
     find_doubtful_words,
     find_markers,
     find_pair_names,
     find_words_out_of_turn,
+    has_decimal_commas,
     is_marker_without_time,
     measure_common_precision,
     measure_precision,
@@ -99,7 +100,15 @@ class SectionFollower:
 
 
 def _interpret_markers(found: Sequence[Marker], shift: int, names: NodeNames = NUMBERED) -> PrintedSections:
-    found = drop_doubtful_decimals(found)
+    printed = _find_sections(found, shift, names)
+    if not any(marker.has_comma for marker in found):
+        return printed
+    if has_decimal_commas(found, needs_proof=bool(printed.obstacle or find_overlaps(printed.sections))):
+        return printed
+    return _find_sections(cut_at_commas(found), shift, names)
+
+
+def _find_sections(found: Sequence[Marker], shift: int, names: NodeNames) -> PrintedSections:
     out_of_turn = find_words_out_of_turn(found)
     markers = select_by_name([marker for marker in found if marker.spelling not in out_of_turn])
     ambiguous = _find_competing_pairs(markers)

@@ -23,6 +23,7 @@ from votesync_cli.verify.rules_sections import choose_result
 from votesync_cli.verify.verdict import Coverage
 
 NOW = 1_800_000_000
+RISING = " ".join(f"0,{number}" for number in range(100, 140))
 IN_TURN = [(0, 1), (4, 5)], [(2, 3), (6, 7)]
 
 
@@ -310,7 +311,7 @@ def test_times_may_be_in_seconds_or_smaller_units(time):
         pytest.param("\x1b[33m1800000001.125\x1b[39m", 1_125_000, id="Node.js on a terminal"),
         pytest.param("1800000001.125000", 1_125_000, id="C"),
         pytest.param("1800000001.125002003s", 1_125_002, id="Rust, Duration"),
-        pytest.param("1800000001,125000", 1_125_000, id="decimal comma"),
+        pytest.param("1800000001,5002", 1_000_000, id="a port after seconds"),
         pytest.param("1,800000001125E+09", 1_125_000, id="decimal comma and exponent"),
         pytest.param("1800000001,2", 1_000_000, id="a node after seconds"),
         pytest.param("1800000001125,5002", 1_125_000, id="a port after milliseconds"),
@@ -319,6 +320,26 @@ def test_times_may_be_in_seconds_or_smaller_units(time):
 )
 def test_a_time_counts_as_the_usual_languages_print_it(time, microseconds):
     assert read([f"ENTER {time}", f"LEAVE {time}"]) == [CriticalSection(microseconds, microseconds, 0)]
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "overlaps"),
+    [
+        pytest.param("0,5002 1,5002", "1,5001 2,5001", 0, id="ports"),
+        pytest.param(f"{RISING} 0,140 1,141", "1,101 1,102", 0, id="counters"),
+        pytest.param("0,900 1,900 2,300 2,300", "1,200 2,200", 0, id="messages"),
+        pytest.param(f"{RISING} 0,700 0,800 0,600 1,500", "1,200 1,300", 0, id="numbers that go back"),
+        pytest.param("0,700 0,800 0,900 1,500", "1,200 1,300", 0, id="too few numbers"),
+        pytest.param("0,5002 2,5002", "1,5001 3,5001", 1, id="ports and an overlap"),
+        pytest.param(f"{RISING} 0,900 1,500", "1,200 1,300", 1, id="decimals"),
+    ],
+)
+def test_only_a_clock_after_a_comma_shows_an_overlap_within_a_second(first, second, overlaps):
+    outputs = [
+        [f"{('ENTER', 'LEAVE')[index % 2]} {NOW // 10}{time}" for index, time in enumerate(times.split())]
+        for times in (first, second)
+    ]
+    assert len(find_overlaps(read(*outputs))) == overlaps
 
 
 def test_a_time_with_a_decimal_comma_may_lack_its_last_zeros():
