@@ -175,7 +175,9 @@ def judge_run(project: Project, result: Path, seconds: float) -> Result:
         raise NotGraded(quote_error(wait))
     verify = project.run_votesync("verify --json")
     (result / "verify.jsonl").write_text(verify.stdout, "utf-8")
-    project.run_votesync("verify")
+    if project.run_votesync("verify").returncode == 0:
+        # The last line of a pass counts the rules that had evidence, which a student would take for a mark.
+        project.transcript[-1] = project.transcript[-1].rstrip().rpartition("\n")[0] + "\n"
     if not verify.stdout.strip():
         raise NotGraded(quote_error(verify))
     summary = json.loads(verify.stdout.strip().rpartition("\n")[2])

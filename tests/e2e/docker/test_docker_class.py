@@ -92,6 +92,8 @@ def test_a_project_is_judged_by_its_own_run(tmp_path, submit):
     result, feedback = check_class(tmp_path)
     assert result == (1, {"Inês Sá": "order-not-tested", "al": "does-not-build", "cy": "not graded"}), feedback
     assert "RUN exit 7" in feedback
+    assert "Mutual exclusion was not checked" in feedback
+    assert "output.txt passes" not in feedback
     assert (tmp_path / "results/Inês Sá/output.txt").read_text("utf-8") == FIRST + END + SECOND + END
     assert (original / "shared_data/output.txt").read_text("utf-8") == FIRST + SECOND + END
     assert not (original / ".votesync").exists()
