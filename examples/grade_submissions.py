@@ -11,15 +11,14 @@ import os
 import shutil
 import subprocess
 import sys
-import tempfile
 from functools import partial
 from pathlib import Path
 from threading import Event
 from typing import Any
 
-from votesync_cli.lab.classroom.folders import NotGraded, describe_files, prepare_copy
+from votesync_cli.lab.classroom.folders import NotGraded
 from votesync_cli.lab.classroom.grading import NOT_GRADED, grade_class
-from votesync_cli.lab.classroom.program import guess_folder, has_program, place_copy
+from votesync_cli.lab.classroom.program import run_program
 from votesync_cli.lab.grade.promises import PROMISES, REPORT_ORDER
 from votesync_cli.lab.grade.scenarios import LEVELS, SCENARIOS, list_scenarios_testing, select_scenarios
 
@@ -234,24 +233,25 @@ def grade_copy(
     submission: Path, result: Path, stop: Event, arguments: list[str], minutes: float, user: str | None
 ) -> list[Row]:
     """Grade a copy of a submission, and return the lines of JSON. Raises: NotGraded, OSError, LookupError, ValueError."""
-    command = arguments[0]
-    with tempfile.TemporaryDirectory(prefix="votesync-class-") as scratch:
-        copy = place_copy(submission, Path(scratch))
-        found = prepare_copy(submission, copy, partial(has_program, command))
-        program = found or guess_folder(command, copy)
-        if program != copy:
-            print(f"{result.name}: the program is in {program.relative_to(copy)}")
-        if (program / "requirements.txt").exists():
+    rows: list[Row] = []
+
+    def try_folder(scratch: Path, folder: Path, place: Path) -> list[str]:
+        if place.parts:
+            print(f"{result.name}: the program is in {place}")
+        if (folder / "requirements.txt").exists():
             print(f"{result.name}: requirements.txt is not installed; see docs/guides/teaching.md")
-        files = describe_files(copy)
         if user is not None:
-            give_to_user(Path(scratch), user)
+            give_to_user(scratch, user)
         if stop.is_set():
             raise NotGraded(STOPPED)
-        rows = run_grade(program, result, arguments, minutes, user)
-    if found is None and rows[-1]["outcome"] == "does not start":
-        problem = f"`{command}` does not start, and no folder has a file that it names. {files}"
-        raise NotGraded("\n".join([problem, *(breach["what"] for breach in rows[-1]["contract"])]))
+        rows[:] = run_grade(folder, result, arguments, minutes, user)
+        summary = rows[-1]
+        if place.parts:
+            summary["notes"].append(f"The program in the folder {place.as_posix()!r} was graded.")
+        breaches = summary["contract"] if summary["outcome"] == "does not start" else []
+        return [text for breach in breaches for text in (breach["what"], *(line["text"] for line in breach["lines"]))]
+
+    run_program(submission, arguments[0], try_folder)
     return rows
 
 

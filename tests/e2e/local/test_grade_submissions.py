@@ -189,6 +189,7 @@ def test_every_entry_gets_a_row_or_a_message(tmp_path):
     submit(tmp_path, "_eve/lab/src", "raft.py").joinpath("requirements.txt").touch()
     submit(tmp_path, ".al")
     submit(tmp_path, "__MACOSX")
+    submit(tmp_path, "bo")
     (tmp_path / "submissions" / "bo.zip").touch()
     (tmp_path / "submissions" / "_eve.zip").touch()
     done, rows = grade_folder(tmp_path, "--nodes", "2")
@@ -210,3 +211,5 @@ def test_a_mark_is_about_the_program_and_not_about_its_packing(tmp_path):
     marks = [(row["outcome"], row["score"]) for row in rows.values()]
     assert marks == [("passes", "5"), ("not graded", ""), ("does not start", "0")]
     assert "The submission has node.py." in rows["bo"]["notes"]
+    for text in rows["al"]["notes"], (tmp_path / "results/al/report.txt").read_text("utf-8"):
+        assert "the folder 'lab.zip-unpacked/src' was graded" in text

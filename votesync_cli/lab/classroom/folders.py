@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
 from node_runtime.protocol.layout import STATE_DIR_NAME
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.verify.findings import join_names
 
 MAX_UNPACKED_BYTES = 1 << 30
@@ -23,6 +24,16 @@ _LISTED_NAMES = 8
 
 class NotGraded(Exception):
     """A submission gets no mark. The message says why."""
+
+
+class UnreadableArchive(NotGraded):
+    """An archive that may have the program cannot be unpacked."""
+
+
+def is_empty_folder(path: Path) -> bool:
+    """Return whether this is a folder in which nothing was handed in. A link or a repository may lead to a program."""
+    is_readable = path.is_dir() and os.access(path, os.R_OK)
+    return is_readable and all(entry.name in _CLUTTER and entry.name != ".git" for entry in path.iterdir())
 
 
 def name_student(path: Path) -> str:
@@ -50,17 +61,18 @@ def list_entries(folder: Path) -> list[Path]:
     return entries
 
 
-def _list_files(folder: Path) -> Iterator[Path]:
+def list_files(folder: Path) -> Iterator[Path]:
+    """Yield the files among the entries of a folder and of its subfolders."""
     for path in list_entries(folder):
         if path.is_dir():
-            yield from _list_files(path)
+            yield from list_files(path)
         else:
             yield path
 
 
 def describe_files(folder: Path) -> str:
     """Return a sentence that names the first files of a submission."""
-    files = list(_list_files(folder))
+    files = list(list_files(folder))
     return f"The submission has {_join_paths(files, folder) if files else 'no files'}."
 
 
@@ -71,7 +83,7 @@ def _join_paths(paths: Iterable[Path], folder: Path) -> str:
 def prepare_copy(submission: Path, copy: Path, has_program: Callable[[Path], bool]) -> Path | None:
     """Copy or unpack a submission to the new folder `copy`. Return the outermost folder there that has the program, if any.
 
-    Raises: NotGraded if several folders have it, or if an archive cannot be unpacked; OSError.
+    Raises: NotGraded if several folders have it; UnreadableArchive, after the rest of a folder is prepared; OSError.
     """
     if submission.is_dir():
         shutil.copytree(submission, copy, symlinks=True, ignore=shutil.ignore_patterns(STATE_DIR_NAME))
@@ -80,14 +92,22 @@ def prepare_copy(submission: Path, copy: Path, has_program: Callable[[Path], boo
     for folder, _, _ in os.walk(copy):
         _add_permissions(Path(folder), stat.S_IRWXU)
     found = _find_folders(copy, has_program)
+    errors = []
     if not found:
-        for archive in list(filter(_name_archive, _list_files(copy))):
-            _unpack_archive(archive, archive.with_name(f"{archive.name}-unpacked"))
+        for archive in list(filter(_name_archive, list_files(copy))):
+            target = archive.with_name(f"{archive.name}-unpacked")
+            try:
+                _unpack_archive(archive, target)
+            except UnreadableArchive as error:
+                errors.append(error)
+                shutil.rmtree(target)
         found = _find_folders(copy, has_program)
     if len(found) > 1:
         raise NotGraded(f"Several folders have the program: {_join_paths(found, copy)}. Keep only the one that counts.")
-    for file in _list_files(copy):
+    for file in list_files(copy):
         _make_runnable(file)
+    if errors and not found:
+        raise errors[0]
     return found[0] if found else None
 
 
@@ -99,7 +119,7 @@ def _find_folders(folder: Path, has_program: Callable[[Path], bool]) -> list[Pat
 
 
 def _unpack_archive(archive: Path, target: Path) -> None:
-    """Unpack an archive to a new folder, outside of which nothing is written. Raises: NotGraded, OSError."""
+    """Unpack an archive to a new folder, outside of which nothing is written. Raises: UnreadableArchive, OSError."""
     target.mkdir()
     try:
         if archive.suffix.lower() == ".zip":
@@ -111,14 +131,23 @@ def _unpack_archive(archive: Path, target: Path) -> None:
         elif hasattr(tarfile, "data_filter") and tarfile.is_tarfile(archive):  # Python has had this filter since 3.11.4
             with tarfile.open(archive) as tar:
                 _check_size(member.size for member in tar)
-                tar.extractall(target, filter="data")
+                tar.extractall(target, filter=_filter_member)
         else:
             raise ValueError("its format is not supported")
     except (zipfile.BadZipFile, tarfile.TarError, zlib.error, EOFError, RuntimeError, ValueError) as error:
-        raise NotGraded(f"{archive.name} cannot be unpacked: {error}. Replace it with its files.") from error
+        raise UnreadableArchive(f"{archive.name} cannot be unpacked: {error}. Replace it with its files.") from error
     for state in list(target.rglob(STATE_DIR_NAME)):  # it describes clusters on the student's machine
         if state.is_dir() and not state.is_symlink():
             shutil.rmtree(state)
+
+
+def _filter_member(member: tarfile.TarInfo, target: str) -> tarfile.TarInfo | None:
+    """Leave out a link to the student's machine, or a special file. Neither has any content. Raises: FilterError."""
+    try:
+        return tarfile.data_filter(member, target)
+    except (tarfile.AbsoluteLinkError, tarfile.LinkOutsideDestinationError, tarfile.SpecialFileError):
+        log_suppressed_error()
+        return None
 
 
 def _check_size(sizes: Iterable[int]) -> None:

@@ -12,7 +12,7 @@ from typing import Any
 from node_runtime.file_system import is_same_path
 from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import Interrupted, UsageError, VotesyncError
-from votesync_cli.lab.classroom.folders import name_student
+from votesync_cli.lab.classroom.folders import is_empty_folder, name_student
 from votesync_cli.lab.classroom.table import ClassTable
 from votesync_cli.progress import print_progress
 
@@ -47,9 +47,9 @@ def _print_line(text: str) -> None:
 
 
 def _list_students(submissions: Path, results: Path) -> dict[str, Path]:
-    """Return each student's folder, or else their archive, and name the other entries. Raises: UsageError."""
+    """Return each student's folder, or their archive if it is missing or empty, and name the other entries. Raises: UsageError."""
     students: dict[str, Path] = {}
-    for path in sorted(submissions.glob("*")):
+    for path in sorted(submissions.glob("*"), key=lambda path: (is_empty_folder(path), path)):
         student = name_student(path)
         if not student or is_same_path(path, results):
             _print_line(f"{path.name}: left out, since it is not a student's folder")
@@ -59,7 +59,7 @@ def _list_students(submissions: Path, results: Path) -> dict[str, Path]:
             students[student] = path
     if not students:
         raise UsageError(f"{submissions} has no subfolders or archives.", "Put each submission into a folder of its own.")
-    return students
+    return dict(sorted(students.items()))
 
 
 def _grade_students(

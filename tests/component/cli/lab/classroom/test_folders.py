@@ -4,12 +4,11 @@ import shutil
 import subprocess
 import tarfile
 import zipfile
-from functools import partial
 
 import pytest
 
 from votesync_cli.lab.classroom.folders import NotGraded, describe_files, prepare_copy
-from votesync_cli.lab.classroom.program import guess_folder, has_program, place_copy
+from votesync_cli.lab.classroom.program import run_program
 
 
 def write_files(folder, names):
@@ -27,8 +26,24 @@ def write_zip(path, names):
     return path
 
 
-def prepare(submission, tmp_path, command="python node.py"):
-    return prepare_copy(submission, tmp_path / "copy", partial(has_program, command))
+def prepare(submission, tmp_path, program="node.py"):
+    return prepare_copy(submission, tmp_path / "copy", lambda folder: (folder / program).is_file())
+
+
+def find_graded_folder(submission, command, run=lambda folder: []):
+    """Return the folder that gets the mark. `run` returns the errors of a start in a folder."""
+    places = []
+
+    def try_folder(scratch, folder, place):
+        places.append(place.as_posix())
+        return run(folder)
+
+    run_program(submission, command, try_folder)
+    return places[-1]
+
+
+def start_node(folder):
+    return [] if (folder / "node.py").exists() else ["can't open file 'node.py': No such file or directory"]
 
 
 @pytest.mark.parametrize(
@@ -45,24 +60,64 @@ def prepare(submission, tmp_path, command="python node.py"):
         ("java Node.java", "src/main/java/Node.java doc/a", "src/main/java"),
         ("cd src && python node.py", "lab/src/node.py doc/a", "lab"),
         ("sh -c 'gcc node.c && ./a.out'", "c/node.c doc/a", "c"),
+        ("sh -c 'gcc node.c && ./a.out'", "node.c old/node.c old/a.out", "."),
+        ("make run", "Makefile scripts/run tests/run.py", "."),
+        ("make run", "src/makefile src/node.py report/a", "src"),
+        ("make -f /course/Makefile", "node.c report/Makefile", "."),
+        ("cargo run", "lab/Cargo.toml lab/src/main.rs", "lab"),
+        ("go run ./cmd", "report.pdf lab/cmd/main.go", "lab"),
+        ("/course/start", "src/node.py report.rar", "."),
     ],
 )
 def test_the_outermost_folder_with_the_program_is_found(tmp_path, command, files, folder):
-    assert prepare(write_files(tmp_path / "al", files), tmp_path, command) == tmp_path / "copy" / folder
+    assert find_graded_folder(write_files(tmp_path / "al", files), command) == folder
 
 
 @pytest.mark.parametrize(
     ("command", "files", "folder"),
     [
-        ("make run", "Makefile scripts/run tests/run.py", "."),
-        ("cargo run", "lab/Cargo.toml lab/src/main.rs", "lab"),
-        ("go run .", "lab/main.go", "lab"),
-        ("go run ./cmd", "report.pdf lab/cmd/main.go", "lab"),
+        ("sh -c 'cat requirements.txt; python node.py'", "requirements.txt src/node.py doc/a", "src"),
+        ("python node.py a.ini", "a.ini src/a.ini src/node.py", "src"),
+        ("python node.py", "Node.py starter/node.py", "."),
+        ("/course/start", "report.pdf lab/node.py", "lab"),
     ],
 )
-def test_a_command_that_names_no_file_is_tried_inside_the_folder_that_an_archive_adds(tmp_path, command, files, folder):
-    assert prepare(write_files(tmp_path / "al", files), tmp_path, command) is None
-    assert guess_folder(command, tmp_path / "copy") == tmp_path / "copy" / folder
+def test_the_folder_in_which_the_node_starts_gets_the_mark(tmp_path, command, files, folder):
+    assert find_graded_folder(write_files(tmp_path / "al", files), command, start_node) == folder
+
+
+@pytest.mark.parametrize("command", ["make run", "/course/start", "python node.py a.ini"])
+def test_any_command_reaches_the_program_in_an_archive(tmp_path, command):
+    write_zip(tmp_path / "al/lab.zip", "Makefile node.py")
+    assert find_graded_folder(write_files(tmp_path / "al", "a.ini a.rar"), command, start_node) == "lab.zip-unpacked"
+
+
+@pytest.mark.parametrize(
+    ("command", "files", "error"),
+    [
+        ("make run", "Makefile node.py tests/a report.rar", "exited"),
+        ("python node.py", "node.py old/node.py", "exited"),
+        ("python node.py", ".DS_Store", "node.py: No such file"),
+        ("/course/start", "node.py tests/a", 'File "/app/node.py", line 1'),
+        ("gcc node.c && ./a.out", "node.c old/node.c old/a.out", "node.c:1: error"),
+    ],
+)
+def test_a_program_that_fails_by_itself_gets_its_mark(tmp_path, command, files, error):
+    assert find_graded_folder(write_files(tmp_path / "al", files), command, lambda folder: [error]) == "."
+
+
+@pytest.mark.parametrize(
+    ("command", "files", "error"),
+    [
+        ("python node.py a.ini", "a.ini src/node.py", "exited"),
+        ("python node.py a.ini", "a.ini main.py", "node.py: No such file"),
+        ("python src/node.py", "node.py", "src/node.py: No such file"),
+        ("/course/start", "a/node.py b/node.py", "exited"),
+    ],
+)
+def test_a_failure_that_the_packing_may_have_caused_gets_no_mark(tmp_path, command, files, error):
+    with pytest.raises(NotGraded, match=f"The submission has {files.replace(' ', ', ')}.\n{error}"):
+        find_graded_folder(write_files(tmp_path / "al", files), command, lambda folder: [error])
 
 
 def test_two_programs_are_named_and_neither_is_chosen(tmp_path):
@@ -81,9 +136,12 @@ def test_a_zip_is_unpacked_inside_the_copy(tmp_path, member, is_in_folder):
 
 
 @pytest.mark.skipif(not hasattr(tarfile, "data_filter"), reason="this Python cannot unpack a tar file safely")
-def test_a_tar_file_is_unpacked(tmp_path):
-    shutil.make_archive(tmp_path / "al", "gztar", write_files(tmp_path / "files", "src/node.py"))
+def test_a_tar_file_is_unpacked_without_its_links_to_the_students_machine(tmp_path):
+    files = write_files(tmp_path / "files", "src/node.py")
+    (files / "python3").symlink_to("/usr/bin/python3")
+    shutil.make_archive(tmp_path / "al", "gztar", files)
     assert prepare(tmp_path / "al.tar.gz", tmp_path) == tmp_path / "copy/src"
+    assert not (tmp_path / "copy/python3").is_symlink()
 
 
 def test_an_archive_beside_the_program_stays_packed(tmp_path):
@@ -110,6 +168,11 @@ def test_a_script_runs_in_the_copy_and_no_original_is_changed(tmp_path, content)
 
 def test_a_teachers_file_above_the_submission_is_reached_from_the_copy(tmp_path):
     write_files(tmp_path / "course", "lib.py class/al/node.py")
-    submission = tmp_path / "course/class/al"
-    found = prepare_copy(submission, place_copy(submission, tmp_path / "scratch"), partial(has_program, "python node.py"))
-    assert (found / "../../lib.py").read_text("utf-8") == "lib.py"
+    texts = []
+
+    def read_library(folder):
+        texts.append((folder / "../../lib.py").read_text("utf-8"))
+        return []
+
+    find_graded_folder(tmp_path / "course/class/al", "python node.py", read_library)
+    assert texts == ["lib.py"]
