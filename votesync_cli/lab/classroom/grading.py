@@ -47,7 +47,7 @@ def _print_line(text: str) -> None:
 
 
 def _list_students(submissions: Path, results: Path) -> dict[str, Path]:
-    """Return each student's folder, or their archive if it is missing or empty, and name the other entries. Raises: UsageError."""
+    """Return each student's folder with files, or else their archive, and name the other entries. Raises: UsageError."""
     students: dict[str, Path] = {}
     for path in sorted(submissions.glob("*"), key=lambda path: (is_empty_folder(path), path)):
         student = name_student(path)
