@@ -8,6 +8,7 @@ import sys
 import pytest
 
 from node_runtime.protocol.config import Address
+from tests.hosts.lab import Lab
 from tests.released.versions import code_of
 from tests.support.backups import read_saved_file
 from tests.support.leaks import check_steps_after_a_leak
@@ -40,8 +41,10 @@ def test_a_cluster_runs_on_three_hosts_and_gets_new_keys_after_a_leak(three, lab
         subprocess.run([sys.executable, "-c", program], cwd=lab.directory, env=os.environ | variables, check=True)
     lab.grows("with the new keys")
     written = lab.votesync("file").encode()
-    assert read_saved_file(lab.rows("backup")[0]["archive"]).startswith(written)
+    archive = lab.rows("backup")[0]["archive"]
+    assert read_saved_file(archive).startswith(written)
     lab.finish()
+    assert "`votesync down -v" in Lab(three, lab.directory.parent / "new", lab.directory.name).fail("restore", archive)
     assert three.docker(1, "service", "ls", "--quiet") == ""
 
 

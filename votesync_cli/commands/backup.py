@@ -45,6 +45,8 @@ def backup(global_options: GlobalOptions, target: TargetArgument = ".") -> Comma
       votesync backup /srv/backups     a new archive in that directory
       votesync backup monday.tar.gz
     """
+    if target == "-":
+        raise UsageError("A backup cannot be written to standard output.", "Name a file or a directory.")
     project = read_project(global_options)
     if not project.node_kind.is_built_in:
         hint = f"To save the file and the logs of a run, use {format_command('runs pack')}."
@@ -94,7 +96,8 @@ def restore(global_options: GlobalOptions, archive: ArchiveArgument, dry_run: Dr
     if keeps_identity:
         access = "Programs go on with their access files, if the nodes get the same addresses."
     start = f"Start {project.name} on the {engine} engine with {format_command('up', ProjectFlags())}."
-    page = (f"Restored {content}.\n{access}", f"{generation_hint(project)} {start}".strip())
+    left_out = f"Not in the backup: {_join_names(manifest.left_out)}."
+    page = (f"Restored {content}.", left_out, access, f"{generation_hint(project)} {start}".strip())
     return CommandResult(page, [facts | {"project": project.name, "engine": engine, "keeps_identity": keeps_identity}])
 
 

@@ -34,7 +34,8 @@ from votesync_cli.cluster.project.project_files import (
     translate_os_errors,
 )
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
-from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
+from votesync_cli.debug_log import suppress_and_log
+from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError, VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.backup.archive import CHECKPOINT, MANIFEST, PROJECT, TEXT_BLOCKS, ArchiveReader, Manifest
 from votesync_cli.operations.backup.percentage import show_percentage
@@ -146,12 +147,7 @@ def _prepare_project(global_options: GlobalOptions, manifest: Manifest, staging:
     project = draft.project
     engine_name = global_options.engine or manifest.engine
     for name in dict.fromkeys([engine_name, "local"]):
-        if selection.exists_on_engine(name, project):
-            raise _NameTaken(
-                f"A cluster named {project.name} exists on the {name} engine.",
-                f"Run the command again with -p and another name, or after {format_command('down', ProjectFlags(project.name))}"
-                " in that cluster's directory.",
-            )
+        _require_free_name(name, project)
     if project.name != resolve_project_name(GlobalOptions()):  # or else a plain `down` could mean the original
         _add_variable("COMPOSE_PROJECT_NAME", project.name)
     if global_options.project not in {None, manifest.project}:
@@ -172,6 +168,22 @@ def _prepare_project(global_options: GlobalOptions, manifest: Manifest, staging:
         recovery.record_recovery(history, record | {"backup": manifest.created})
     selection.record_last_engine(project, engine_name)
     return project
+
+
+def _require_free_name(engine_name: str, project: ComposeProject) -> None:
+    """Refuse if an engine has services or journals under the project's name. If it does not answer, `up` finds that out."""
+    is_taken = False
+    with suppress_and_log(VotesyncError), contextlib.closing(selection.connect_engine(engine_name)) as engine:
+        is_taken = bool(engine.observe(project)) or engine.has_remote_journals(project)
+    if not is_taken:
+        return
+    removal = f"{format_command('down', ProjectFlags(project.name))} in its directory"
+    if selection.find_capabilities(engine_name).has_remote_files:
+        removal = f"{format_command('down -v', ProjectFlags(project.name))} in its directory, which gives up its journals"
+    raise _NameTaken(
+        f"A cluster named {project.name} exists on the {engine_name} engine.",
+        f"To restore beside it, add -p with another name. To replace it, first run {removal}.",
+    )
 
 
 def _draft_project(global_options: GlobalOptions, manifest: Manifest) -> ComposeDraft:
