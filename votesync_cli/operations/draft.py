@@ -33,6 +33,7 @@ from votesync_cli.cluster.engines.docker.images.build_context import (
     image_name,
 )
 from votesync_cli.cluster.engines.existing import ExistingServices, find_existing_services
+from votesync_cli.cluster.project.compose.assumed_roles import describe_assumed_roles
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.file import Authorship, authorship, read_text, render
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, FILE_NAMES, ComposeSources
@@ -63,7 +64,7 @@ from votesync_cli.operations import lost_settings
 from votesync_cli.operations.lost_settings import LostFile
 from votesync_cli.operations.rendering import render_project
 from votesync_cli.operations.standalone import warn_if_clone_cannot_start
-from votesync_cli.progress import Notice, print_note, print_warning
+from votesync_cli.progress import Notice, is_showing_steps, print_note, print_warning
 from votesync_cli.result import plural
 
 _USER = re.compile(r'^  user: "(\d+):(\d+)"$', re.MULTILINE)
@@ -521,6 +522,19 @@ def _working_directory_from(directory: Path) -> str:
 
 
 def _print_notes(project: ComposeProject) -> None:
+    omitted = list(project.start_notes)
+    if is_showing_steps() and project.has_assumed_roles and _has_roles_of_last_run(project):  # the rows show them too
+        omitted.append(describe_assumed_roles(project.services))
     for note in project.notes:
-        if note not in project.start_notes:
+        if note not in omitted:
             print_note(note)
+
+
+def _has_roles_of_last_run(project: ComposeProject) -> bool:
+    """Return whether the last run had the same nodes, and as many clients. Without any client, the roles remain in doubt."""
+    runs = store.project_runs(project)
+    if not runs or not project.clients:
+        return False
+    last = runs[-1]
+    has_same_size = (last.nodes, last.clients) == (len(project.nodes), len(project.clients))
+    return has_same_size and last.node_names == project.name_recorded_nodes()

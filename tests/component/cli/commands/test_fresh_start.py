@@ -11,6 +11,7 @@ from tests.support.printing_nodes import NODE, ROUNDS, open_nodes
 from tests.support.verify_builders import file_of
 from votesync_cli.advice import advise_fresh_start
 from votesync_cli.cluster.project import journals, removal
+from votesync_cli.progress import redirect_steps
 
 COMPOSE = "services:\n" + NODE.format(0) + NODE.format(1) + "  client0: {image: a, x-votesync: {role: client}}\n"
 ADVICE = "To test the current code, run `votesync up --fresh`."
@@ -73,6 +74,19 @@ def test_a_mount_is_named_unless_it_is_known_to_be_source_code(lab, tmp_path, ke
     said = lab.run("up", "--fresh", "--no-wait")
     assert ("Not moved" in said) == is_named
     assert "remove that" not in said
+
+
+def test_a_terminal_names_assumed_roles_again_only_if_they_have_changed(lab, tmp_path):
+    def names_roles(nodes):
+        services = {name: {"image": "a", "volumes": ["./shared_data:/data"]} for name in nodes}
+        services["client"] = {"image": "b", "x-votesync": {"role": "client"}}
+        (tmp_path / "compose.yml").write_text(json.dumps({"services": services}), "utf-8")
+        with redirect_steps(lambda _: None):
+            return "Taken as the nodes" in lab.run("up", "--fresh", "--no-wait")
+
+    lab.services.clear()
+    assert [names_roles(nodes) for nodes in ("ab", "ab", "ac")] == [True, False, True]
+    assert "Taken as the nodes" in lab.run("up", "--fresh", "--no-wait"), "a pipe always has the note"
 
 
 def test_only_the_first_start_has_the_menu(lab):
