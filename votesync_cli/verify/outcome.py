@@ -58,7 +58,10 @@ def decide_outcome(report: Report, state: RunState) -> tuple[Outcome, str]:
         return Outcome.ORDER_NOT_TESTED, f"The order was not tested: {reason}"
     owner = f"{plural(len(state.finished_clients), 'client')} finished, and " if state.finished_clients else ""
     rounds = plural(report.rounds, "sorted round")
-    return Outcome.NO_MISTAKE, f"No mistake found: {owner}{plural(report.blocks, 'message')} are in {rounds}."
+    text = f"No mistake found: {owner}{plural(report.blocks, 'message')} are in {rounds}."
+    if any(verdict.rule == "session-order" and verdict.remark for verdict in report.unchecked):
+        text += " But their numbers are not consecutive, which is a mistake if the clients are meant to count."
+    return Outcome.NO_MISTAKE, text
 
 
 def _only_lacks_end_of_round(report: Report) -> bool:

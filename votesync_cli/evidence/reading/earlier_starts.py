@@ -75,7 +75,8 @@ def describe_untested_code(report: Report, run_evidence: RunEvidence) -> str:
     if report.unchecked_bytes or (report.failed and not may_be_edited):
         return ""
     if project and not (project.node_kind.is_built_in or run_evidence.is_growing) and describe_rollback(project):
-        origin = ", so the file may be from earlier code" if report.size else ""
+        is_old = report.size and all(part.run and not part.is_edited for part in run_evidence.file_history.parts)
+        origin = ", and the file is from an earlier start" if is_old else ""
         return f"The last start has failed and was rolled back{origin}. Fix the cause of that failure first."
     if project and (edit_note := describe_edited_script(project, run_evidence.services)):
         return edit_note

@@ -32,6 +32,7 @@ from votesync_cli.evidence.reading.evidence import (
 from votesync_cli.evidence.reading.file_history import NO_HISTORY, FileHistory
 from votesync_cli.evidence.reading.following import read_file_stamp
 from votesync_cli.evidence.reading.lost_votes import explain_lost_votes
+from votesync_cli.evidence.reading.missing_file import describe_rollback
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.extent import files_in, measure_extent
 from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles
@@ -180,7 +181,7 @@ def _add_vote_logs(found: RunEvidence, project: ComposeProject, engine: Engine |
     runs = file_history.checked_runs
     found = replace(found, logs=LogFiles(kept_logs) if kept_logs or cluster is None else cluster, file_history=file_history)
     history_sizes = {path.name: size for path, size in (found.history_sizes or {}).items()}
-    if runs and not cluster_exists and runs[-1].kept and runs[-1].histories == history_sizes:
+    if runs and not cluster_exists and runs[-1].kept and runs[-1].histories == history_sizes and not _has_failed_start(project):
         found = _add_end_of_run(found, runs[-1])  # no client has done anything since
     # The user's nodes may have begun the file again.
     if writers := [run for run in runs if project.node_kind.is_built_in or file_history.has_lines_of(run)]:
@@ -189,6 +190,11 @@ def _add_vote_logs(found: RunEvidence, project: ComposeProject, engine: Engine |
     if cluster is not None and found.size:
         found = replace(found, lost_vote_notes=list(explain_lost_votes(project, cluster, runs)))
     return found
+
+
+def _has_failed_start(project: ComposeProject) -> bool:
+    """Return whether programs of the user's have run since the last record, in a start that was rolled back."""
+    return not project.node_kind.is_built_in and bool(describe_rollback(project))
 
 
 def _add_end_of_run(found: RunEvidence, run: store.Run) -> RunEvidence:

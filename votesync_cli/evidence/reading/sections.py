@@ -10,6 +10,7 @@ from votesync_cli.cluster.engines.selection import find_capabilities
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.earlier_runs import has_written, list_own_logs
 from votesync_cli.evidence.reading.evidence import RunEvidence
+from votesync_cli.evidence.reading.missing_file import describe_rollback
 from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles, group_by_node
 from votesync_cli.evidence.runs.store import Run
 from votesync_cli.sections.markers import has_marker_word
@@ -48,6 +49,8 @@ def _read_with_runs(run_evidence: RunEvidence, runs: Sequence[Run]) -> PrintedSe
     by_entry = {(section.node, section.start): section for reading in readings for section in reading.sections}
     sections = sorted(by_entry.values())
     if not sections and isinstance(run_evidence.logs, ClusterLogs) and not (run_evidence.logs.nodes or earlier_logs):
+        if run_evidence.project and describe_rollback(run_evidence.project):
+            return PrintedSections(obstacle="the nodes were removed when their start failed")
         return PrintedSections(obstacle=_explain_missing_nodes(run_evidence.logs.engine_name))
     lines = (line for by_node in outputs for line in chain.from_iterable(by_node.values()))
     ambiguity = next((reading.obstacle for reading in readings if reading.obstacle), "")

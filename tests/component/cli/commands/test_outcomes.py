@@ -52,6 +52,14 @@ def record_start(lab, **fields):
     recorder.record_starts(lab.project, [replace(Start.at(file, size), **fields)], has_emptied_file=False)
 
 
+def roll_back(lab):
+    """End the run, and leave what a later start leaves if it fails."""
+    lab.remove_all()
+    log = lab.project.paths.locate_rollback_log(lab.project.name)
+    log.touch()
+    os.utime(log, (time.time() + 60,) * 2)
+
+
 def show(lab, command="verify", code=0):
     return lab.run(command, "--no-color", code=code, is_terminal=True)
 
@@ -63,6 +71,7 @@ def read_totals(lab, code=0):
 
 RUNS = {
     "correct": (GOOD, {}, 0, "no-mistake", "2 clients finished, and 6 messages are in 3 sorted rounds"),
+    "one number": (GOOD.replace(b": 2\n", b": 1\n").replace(b": 3\n", b": 1\n"), {}, 0, "no-mistake", "not consecutive"),
     "unsorted": (UNSORTED, CRASHED, 1, "mistake", "a round is not sorted by timestamp"),
     "no voting": (WITHOUT_VOTING, {}, 0, "order-not-tested", "each round has only one message"),
     "one time": (file_of([[(0, "0", 7, "1"), (1, "1", 7, "1")]]), {}, 0, "order-not-tested", "have the same time"),
@@ -122,19 +131,26 @@ def test_a_dead_thread_is_not_hidden_by_clients_that_have_finished(lab):
 @pytest.mark.parametrize(("content", "code"), [(GOOD, 0), (UNSORTED, 1)], ids=["good", "unsorted"])
 def test_after_a_start_that_was_rolled_back_the_old_file_tests_nothing(lab, content, code):
     lab.project.output.write_bytes(content)
-    lab.remove_all()
-    log = lab.project.paths.locate_rollback_log(lab.project.name)
-    log.touch()
-    os.utime(log, (time.time() + 60,) * 2)
+    roll_back(lab)
     assert read_totals(lab, code)["outcome"] == "not-tested"
     for said in (show(lab, code=code), lab.run("verify", code=code)):
-        assert f"may be from earlier code. Fix the cause of that failure first. {ADVICE}" in said
+        assert f"is from an earlier start. Fix the cause of that failure first. {ADVICE}" in said
 
 
 def test_an_open_round_is_a_mistake_once_the_clients_have_finished(lab):
     lab.project.output.write_bytes(blocks(ROUNDS[0][0]))
     assert read_totals(lab, 1)["outcome"] == "mistake"
     assert "PASS: framing NOT CHECKED" in show(lab, code=1), "one message shows no order"
+
+
+def test_what_a_failed_start_wrote_is_not_explained_by_the_run_before(lab):
+    lab.project.output.touch()
+    roll_back(lab)
+    lab.project.output.write_bytes(blocks(ROUNDS[0][0]))
+    said = show(lab, code=1)
+    assert "has failed and was rolled back. Fix" in said
+    assert "clients have finished" not in said
+    assert "votesync down" not in said
 
 
 def test_a_job_that_ended_before_the_nodes_began_is_no_sender(lab):
