@@ -175,20 +175,32 @@ def judge_run(project: Project, result: Path, seconds: float) -> Result:
         raise NotGraded(quote_error(wait))
     verify = project.run_votesync("verify --json")
     (result / "verify.jsonl").write_text(verify.stdout, "utf-8")
-    if project.run_votesync("verify").returncode == 0:
-        # The last line of a pass counts the rules that had evidence, which a student would take for a mark.
-        project.transcript[-1] = project.transcript[-1].rstrip().rpartition("\n")[0] + "\n"
+    has_passed = project.run_votesync("verify").returncode == 0
     if not verify.stdout.strip():
         raise NotGraded(quote_error(verify))
     summary = json.loads(verify.stdout.strip().rpartition("\n")[2])
+    if has_passed:  # the last sentence counts the rules that had evidence, which a student would take for a mark
+        project.transcript[-1] = project.transcript[-1].rsplit(f"\n{summary['file']}", 1)[0] + "\n"
     if "outcome" not in summary:
         raise NotGraded(f"The project runs votesync's own node. The verdict of `verify` is {summary['verdict']}.")
     return Result(summary["outcome"], " ".join(filter(None, [summary["outcome_sentence"], summary["older_lines"], *notes])))
 
 
+def prepare_files(project: Project) -> None:
+    """Let a container of any user write to the copy, which has lost its owner. Empty an output.txt, as nodes may need one."""
+    for folder, _, _ in os.walk(project.folder):
+        Path(folder).chmod(0o777)  # the temporary directory above keeps this machine's other users out
+    for file in project.output.parent.rglob("*"):
+        if file.is_file() and file.resolve() == file:  # a link may lead to any file
+            file.chmod(file.stat().st_mode | 0o666)
+            if file == project.output:
+                file.write_bytes(b"")
+
+
 def check_project(project: Project, name: str, result: Path, seconds: float) -> Result:
     """Run a project, keep its file, and remove it from Docker. Raises: NotGraded, OSError."""
     remove_leftovers(name)  # of a check that was killed, or that could not remove them
+    prepare_files(project)
     try:
         if failure := start_project(project, name):
             return failure

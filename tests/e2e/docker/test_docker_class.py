@@ -31,6 +31,8 @@ volumes:
 """
 NODE = """
 import socket
+open("/shared/output.txt").close()
+open("/shared/lock", "w").close()
 server = socket.create_server(("", 5000))
 while True:
     connection, _ = server.accept()
@@ -87,7 +89,7 @@ def check_class(directory, *options):
 
 def test_a_project_is_judged_by_its_own_run(tmp_path, submit):
     submit("al", "", step="RUN exit 7")
-    original = submit("Inês Sá/lab 3", FIRST + END + SECOND + END)
+    original = submit("Inês Sá/lab 3", FIRST + END + SECOND + END, step="USER 1234")
     (tmp_path / "submissions/cy").mkdir()
     result, feedback = check_class(tmp_path)
     assert result == (1, {"Inês Sá": "order-not-tested", "al": "does-not-build", "cy": "not graded"}), feedback

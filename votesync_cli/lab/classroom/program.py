@@ -15,6 +15,7 @@ from itertools import product
 from pathlib import Path
 
 from node_runtime import platform
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.lab.classroom.folders import (
     NotGraded,
     UnreadableArchive,
@@ -95,6 +96,7 @@ class _Search:
         except UnreadableArchive as error:
             if not self._submission.is_dir():
                 raise
+            log_suppressed_error()
             folder, self.archive_error = None, str(error)
         self.content = describe_files(copy)
         if folder is None and not self.seen_names:
