@@ -22,10 +22,12 @@ OUTPUT = file_with(3)
 
 def has_run(project):
     """Write journals, marker files and outputs that have the messages of `OUTPUT`."""
+    segment_bytes = max(65536, 8 * len(OUTPUT))  # one small segment, since tests copy and read all of it
     nodes = []
     for node in project.nodes:
         node.data_dir.mkdir(parents=True, exist_ok=True)
-        nodes.append(NewNode(LOCAL_DISK, replace(NodeConfig.from_env(node.environment), data_dir=str(node.data_dir))))
+        config = NodeConfig.from_env({"SEGMENT_BYTES": str(segment_bytes), **node.environment})
+        nodes.append(NewNode(LOCAL_DISK, replace(config, data_dir=str(node.data_dir))))
     for output in project.outputs.values():
         output.parent.mkdir(parents=True, exist_ok=True)
         output.write_bytes(OUTPUT)

@@ -9,13 +9,16 @@ import shutil
 import subprocess
 import tarfile
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from tests.e2e.workspace import Workspace
 from tests.support.cli import votesync
+from tests.support.sketches import list_files, make_files, node_state
 from tests.support.stopped_cluster import OUTPUT, file_with, has_run
 from votesync_cli import system
+from votesync_cli.cluster.engines.local.engine import LocalEngine
 from votesync_cli.errors import CheckFailed
 from votesync_cli.operations.backup.archive import ArchiveReader
 from votesync_cli.operations.backup.restoration import check_archive
@@ -66,6 +69,7 @@ def damage_journal(lab, node):
     damage(lab.project.nodes[node].data_dir / "journal" / "00000001.log")
 
 
+@pytest.mark.smoke
 def test_tar_opens_the_archive_and_the_manifest_describes_it(lab, empty, saved):
     (row,) = lab.rows(*BACKUP)
     assert (row["messages"], row["size"], row["sha256"]) == (3, len(OUTPUT), hashlib.sha256(OUTPUT).hexdigest())
@@ -93,6 +97,7 @@ def test_damage_to_the_file_and_to_one_journal_does_not_reach_the_backup(lab, sa
     assert read_members(saved.read_bytes())["output.txt"] == OUTPUT
 
 
+@pytest.mark.smoke
 def test_a_minority_of_the_journals_is_no_backup(lab, tmp_path):
     damage_journal(lab, 0)
     shutil.rmtree(lab.project.nodes[1].data_dir)
@@ -100,6 +105,7 @@ def test_a_minority_of_the_journals_is_no_backup(lab, tmp_path):
     assert os.listdir(tmp_path) == ["lab"]
 
 
+@pytest.mark.smoke
 def test_journals_that_are_older_than_the_file_are_no_backup(lab, tmp_path):
     lab.output.write_bytes(file_with(4))
     assert "messages that the journals lack" in lab.cli(*BACKUP, code=1).stderr
@@ -123,6 +129,7 @@ def test_the_users_settings_come_back_and_the_rest_is_named(lab, empty):
     assert {name: (empty.directory / name).read_bytes() for name in files} == files
 
 
+@pytest.mark.smoke
 def test_plain_commands_find_a_project_with_another_name_and_file(lab, empty):
     (lab.directory / ".env").write_text("COMPOSE_PROJECT_NAME=books")
     (lab.directory / "compose.yml").rename(lab.directory / "my cluster.yml")
@@ -141,6 +148,7 @@ def test_a_standalone_project_keeps_its_source(tmp_path, empty):
     assert (empty.directory / "Dockerfile").exists()
 
 
+@pytest.mark.smoke
 def test_data_outside_of_the_directory_is_not_written(lab, empty, tmp_path):
     outside = lab.project.nodes[0].data_dir.rename(tmp_path / "disk")
     services = {"cluster_sync_1": {"volumes": [f"{outside}:/data"]}}
@@ -154,6 +162,7 @@ def test_data_outside_of_the_directory_is_not_written(lab, empty, tmp_path):
     assert {path: path.stat().st_mtime_ns for path in outside.rglob("*")} == before
 
 
+@pytest.mark.smoke
 def test_a_dry_run_and_a_directory_in_use_change_nothing(intact, saved, empty):
     saved.write_bytes(intact)
     (empty.directory / "compose.yml").write_text("mine")
@@ -210,6 +219,7 @@ def test_a_bad_archive_is_refused_before_anything_is_written(intact, saved, empt
     assert set(tmp_path.rglob("*")) == {saved, empty.directory}
 
 
+@pytest.mark.smoke
 def test_a_file_that_cannot_be_continued_in_full_is_refused(intact, saved, empty):
     saved.write_bytes(repack(intact, listed={"output.txt": OUTPUT + b"no block\n" + OUTPUT}))
     assert "is not as votesync's nodes write it" in empty.cli(*RESTORE, code=1).stderr
@@ -248,3 +258,33 @@ def test_an_interrupted_restore_starts_nothing_and_can_be_run_again(intact, save
     empty.cli(*RESTORE)
     assert empty.output.read_bytes() == OUTPUT
     assert empty.rows("backup")[0]["messages"] == 3
+
+
+@pytest.mark.smoke
+@pytest.mark.parametrize(("lacking", "code", "reason"), [(1, 4, "are free"), (0, 1, "named lab exists")])
+def test_a_restore_without_room_or_with_a_taken_name_leaves_nothing(intact, empty, monkeypatch, lacking, code, reason):
+    _, *members = read_members(intact).values()
+    needed = sum(map(len, members)) + 4 * len(OUTPUT)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=needed - lacking))
+    monkeypatch.setattr(LocalEngine, "observe", lambda *_: [node_state(0)])
+    make_files(empty.directory, "lost+found/a")
+    (empty.directory / "saved").write_bytes(intact)
+    assert reason in empty.cli("restore", "saved", "-p", "lab", code=code).stderr
+    assert list_files(empty.directory) == {"saved", "lost+found/a"}
+
+
+@pytest.mark.smoke
+def test_a_restore_under_another_name_is_another_cluster_and_leaves_no_drafts(intact, saved, empty):
+    saved.write_bytes(repack(intact, unlisted={"output.txt": OUTPUT.upper()}))
+    empty.cli(*RESTORE, code=1)
+    assert list_files(empty.directory) == set()
+    saved.write_bytes(repack(intact, listed={"project/.votesync/cluster-id": b"{}"}, generation=4))
+    state = empty.directory / ".votesync"
+    make_files(state, "restore/manifest.json")
+    assert "Another backup is partly restored" in empty.cli(*RESTORE, code=2).stderr
+    (state / "restore/manifest.json").unlink()
+    assert "Set COMPOSE_PROJECT_NAME to trial" in empty.cli(*RESTORE, "-p", "trial").stderr
+    assert [name for name in os.listdir(state) if name.startswith(("restore", "old-", "cluster-id"))] == []
+    (record,) = json.loads((empty.directory / "shared_data/history/recoveries.json").read_bytes())
+    assert (record["generation"], "backup" in record, (state / "last-engine-trial").read_text()) == (5, True, "local\n")
+    assert (empty.directory / "compose.yml").stat().st_mode & 0o777 == 0o644

@@ -28,8 +28,9 @@ from votesync_cli.cluster.engines import selection, swarm
 from votesync_cli.cluster.engines.base import ContainerFacts, NodeStatus
 from votesync_cli.cluster.project import recovery, uploads
 from votesync_cli.cluster.project.node_kinds import EDITED
-from votesync_cli.errors import CheckFailed, CommandFailed, UsageError
+from votesync_cli.errors import CheckFailed, CommandFailed, EnvironmentFault, UsageError
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations.backup.creation import create_backup
 from votesync_cli.operations.recovery import phases
 from votesync_cli.operations.recovery.remains import find_compacted_bytes, read_remains
 from votesync_cli.operations.stale_copy import check_hosts_file
@@ -434,3 +435,41 @@ def test_a_copy_of_four_bytes_is_confirmed_by_hosts_that_have_as_many(
     make_files(tmp_path, FILE, *files)
     assert check_hosts_file(GlobalOptions(engine=option), sketch_project(tmp_path)) == result
     assert bool(capsys.readouterr().err) == result[1]
+
+
+# --- a backup ---
+
+
+@pytest.mark.parametrize(
+    ("removed", "node", "error"),
+    [
+        ([A], node_state(1), ""),
+        ([], node_state(0, "exited", is_misplaced=True), ""),
+        ([A, B], node_state(2), "no majority"),
+        ([DATA], node_state(0), "has no journals"),
+        ([], node_state(0, is_misplaced=True), "other files"),
+    ],
+)
+def test_a_backup_needs_three_of_the_four_journals_that_the_nodes_use(lab, tmp_path, removed, node, error):
+    change_files(lab, removed, ["compose.yml=services: {}", FROM_LOCAL])
+    engine = MemoryEngine()
+    engine.services = dict(enumerate([node, node_state(3), client_state(0, is_misplaced=True)]))
+    with pytest.raises(CheckFailed, match=error) if error else contextlib.nullcontext():
+        manifest = create_backup(engine, lab, {}, tmp_path / "saved")
+        assert (manifest.messages, manifest.size, manifest.engine) == (3, len(OUTPUT), "local")
+    assert (tmp_path / "saved").exists() != bool(error)
+
+
+@pytest.mark.parametrize(("hosts", "error"), [(3, ""), (2, "It is off"), (0, "there are none")])
+def test_a_backup_of_a_swarm_reads_only_its_hosts(lab, tmp_path, hosts, error):
+    def list_remote_files(_, name):
+        if int(name[-1]) > hosts:
+            raise EnvironmentFault("It is off.", "")
+        return {f"data/{file}": (lab.paths.data / name / file).stat().st_size for file in list_files(lab.paths.data / name)}
+
+    change_files(lab, [], ["compose.yml=services: {}", LONGER_COPY])
+    engine = make_swarm(services=map(node_state, range(4 * bool(hosts))))
+    engine.list_remote_files = list_remote_files
+    engine.read_remote_file = lambda _, name, path, offset, __: (lab.paths.data / name / path[5:]).read_bytes()[offset:]
+    with pytest.raises(CheckFailed, match=error) if error else contextlib.nullcontext():
+        assert create_backup(engine, lab, {}, tmp_path / "saved").messages == 3

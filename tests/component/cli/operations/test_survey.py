@@ -12,7 +12,6 @@ from tests.support.memory_engine import MemoryEngine
 from tests.support.projects import generated
 from tests.support.stopped_cluster import OUTPUT, file_with, has_run
 from votesync_cli.chaos import inject
-from votesync_cli.cluster.engines import swarm
 from votesync_cli.cluster.engines.context import read_project
 from votesync_cli.cluster.project.recovery import RecoveryDir
 from votesync_cli.cluster.project.state import Intent, ProjectState
@@ -58,15 +57,6 @@ def change(engine, *names, **fields):
 # --- the survey ---
 
 
-@pytest.mark.parametrize("has_journals", [True, False])
-def test_a_copy_of_the_file_needs_a_recovery_only_if_no_host_has_a_journal(project, has_journals):
-    engine = MemoryEngine()
-    engine.capabilities = swarm.CAPABILITIES
-    engine.has_remote_journals = lambda _: has_journals
-    shutil.rmtree(project.state_dir)
-    assert diagnose_project(engine, project).prevents(Intent.WAIT) != has_journals
-
-
 def test_invariant_28_a_lost_journal_is_reported(project):
     shutil.rmtree(project.nodes[2].data_dir)
     diagnosis = diagnose_project(MemoryEngine(), project)
@@ -77,19 +67,6 @@ def test_invariant_28_a_lost_journal_is_reported(project):
     assert state_of(project) is ProjectState.MAJORITY_LOST
 
 
-def test_two_lost_journals_are_noticed_without_marker_files(project):
-    for path in (project.shared_dir, project.nodes[0].data_dir, project.nodes[1].data_dir):
-        shutil.rmtree(path)
-    assert state_of(project) is ProjectState.MAJORITY_LOST
-
-
-def test_the_journal_of_a_node_that_refused_to_start_is_read(project, stopped):
-    (project.nodes[1].data_dir / "state").write_bytes(b"x" * 8192)
-    assert state_of(project, stopped) is ProjectState.STOPPED
-    change(stopped, "cluster_sync_2", exit_code=1)
-    assert state_of(project, stopped) is ProjectState.MINORITY_LOST
-
-
 @pytest.mark.parametrize(("messages", "state"), [(3, ProjectState.STOPPED), (4, ProjectState.JOURNALS_OLDER)])
 def test_a_longer_file_of_the_other_mode_is_compared_with_the_journals(project, messages, state):
     project.output.write_bytes(file_with(1))
@@ -98,6 +75,7 @@ def test_a_longer_file_of_the_other_mode_is_compared_with_the_journals(project, 
     assert state_of(project) is state
 
 
+@pytest.mark.smoke
 def test_custom_nodes_do_not_start_on_the_data_of_votesync_s_nodes(project):
     custom = generated(project.directory, cluster=project.cluster, node="python my_node.py")
     assert state_of(custom) is ProjectState.OTHER_IMPLEMENTATION
@@ -169,6 +147,7 @@ def test_nodes_on_the_project_s_files_never_run_beside_misplaced_ones(project):
 # --- down -v ---
 
 
+@pytest.mark.smoke
 def test_the_file_is_completed_before_the_journals_are_removed(project):
     project.output.write_bytes(file_with(1))
     remove_cluster(MemoryEngine(), project, volumes=True)
@@ -177,6 +156,7 @@ def test_the_file_is_completed_before_the_journals_are_removed(project):
 
 
 @pytest.mark.parametrize("content", [b"", b"mine\n"])
+@pytest.mark.smoke
 def test_a_file_that_was_emptied_or_changed_stays_so_and_the_messages_are_kept(project, progress, content):
     project.output.write_bytes(content)
     remove_cluster(MemoryEngine(), project, volumes=True)

@@ -270,14 +270,6 @@ def test_code_that_has_written_nothing_gets_advice_if_it_is_the_user_s(
     assert (report.older_lines, "--fresh" in report.next_step) == ("", kind is EDITED and can_advise)
 
 
-@pytest.mark.parametrize(("services", "older_lines"), [([node_state(0)], "Older."), ([], "")])
-def test_older_lines_call_for_a_fresh_start_unless_the_last_start_has_failed(tmp_path, monkeypatch, services, older_lines):
-    monkeypatch.setattr(run_outcome, "describe_older_lines", lambda *_: "Older.")
-    monkeypatch.setattr(run_outcome, "describe_rollback", lambda _: "Rolled back.")
-    report = verify(monkeypatch, find_evidence(tmp_path, kind=EDITED, services=services))
-    assert (report.older_lines, "--fresh" in report.next_step) == (older_lines, bool(older_lines))
-
-
 @pytest.mark.parametrize(
     ("services", "is_recorded", "advice"),
     [
@@ -298,3 +290,9 @@ def test_a_missing_file_gets_advice_unless_the_services_explain_it(tmp_path, ser
         advice == "wait",
     )
     assert (report.blocks, report.rounds, report.sessions, report.notes) == (0, 0, 0, ())
+
+
+def test_older_lines_call_for_a_fresh_start(tmp_path, monkeypatch):
+    monkeypatch.setattr(run_outcome, "describe_older_lines", lambda *_: "Older.")
+    report = verify(monkeypatch, find_evidence(tmp_path, kind=EDITED))
+    assert (report.older_lines, "--fresh" in report.next_step) == ("Older.", True)

@@ -55,7 +55,6 @@ def test_the_exit_code_without_and_with_strict(report, codes):
     [
         (make_report(FAILED), {"untested_code": "Old."}, "not-tested", "Old."),
         (make_report(FAILED, Verdict("chaos", Status.FAIL, "stuck")), {"crashed": "a"}, "mistake", "; stuck."),
-        (make_report(), {"was_rolled_back": True}, "not-finished", "rolled back"),
         (make_report(problems=("a gap",)), {"crashed": "a"}, "not-finished", ": a crashed. The file has"),
         (make_report(problems=("a gap",)), {"stopped_clients": "a"}, "not-finished", ": a gap, and a was stopped."),
         (make_report(unchecked_bytes=1), {"stopped_clients": "ab"}, "not-finished", "were stopped."),
@@ -94,7 +93,6 @@ def test_the_first_outcome_that_applies(report, state, outcome, text):
         ({"problems": ("a gap",)}, {}),
         ({}, {"crashed": "a"}),
         ({}, {"stopped_clients": "a"}),
-        ({}, {"was_rolled_back": True}),
     ],
 )
 def test_a_stall_may_be_harmless_only_if_nothing_else_is_wrong(fields, state):

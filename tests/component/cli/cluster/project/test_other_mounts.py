@@ -8,6 +8,8 @@ from votesync_cli.cluster.project import removal
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.draft import draft_compose_file
 
+pytestmark = pytest.mark.smoke
+
 
 def write_files(directory, *names):
     for name in names:

@@ -120,6 +120,7 @@ def test_a_client_that_is_added_later_knows_the_nodes_of_today_and_the_others_do
     assert [five.service(client.name).config_hash for client in three.clients] == [each.config_hash for each in three.clients]
 
 
+@pytest.mark.smoke
 def test_a_minority_does_not_wait_for_a_majority_that_nobody_starts(tmp_path):
     five = draft(tmp_path, 5)
     has_run(five)
@@ -156,6 +157,7 @@ def test_a_fresh_start_moves_everything_and_deletes_nothing(project, capsys):
     assert diagnose(project).state is diagnose(generated(project.directory, 5)).state is ProjectState.NEW
 
 
+@pytest.mark.smoke
 def test_a_fresh_start_that_cannot_move_everything_moves_nothing(project):
     has_run(project)
     moves = removal.plan_fresh_start(project)
@@ -167,6 +169,7 @@ def test_a_fresh_start_that_cannot_move_everything_moves_nothing(project):
 
 
 @pytest.mark.parametrize("name", ["src", "shared_data/notes.txt", "shared_data", ".votesync", ".votesync/../src", "."])
+@pytest.mark.smoke
 def test_nothing_but_the_data_of_the_cluster_is_moved_or_deleted(project, name):
     has_run(project)
     (project.directory / "src").mkdir()
@@ -194,6 +197,7 @@ def test_the_journals_of_nodes_that_are_not_in_the_file_any_more_are_removed_too
     assert len(removal.remove_journals(generated(tmp_path, 3))) == 5
 
 
+@pytest.mark.smoke
 def test_another_journal_may_take_the_place_of_a_retired_one_though_somebody_removed_the_marks(project):
     """Without a mark, the new node would take itself for a first member, and could not be invited."""
     removal.retire_journal(project, "node_2", 2)
@@ -206,6 +210,7 @@ def test_a_running_cluster_has_to_be_removed_before_a_fresh_start(project):
     assert re.search("run `votesync down.*`, then add --fresh", refusal.next_step)
 
 
+@pytest.mark.smoke
 def test_another_cluster_on_the_same_journals_is_reported(project):
     has_run(project)
     directory = project.nodes[1].data_dir

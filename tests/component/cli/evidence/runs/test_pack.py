@@ -1,5 +1,6 @@
 """Copying and packing a run: limits, links, growing files, reproducible archives, malicious archives."""
 
+import contextlib
 import gzip
 import hashlib
 import io
@@ -16,11 +17,14 @@ from node_runtime.protocol.block_parser import BLOCK_START, ROUND_END
 from node_runtime.protocol.blocks import native_block
 from tests.support.formats import render_round
 from tests.support.run_builders import sample_run
+from tests.support.sketches import list_files, watch_syncs
 from votesync_cli.errors import EnvironmentFault, UsageError
-from votesync_cli.evidence.runs import store
+from votesync_cli.evidence.runs import pack, store
 from votesync_cli.evidence.runs.gather import CopyBudget, copy_file, copy_journal
 from votesync_cli.evidence.runs.pack import archive_name, pack_run, unpack_archive
 from votesync_cli.evidence.votelog.blocks import LineCounter
+
+pytestmark = pytest.mark.smoke
 
 NOON = datetime(2026, 11, 24, 12, 0, 0, tzinfo=UTC)
 
@@ -250,3 +254,21 @@ def test_a_truncated_or_damaged_archive_and_any_other_file_are_rejected(run, tmp
         (tmp_path / "cut.tar.gz").write_bytes(data)
         with pytest.raises(UsageError, match="is not an archive of a votesync run"):
             unpack_archive(tmp_path / "cut.tar.gz")
+
+
+@pytest.mark.parametrize(("files", "size", "is_accepted"), [(2, 4, True), (1, 4, False), (2, 3, False)])
+def test_the_limits_count_the_files_but_not_their_directories(tmp_path, monkeypatch, files, size, is_accepted):
+    monkeypatch.setattr(pack, "MAX_FILES", files)
+    monkeypatch.setattr(pack, "MAX_ARCHIVE_BYTES", size << 20)
+    entries = ("run", link_to("", tarfile.DIRTYPE)), ("run/a", bytes(2 << 20)), ("run/b", bytes(2 << 20))
+    with contextlib.nullcontext() if is_accepted else pytest.raises(UsageError, match="it is too large"):
+        assert list_files(unpack_archive(archive(tmp_path / "run.tar.gz", *entries))) == {"a", "b"}
+
+
+def test_an_archive_is_durable_has_no_time_and_leaves_out_only_single_files(run, tmp_path, monkeypatch):
+    (run.path / "a b").touch()
+    is_synced = watch_syncs(monkeypatch)
+    packed = pack_run(run, tmp_path / "run.tar.gz", force=False)
+    assert (packed.files, is_synced(packed.path), packed.path.read_bytes()[4:8]) == (13, True, bytes(4))
+    with pytest.raises(EnvironmentFault, match="cannot be unpacked"):
+        unpack_archive(tmp_path / "missing.tar.gz")

@@ -86,6 +86,7 @@ def files(run: store.Run) -> set[str]:
     return {name for name, _ in store.walk_files(run.path) if name != store.LOCK}
 
 
+@pytest.mark.smoke
 def test_a_manual_action_does_not_reach_a_hard_linked_backup(lab, tmp_path):
     actions = recorder.open_run(lab, "memory", {"nodes": 2}, RunStart(NOON, 0)).path / store.MANUAL_ACTIONS
     recorder.record_manual_action(lab, "kill", "cluster_sync_1")
@@ -97,6 +98,7 @@ def test_a_manual_action_does_not_reach_a_hard_linked_backup(lab, tmp_path):
     assert [json.loads(line)["verb"] for line in actions.read_text().splitlines()] == ["kill", "stop"]
 
 
+@pytest.mark.smoke
 def test_a_finished_run_has_all_evidence(lab, engine):
     opened = recorder.open_run(lab, "memory", {"nodes": 2}, RunStart(NOON, 0))
     assert opened.name == "2026-11-24T12-00-00Z"
@@ -118,6 +120,7 @@ def test_a_finished_run_has_all_evidence(lab, engine):
     assert (run.path / "output.txt").read_text() == BLOCK * 3
 
 
+@pytest.mark.smoke
 def test_no_run_continues_the_vote_logs_of_nodes_that_had_other_files(lab, engine):
     recorder.open_run(lab, "memory", {}, RunStart(NOON, 0))
     engine.services["cluster_sync_1"] = replace(engine.services["cluster_sync_1"], has_other_files=True)
@@ -126,6 +129,7 @@ def test_no_run_continues_the_vote_logs_of_nodes_that_had_other_files(lab, engin
     assert store.continued_runs(recorder.open_run(lab, "memory", {}, RunStart(store.now(), run.size))) == []
 
 
+@pytest.mark.smoke
 def test_a_run_whose_cluster_has_grown_is_complete(lab, engine):
     recorder.open_run(replace(lab, services=lab.nodes[:1]), "memory", {}, RunStart(NOON, 0))
     run = recorder.finish_run(engine, lab)
@@ -133,6 +137,7 @@ def test_a_run_whose_cluster_has_grown_is_complete(lab, engine):
 
 
 @pytest.mark.parametrize("differs", [False, True])
+@pytest.mark.smoke
 def test_invariant_71_is_judged_in_a_recorded_run_which_stores_only_a_copy_that_differs(tmp_path, differs):
     made = project(tmp_path, *[node(tmp_path, each, FILE="copies", SHARED_DIR=f"/shared/node_{each}") for each in range(4)])
     texts = [BLOCK * 3, BLOCK * 2, BLOCK.replace("Container 0", "Container 7") if differs else BLOCK]  # node 3 has none yet
@@ -168,6 +173,7 @@ def test_a_run_records_manual_faults_and_repairs(lab, engine):
     assert noted == ["cut 0 -> 1"]
 
 
+@pytest.mark.smoke
 def test_a_cluster_without_a_run_gets_one(lab, engine):
     run = recorder.record_run(engine, lab)
     assert run.state == "open"
@@ -177,6 +183,7 @@ def test_a_cluster_without_a_run_gets_one(lab, engine):
     assert again.state == "kept"
 
 
+@pytest.mark.smoke
 def test_a_run_whose_cluster_disappeared_is_lost_and_continued_by_the_next(lab):
     first = recorder.open_run(lab, "memory", {}, RunStart(NOON, 0))
     second = recorder.open_run(lab, "memory", {}, RunStart(NOON, 99))
@@ -184,6 +191,7 @@ def test_a_run_whose_cluster_disappeared_is_lost_and_continued_by_the_next(lab):
     assert second.continues == first.name
 
 
+@pytest.mark.smoke
 def test_a_failing_engine_costs_only_its_log(lab, engine):
     engine.trouble["cluster_sync_1"] = EnvironmentFault("The daemon has gone.", "")
     run = recorder.record_run(engine, lab, end=True)
@@ -192,6 +200,7 @@ def test_a_failing_engine_costs_only_its_log(lab, engine):
     assert run.state == "kept"
 
 
+@pytest.mark.smoke
 def test_files_that_cannot_be_fetched_are_listed_and_the_rest_is_kept(lab, engine):
     engine.faults["fetch lab"] = EnvironmentFault("No host answers.", "")
     run = recorder.record_run(engine, lab, end=True)
@@ -218,6 +227,7 @@ def test_omitted_evidence_is_listed(lab, engine):
     assert any("the journal of cluster_sync_1" in what for what in run.missing)
 
 
+@pytest.mark.smoke
 def test_a_directory_that_cannot_be_written_causes_one_warning(lab, engine, capsys):
     lab.state_dir.mkdir(exist_ok=True)
     (lab.state_dir / "runs").write_text("not a directory")
@@ -245,6 +255,7 @@ def test_ctrl_c_leaves_the_run_unchanged(lab, engine, name, monkeypatch):
     assert list(before.path.glob(".new-*")) == []
 
 
+@pytest.mark.smoke
 def test_an_interrupted_recording_is_detected_and_repaired(lab, engine):
     run = recorder.record_run(engine, lab)
     marker = json.loads((run.path / "run.json").read_text()) | {"gathering": True}
@@ -256,6 +267,7 @@ def test_an_interrupted_recording_is_detected_and_repaired(lab, engine):
     assert not (run.path / ".new-1").exists()
 
 
+@pytest.mark.smoke
 def test_a_second_recording_never_loses_evidence(lab, engine):
     run = recorder.record_run(engine, lab)
     engine.lines = 3  # as when a service was recreated
@@ -267,6 +279,7 @@ def test_a_second_recording_never_loses_evidence(lab, engine):
 
 
 @pytest.mark.parametrize("is_left", [True, False])
+@pytest.mark.smoke
 def test_nodes_that_a_failed_change_leaves_have_a_run(lab, engine, *, is_left):
     first = recorder.open_run(lab, "memory", {}, RunStart(NOON, 0))
     begun = recorder.prepare_run_start(engine, lab, [Operation("recreate", "cluster_sync_2", "node")], is_new_cluster=False)
@@ -280,6 +293,7 @@ def test_nodes_that_a_failed_change_leaves_have_a_run(lab, engine, *, is_left):
     assert following is None or [run.name for run in store.continued_runs(following)] == [first.name]
 
 
+@pytest.mark.smoke
 def test_a_run_continues_one_whose_file_was_still_empty_when_its_nodes_were_replaced(lab, engine):
     lab.output.write_text("")
     first = recorder.open_run(lab, "memory", {}, RunStart(NOON, 0))
@@ -289,6 +303,7 @@ def test_a_run_continues_one_whose_file_was_still_empty_when_its_nodes_were_repl
     assert [run.name for run in store.continued_runs(store.current_run(lab))] == [first.name]
 
 
+@pytest.mark.smoke
 def test_the_last_log_lines_of_a_recreated_node_belong_to_the_old_run(lab, engine):
     recorder.open_run(lab, engine.name, {}, RunStart(NOON))
     again = [Operation("recreate", one.name, "node", "configuration changed") for one in lab.nodes]
@@ -303,6 +318,7 @@ def test_the_last_log_lines_of_a_recreated_node_belong_to_the_old_run(lab, engin
     assert not list(begun.ended_run.path.glob(f"{store.STAGING_PREFIX}*"))
 
 
+@pytest.mark.smoke
 def test_nodes_that_compose_started_get_a_run_before_they_are_replaced(lab, engine):
     steps = [Operation("recreate", one.name, "node") for one in lab.nodes]
     begun = recorder.prepare_run_start(engine, lab, steps, is_new_cluster=False, old_compose="# the old file\n")
@@ -336,6 +352,7 @@ def test_down_stops_clients_then_nodes_and_reports_failures(lab, engine):
     stop_all(engine, lab, before)  # it was still there when `down` looked
 
 
+@pytest.mark.smoke
 def test_without_a_compose_file_the_logs_are_recorded(lab, engine):
     bare = ComposeProject("lab", lab.directory, lab.file, ())
     run = recorder.record_run(engine, bare, end=True)

@@ -21,7 +21,7 @@ from votesync_cli.cluster.engines import swarm
 from votesync_cli.cluster.project.node_kinds import EDITED, HAND_WRITTEN, LINKED
 from votesync_cli.cluster.project.services import BUILT_IN
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.evidence.runs import extent, file_copies, gather, recorder, sharing, store
+from votesync_cli.evidence.runs import extent, file_copies, gather, pack, recorder, sharing, store
 from votesync_cli.evidence.runs.gather import CopyBudget
 from votesync_cli.evidence.runs.recorder import RunStart
 
@@ -366,3 +366,13 @@ def test_neither_a_copy_in_progress_nor_one_of_an_unknown_file_is_removed(lab, t
         assert platform.try_lock(draft.fileno())
         file_copies.release_spare_copy(sketch_project(tmp_path, 0))
     assert list_files(lab.paths.kept) == {".other.new", "spare-lab.txt"}
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
+def test_a_run_that_sudo_has_recorded_belongs_to_the_user(lab, tmp_path, monkeypatch):
+    monkeypatch.setenv("SUDO_UID", "1234")
+    run = recorder.record_run(make_engine(lab), lab)
+    recorder.record_manual_action(lab, "kill", "cluster_sync_1")
+    recorder.save_final_log(make_engine(lab), lab, RunStart(NOW, ended_run=run), "cluster_sync_1")
+    archive = pack.pack_run(run, tmp_path / "run.tar.gz", force=False).path
+    assert {path.stat().st_uid for path in (archive, *run.path.rglob("[!.]*"))} == {1234}

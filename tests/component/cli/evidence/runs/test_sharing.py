@@ -13,6 +13,8 @@ from votesync_cli.evidence.runs.pack import pack_run
 from votesync_cli.evidence.runs.results import size_notice
 from votesync_cli.evidence.runs.sharing import MIN_BYTES, share_files
 
+pytestmark = pytest.mark.smoke
+
 LINE = b"x" * 1023 + b"\n"
 LARGE = LINE * (MIN_BYTES // len(LINE))
 SEGMENT = "journals/cluster_sync_1/journal/00000001.log"
