@@ -1,0 +1,3 @@
+"""The generated mutants that cannot change any behavior, each with its reason. These judgements are model-labelled."""
+
+EQUIVALENT = {}
