@@ -56,12 +56,19 @@ def test_a_project_of_this_machine_takes_its_messages_to_the_swarm(lab):
     assert lab.read_from_nodes() == ["before"]
     verdict = lab.rows("verify", "--strict")[-1]
     assert (verdict["verdict"], verdict["repairs"], verdict.get("may_be_stale")) == ("PASS", [], None)
+    copy = lab.directory / "shared_data/node_0/output.txt"
+    copy.write_bytes(copy.read_bytes().replace(b"before", b"others"))
+    printed = lab.run("file", "--messages")
+    assert printed.stdout == "before\n"
+    assert "differs from the swarm's file" in printed.stderr
     lab.votesync("down")
     assert "No node of the swarm was reached" in lab.run("file").stderr
     stale = lab.run("verify")
     assert "No node of the swarm was reached" in stale.stderr
     assert "may be stale" in stale.stdout.splitlines()[-1]
     assert lab.rows("verify")[-1]["may_be_stale"] is True
+    assert "journals are on the swarm's hosts" in lab.fail("up", "--engine", "local")
+    (lab.directory / ".votesync/data/cluster_sync_1/state").touch()  # 0.14.0 left one behind
     assert "journals are on the swarm's hosts" in lab.fail("up", "--engine", "local")
 
 

@@ -28,7 +28,7 @@ from votesync_cli.escapes import escape_codes
 from votesync_cli.evidence.reading.missing_file import advise_on_missing_output
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.jsonlines import pick_attributes
-from votesync_cli.operations.stale_copy import HostsFile, check_hosts_file
+from votesync_cli.operations.stale_copy import check_hosts_file
 from votesync_cli.progress import print_warning
 from votesync_cli.streams import stop_if_output_is_closed
 
@@ -159,13 +159,15 @@ def _read_project_file(global_options: GlobalOptions, project: ComposeProject, c
                 engine = stack.enter_context(open_engine(global_options, project))
         complete_at = time.monotonic()
         while True:
-            end = yield from _read_local_file(project, cursor, whole_lines=follow)
+            end = 0
+            if not hosts.is_other_log:
+                end = yield from _read_local_file(project, cursor, whole_lines=follow)
             if engine is not None:
                 yield from _read_from_hosts(engine, project, cursor, wait=1.0 if follow else 0.0)
                 end = cursor.position
             if end < hosts.size:
                 print_warning(f"The swarm's file has {hosts.size:,} bytes, but only {end:,} could be read.")
-                hosts = HostsFile()
+                hosts = hosts._replace(size=0)
             if not follow:
                 break
             if cursor.is_within(end) or is_mirror:

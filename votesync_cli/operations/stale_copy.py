@@ -8,13 +8,16 @@ from typing import NamedTuple
 from node_runtime.file_system import file_size
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.project import uploads
 from votesync_cli.cluster.project.ownership import require_own_state
-from votesync_cli.cluster.project.project_files import relative_to_cwd
+from votesync_cli.cluster.project.project_files import relative_to_cwd, translate_os_errors
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_warning
+
+_COMPARED_BYTES = 64 * 1024
 
 
 class HostsFile(NamedTuple):
@@ -22,6 +25,7 @@ class HostsFile(NamedTuple):
 
     size: int = 0
     is_copy_unconfirmed: bool = False
+    is_other_log: bool = False  # the copy is not of the log that they have now
 
 
 def check_hosts_file(global_options: GlobalOptions, project: ComposeProject) -> HostsFile:
@@ -40,6 +44,9 @@ def check_hosts_file(global_options: GlobalOptions, project: ComposeProject) -> 
             size = engine.measure_remote_output(project)
             if size is None and selection.recorded_engine(project) is None and not engine.has_remote_journals(project):
                 return HostsFile()  # as after `down -v`: this machine has all that is left
+            if size and not _has_same_end(engine, project, min(size, copied)):
+                print_warning(f"{copy} differs from the swarm's file, which is used instead. Was the cluster restored?")
+                return HostsFile(size, is_other_log=True)
         reason = f"See {format_command('ps')}."
     except VotesyncError as error:
         size = None
@@ -49,3 +56,15 @@ def check_hosts_file(global_options: GlobalOptions, project: ComposeProject) -> 
     elif size < copied:
         print_warning(f"{copy} has {copied:,} bytes, but the nodes that answered have only {size:,}. {reason}")
     return HostsFile(size or 0, is_copy_unconfirmed=size is None or size < copied)
+
+
+def _has_same_end(engine: Engine, project: ComposeProject, end: int) -> bool:
+    """Return whether the copy here and the hosts have the same bytes just before `end`, as far as the hosts still answer."""
+    offset = max(0, end - _COMPARED_BYTES)
+    while offset < end and (chunk := engine.read_remote_output(project, offset, 0.0)[: end - offset]):
+        with translate_os_errors(project.output), project.output.open("rb") as copy:
+            copy.seek(offset)
+            if copy.read(len(chunk)) != chunk:
+                return False
+        offset += len(chunk)
+    return True

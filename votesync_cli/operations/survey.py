@@ -213,15 +213,18 @@ def _reaches_majority(node: NodeStatus) -> bool:
 
 
 def _survey_former_hosts(survey: Survey, engine: Engine, project: ComposeProject) -> Survey:
-    """Add what a swarm still has, if the project has run on one last, and has no journals on this machine."""
+    """Add what a swarm still has, if the project has run on one last."""
     last = selection.find_last_engine(project)
-    if last is None or not selection.find_capabilities(last).has_remote_files or uploads.find_local_journals(project):
+    if last is None or not selection.find_capabilities(last).has_remote_files:
+        return survey
+    has_local_journals = bool(uploads.find_local_journals(project))
+    if has_local_journals and not project.paths.swarm.exists():  # they were restored, and not left behind by 0.14.0 or older
         return survey
     change = EngineChange(
         is_to_hosts=False,
         local_engine=engine.name,
         hosts_have_journals=selection.has_journals_on_engine(last, project),
-        has_only_copies=survey.has_journals and not uploads.are_all_waiting(project),
+        has_only_copies=survey.has_journals and not has_local_journals and not uploads.are_all_waiting(project),
     )
     return replace(survey, engine_change=change)
 

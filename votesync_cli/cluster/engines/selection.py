@@ -212,9 +212,9 @@ def record_last_engine(project: ComposeProject, name: str) -> None:
 
 
 def has_journals_on_engine(name: str, project: ComposeProject) -> bool | None:
-    """Return whether the hosts of the engine of this name have journals of the project, or None if it does not answer."""
+    """Return whether the hosts of the engine of this name have the project's current journals; None if it does not answer."""
     with suppress_and_log(VotesyncError), contextlib.closing(connect_engine(name)) as engine:
-        return engine.has_remote_journals(project)
+        return engine.has_remote_journals(project) and not engine.has_older_generation(project)
     return None
 
 
@@ -255,6 +255,20 @@ def record_engine(project: ComposeProject, name: str | None) -> None:
         return
     with translate_os_errors(record):
         record.replace(project.paths.locate_last_engine_record(project.name))
+
+
+def undo_engine_record(project: ComposeProject) -> None:
+    """Clear the record after a start that was rolled back. If the project has come from a swarm, that stays its last engine.
+
+    Raises: EnvironmentFault.
+    """
+    last = _read_engine_name(project.paths.locate_last_engine_record(project.name))
+    if not find_capabilities(last).has_remote_files:
+        record_engine(project, None)
+        return
+    record = project.paths.locate_engine_record(project.name)
+    with translate_os_errors(record):
+        record.unlink(missing_ok=True)
 
 
 def _read_engine_name(path: Path) -> str | None:

@@ -145,7 +145,7 @@ class UpRun:
         try:
             self._roll_back()
             if not self._backend.before:
-                selection.record_engine(self._project, None)
+                selection.undo_engine_record(self._project)
                 if not self._engine.capabilities.has_remote_files:
                     removal.clear_member_count(self._project)
         except KeyboardInterrupt:

@@ -380,3 +380,11 @@ def test_only_the_keys_of_a_project_that_has_run_on_a_swarm_lead_there(tmp_path)
     assert selection.find_last_engine(project) is None
     authority_of(project).operator_certificate()
     assert selection.find_last_engine(project) == "swarm"
+
+
+@pytest.mark.parametrize(("last", "failed"), [("swarm", "local"), ("local", "swarm")])
+def test_after_a_failed_start_the_swarm_is_asked_for_the_journals(local_project, last, failed):
+    selection.record_last_engine(local_project, last)
+    selection.record_engine(local_project, failed)
+    selection.undo_engine_record(local_project)
+    assert (selection.recorded_engine(local_project), selection.find_last_engine(local_project)) == (None, "swarm")
