@@ -87,6 +87,7 @@ def test_a_backup_replaces_no_file(lab, saved):
     saved.write_text("mine")
     assert "already exists" in lab.cli(*BACKUP, code=2).stderr
     assert saved.read_text() == "mine"
+    assert "standard output" in lab.cli("backup", "-", code=2).stderr
     assert "no directory" in lab.cli("backup", "../missing/", code=2).stderr
 
 
@@ -125,7 +126,7 @@ def test_the_users_settings_come_back_and_the_rest_is_named(lab, empty):
         (lab.directory / name).parent.mkdir(exist_ok=True)
         (lab.directory / name).write_bytes(data)
     assert lab.rows(*BACKUP)[0]["left_out"][3:] == ["the data of the service db", "conf/notes", "rows"]
-    empty.cli(*RESTORE)
+    assert "conf/notes, rows" in empty.cli(*RESTORE).stdout
     assert {name: (empty.directory / name).read_bytes() for name in files} == files
 
 
