@@ -119,6 +119,10 @@ def _locate_journals(engine: Engine, project: ComposeProject) -> list[OldJournal
             raise CheckFailed(problem, f"Run {format_command('up')} first.")
         volumes = {node.id: _open_volume(engine, project, node.service) for node in nodes}
         return [locate_journal(volume.as_storage(), tag, node, "data") for node, volume in volumes.items()]
+    last = selection.find_last_engine(project)
+    if selection.find_capabilities(last).has_remote_files:
+        problem = f"Project {project.name} is on the {last} engine, so the journals on this machine may lack messages."
+        raise CheckFailed(problem, f"Run the command with --engine {last}.")
     if any(node.state in ACTIVE_STATES and node.may_use_other_files for node in nodes):
         raise CheckFailed(
             "The nodes may be using other files than those in this directory.", f"See {format_command('status')}."

@@ -19,6 +19,7 @@ from tests.support.sketches import list_files, make_files, node_state
 from tests.support.stopped_cluster import OUTPUT, file_with, has_run
 from votesync_cli import system
 from votesync_cli.cluster.engines.local.engine import LocalEngine
+from votesync_cli.cluster.engines.selection import record_last_engine
 from votesync_cli.errors import CheckFailed
 from votesync_cli.operations.backup.archive import ArchiveReader
 from votesync_cli.operations.backup.restoration import check_archive
@@ -111,6 +112,11 @@ def test_journals_that_are_older_than_the_file_are_no_backup(lab, tmp_path):
     lab.output.write_bytes(file_with(4))
     assert "messages that the journals lack" in lab.cli(*BACKUP, code=1).stderr
     assert os.listdir(tmp_path) == ["lab"]
+
+
+def test_journals_that_a_move_to_a_swarm_has_left_here_are_no_backup(lab):
+    record_last_engine(lab.project, "swarm")
+    assert "may lack messages" in lab.cli(*BACKUP, code=1).stderr
 
 
 def test_nodes_of_the_users_own_are_refused(empty):
