@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from dataclasses import replace
 from typing import NamedTuple
 
 from node_runtime.file_system import file_size
@@ -33,6 +34,10 @@ def check_hosts_file(global_options: GlobalOptions, project: ComposeProject) -> 
     name = None if global_options.engine == "auto" else global_options.engine
     name = name or selection.find_engine(project)
     if name is None and not uploads.find_local_journals(project):
+        for other in sorted(project.paths.list_recorded_projects()) if project.has_copies else ():
+            if selection.find_capabilities(selection.recorded_engine(replace(project, name=other))).has_remote_files:
+                print_warning(f"This is only what was copied to this machine. For the cluster on the swarm, add -p {other}.")
+                return HostsFile(is_copy_unconfirmed=True)
         name = selection.find_last_engine(project)
     if name is None or not selection.find_capabilities(name).has_remote_files:
         return HostsFile()

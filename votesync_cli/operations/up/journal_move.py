@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator
 
+from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.project import uploads
 from votesync_cli.cluster.project.services import ComposeProject
@@ -18,7 +19,7 @@ from votesync_cli.result import plural
 def move_journals(engine: Engine, project: ComposeProject) -> Iterator[None]:
     """Put the journals where the nodes that start in the block find them. The project's state has to allow that start.
 
-    If the block fails before any host has a journal, they stay on this machine. Raises: VotesyncError.
+    If the block fails before any host has a journal, they stay on this machine and its engine. Raises: VotesyncError.
     """
     is_remote = engine.capabilities.has_remote_files
     is_leaving = is_remote and bool(uploads.find_local_journals(project)) and not engine.has_remote_journals(project)
@@ -31,6 +32,7 @@ def move_journals(engine: Engine, project: ComposeProject) -> Iterator[None]:
     if not engine.observe(project):
         for line in engine.discard_remote_data(project):  # an earlier attempt may have left older journals in the volumes
             print_progress(line)
+    last_engine = selection.find_last_engine(project) or "docker"  # plain Compose records nothing
     uploads.stage_journals(project)
     try:
         yield
@@ -38,4 +40,6 @@ def move_journals(engine: Engine, project: ComposeProject) -> Iterator[None]:
         with suppress_and_log(VotesyncError):  # the first error matters more, and the next `up` finds them either way
             if not engine.observe(project) and not engine.has_remote_journals(project) and uploads.are_all_waiting(project):
                 uploads.take_back_journals(project)
+                selection.record_engine(project, None)
+                selection.record_last_engine(project, last_engine)
         raise

@@ -334,6 +334,7 @@ def test_journals_that_leave_for_a_swarm_cannot_vote_here_and_come_back_after_a_
         assert [path.read_bytes() for path in staging.uploads.glob("*/output.txt")] == [OUTPUT] * 3
         assert not project.paths.list_journal_owners()
         assert diagnose_project(engine, project).state is ProjectState.STOPPED
+        selection.record_engine(project, "swarm")
         raise TimedOut("No host answers.", "Try again.")
 
     assert diagnose_project(engine, project).state is ProjectState.STOPPED
@@ -341,6 +342,7 @@ def test_journals_that_leave_for_a_swarm_cannot_vote_here_and_come_back_after_a_
         fail_to_start()
     assert read_journals(project.paths.data) == before
     assert not staging.path.exists()
+    assert selection.find_last_engine(project) == "local"
 
 
 @pytest.mark.parametrize("uploaded", [1, 3])
@@ -388,3 +390,11 @@ def test_after_a_failed_start_the_swarm_is_asked_for_the_journals(local_project,
     selection.record_engine(local_project, failed)
     selection.undo_engine_record(local_project)
     assert (selection.recorded_engine(local_project), selection.find_last_engine(local_project)) == (None, "swarm")
+
+
+def test_the_copy_of_a_swarm_that_runs_under_another_name_says_so(tmp_path):
+    votesync(tmp_path, "generate", "--nodes", "1", "--copies", "--engine", "local")
+    (tmp_path / ".votesync/engine-other").write_text("swarm\n")
+    (tmp_path / "shared_data/node_0").mkdir(exist_ok=True)
+    (tmp_path / "shared_data/node_0/output.txt").write_bytes(OUTPUT)
+    assert "For the cluster on the swarm, add -p other" in votesync(tmp_path, "file").stderr
