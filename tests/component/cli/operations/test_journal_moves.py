@@ -10,6 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from node_runtime.net.faults.store import save_faults
+from node_runtime.recovery.survivors import OldJournal
 from tests.support.memory_engine import MemoryEngine
 from tests.support.sketches import (
     DATA,
@@ -18,6 +19,7 @@ from tests.support.sketches import (
     change_service,
     client_state,
     list_files,
+    lock_data_dir,
     make_files,
     node_state,
     sketch_project,
@@ -26,12 +28,14 @@ from tests.support.sketches import (
 from tests.support.stopped_cluster import OUTPUT, file_with, has_run
 from votesync_cli.cluster.engines import selection, swarm
 from votesync_cli.cluster.engines.base import ContainerFacts, NodeStatus
-from votesync_cli.cluster.project import recovery, uploads
+from votesync_cli.cluster.project import journals, recovery, uploads
 from votesync_cli.cluster.project.node_kinds import EDITED
+from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import CheckFailed, CommandFailed, EnvironmentFault, UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.backup.creation import create_backup
 from votesync_cli.operations.recovery import phases
+from votesync_cli.operations.recovery import remains as reading
 from votesync_cli.operations.recovery.remains import find_compacted_bytes, read_remains
 from votesync_cli.operations.stale_copy import check_hosts_file
 from votesync_cli.operations.survey import can_read_journals, diagnose_project, warn_of_unfit_journals
@@ -259,6 +263,50 @@ def test_the_file_is_completed_but_no_backup_that_shares_it(lab, tmp_path, progr
     assert [line.partition(" to ")[0] for line in progress] == said
 
 
+@pytest.mark.parametrize(
+    ("ends", "statuses", "state"),
+    [([5, 9], [], "backup needed"), ([4, 9], [], "copies needed"), ([5, 9], [answer(0)], "copies needed")],
+)
+def test_a_file_of_four_bytes_has_to_reach_the_least_compacted_journal(tmp_path, monkeypatch, ends, statuses, state):
+    bases = [SimpleNamespace(base=SimpleNamespace(round=SimpleNamespace(end=end))) for end in ends]
+    monkeypatch.setattr(OldJournal, "load_checkpoints", lambda journal: bases[journal.owner.node])
+    make_files(tmp_path, FILE, f"{A}/journal/1.base", f"{B}/journal/1.base")
+    assert diagnose_project(MemoryEngine(), sketch_project(tmp_path), statuses=statuses).state.label == state
+
+
+@pytest.mark.parametrize(
+    ("service", "role", "state"),
+    [
+        (node_state(0), "leader", "running"),
+        (node_state(0), "refusing", "file in use"),
+        (node_state(0, "exited"), "", "file in use"),
+        (client_state(0), "", "file in use"),
+    ],
+)
+def test_a_lock_on_the_file_is_another_cluster_s_unless_that_node_writes(tmp_path, monkeypatch, service, role, state):
+    monkeypatch.setattr(journals, "has_other_writer", lambda _, __, nodes: 0 not in nodes)
+    project = sketch_project(tmp_path)
+    observed = [replace(service, config_hash=project.nodes[0].config_hash)]
+    assert diagnose_project(MemoryEngine(), project, observed=observed, statuses=[answer(0, role=role)]).state.label == state
+
+
+@pytest.mark.parametrize(
+    ("service", "is_newer"), [(node_state(0), False), (node_state(1), True), (node_state(0, "exited"), True)]
+)
+def test_the_journal_of_a_running_node_may_only_look_newer(tmp_path, monkeypatch, service, is_newer):
+    monkeypatch.setattr(reading, "find_newer_data", lambda survivors, *_, **__: survivors[0].journal.directory)
+    make_files(tmp_path, FILE, "shared_data/node_0/output.txt=")
+    remains = read_remains(MemoryEngine(), sketch_project(tmp_path), [service])
+    assert (bool(remains.newer), remains.has_messages) == (is_newer, True)
+
+
+@pytest.mark.parametrize("is_remote", [False, True])
+def test_journals_that_the_caller_has_read_are_all_judged(lab, is_remote):
+    change_files(lab, [], STATES[:1])
+    engine = make_swarm(services=[client_state(0)]) if is_remote else MemoryEngine()
+    assert diagnose_project(engine, lab, remains=read_remains(engine, lab, [])).state.label == "minority lost"
+
+
 # --- a recovery ---
 
 
@@ -363,6 +411,20 @@ def test_a_recovery_that_cannot_work_is_refused(tmp_path, step, file, reason):
     make_files(tmp_path, file)
     with pytest.raises(CheckFailed, match=reason):
         step(sketch_project(tmp_path))
+
+
+def test_a_recovery_renews_each_old_key_once(lab, monkeypatch, install):
+    keys, renewed = {0: "aa" * 32, 1: "bb" * 32}, []
+    monkeypatch.setattr(ComposeProject, "is_secured", True)
+    monkeypatch.setattr(phases, "authority_of", lambda _: SimpleNamespace(key_fingerprint=keys.get, renew=renewed.append))
+    project = replace(lab, services=lab.nodes[:2])
+    plan, _ = phases.prepare_recovery(MemoryEngine(), project, read_remains(MemoryEngine(), project, []))
+    plan = replace(plan, engine="local")
+    with lock_data_dir(lab.directory / A), pytest.raises(CheckFailed, match="Another cluster"):
+        install(project, plan, MemoryEngine())
+    keys[0] = "cc" * 32
+    install(project, plan, MemoryEngine())
+    assert renewed == [1]
 
 
 # --- between engines ---

@@ -2,6 +2,7 @@
 
 import contextlib
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -18,6 +19,7 @@ from votesync_cli.evidence.reading import checking
 from votesync_cli.evidence.reading.evidence import NO_OVERRIDES, EvidenceOverrides, RunEvidence
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles
+from votesync_cli.evidence.runs.starts import Start
 from votesync_cli.evidence.runs.verdicts import RunVerdict, make_failure_row, read_verdict, write_verdict
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations import run_outcome, verification
@@ -296,3 +298,17 @@ def test_older_lines_call_for_a_fresh_start(tmp_path, monkeypatch):
     monkeypatch.setattr(run_outcome, "describe_older_lines", lambda *_: "Older.")
     report = verify(monkeypatch, find_evidence(tmp_path, kind=EDITED))
     assert (report.older_lines, "--fresh" in report.next_step) == ("Older.", True)
+
+
+@pytest.mark.parametrize(("is_given_up", "written", "unanswered"), [(True, 2, 0), (True, 1, 1), (False, 2, 1)])
+def test_a_message_that_was_written_after_its_client_gave_up_keeps_nobody_waiting(tmp_path, is_given_up, written, unanswered):
+    evidence = find_evidence(tmp_path, data=file_of(ROUNDS[:written]))
+    *lines, _, done = history_lines(ROUNDS, "0")
+    write_history(evidence.history / "0.jsonl", lines + [done] * is_given_up)
+    assert check_run(evidence).report.unanswered == unanswered
+
+
+def test_only_a_start_of_clients_lets_them_count_again(tmp_path):
+    starts = [(1, Start(0, "")), (2, Start(0, "", starts_clients=True))]
+    evidence = find_evidence(tmp_path, file_history=SimpleNamespace(locate_starts=lambda: starts, checked_runs=()))
+    assert checking.read_for_checker(evidence).client_starts.list_between(0, 9) == [(2, False)]

@@ -14,6 +14,7 @@ from node_runtime.protocol.round_codec import encode_member_round
 from tests.support.journal_builders import TAG, chain, write
 from tests.support.portable_storage import PortableStorage
 from tests.support.verify_builders import file_of, good_rounds, verdicts, write_output
+from tests.support.vote_builders import load_logs, logs_of
 from votesync_cli.verify.journal_evidence import NodeJournal
 from votesync_cli.verify.rules_journal import FileFacts, JournalChecker, find_journal_dirs
 
@@ -252,3 +253,37 @@ def test_replaced_rounds_take_their_members_and_their_differences_with_them(tmp_
     assert (journal.end(0), journal.end(1), journal.end(len(journal))) == (0, SIZE, new[1].end)
     assert journal.first_difference(len(journal))[1] == b"Mensagem: client 0 time: 7 - message: x"
     assert journal.first_difference(2) == (SIZE, b"")
+
+
+def test_a_journal_that_is_being_repaired_may_have_lost_votes(tmp_path):
+    with open_journal(tmp_path) as journal:
+        journal.append(0, ROUNDS, 4, 0)
+        journal.save_state(type(journal.state)(1, recovering=True))
+    assert not read_journal(tmp_path).has_all_votes
+
+
+@pytest.mark.parametrize(
+    ("logged", "is_original", "status"),
+    [(2, True, "FAIL"), (2, False, "NOT CHECKED"), (1, True, "NOT CHECKED"), (0, True, "NOT CHECKED")],
+)
+def test_only_the_original_file_has_to_have_all_that_was_logged_as_written(tmp_path, logged, is_original, status):
+    write(tmp_path, 0, ROUNDS, 4, nodes=1)
+    votes = load_logs(logs_of(ROWS[:logged])) if logged else None
+    verdict = judge(tmp_path, file_of(ROWS[:1]), votes=votes, is_original=is_original, is_project=True)
+    assert verdict.status == status
+    assert "votesync up" in (verdict.needs or verdict.counterexample.hint)
+
+
+def test_a_list_of_members_takes_the_place_of_a_lost_state_file(tmp_path):
+    change = encode_member_round(ROUNDS[0], 1, (Member(0, bytes(16), True),))
+    (write(tmp_path, 0, [ROUNDS[0], change], 2) / "state").unlink()
+    assert (read_decided(tmp_path)[1], judge(tmp_path, file_of(ROWS)).status) == (True, "FAIL")
+
+
+def test_a_damaged_journal_excuses_no_wrong_file(tmp_path):
+    segment = write(tmp_path, 0, ROUNDS, 4, nodes=2) / "journal/00000001.log"
+    segment.write_bytes(flip(segment.read_bytes(), 20))
+    write(tmp_path, 1, ROUNDS, 4, nodes=2)
+    verdict = judge(tmp_path, b"x")
+    assert (verdict.violations, verdict.damaged) == (2, "")
+    assert verdict.counterexample.places[1].text == "Container 0 "

@@ -364,3 +364,110 @@ def test_which_of_four_copies_are_wrong(tmp_path, contents, checked, count, what
             copies[node].write_text(content)
     result = check_copies(copies, {}, {3: 1}, is_final=True, hint="")
     assert (result.coverage.checked, result.findings.count, result.findings.description) == (checked, count, what)
+
+
+def record_attempts(directory, *attempts, ts=1.0):
+    """Write a history of session a. An attempt is a number, its text (which is its time too), and the answers to it."""
+    lines = [{"event": "begin", "from": 1, "boot": "b", "mono": 0, "ts": ts, "exclusive": True}]
+    for moment, (seq, text, *answers) in enumerate(attempts, 1):
+        lines.append({"event": "invoke", "seq": seq, "time": text, "text": str(text), "node": 0, "mono": 10 * moment})
+        lines += [{"event": answer, "seq": seq, "mono": 10 * moment + 5} for answer in answers]
+    return [write_history(directory / "a.jsonl", [line | {"session": "a"} for line in lines])]
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "failed"),
+    [([], [], []), ([], ["ok"], ["no-loss"]), (["ok"], ["fail"], []), ([], ["fail"], []), (["fail"], [], ["no-invention"])],
+)
+def test_the_first_of_two_messages_with_one_number_is_written(tmp_path, first, second, failed):
+    checked = report(tmp_path, ROUND, record_attempts(tmp_path, (1, 1, *first), (1, 2, *second)))
+    assert [each.rule for each in checked.failed] == failed
+
+
+def test_a_message_that_was_refused_and_later_acknowledged_may_be_written(tmp_path):
+    assert not report(tmp_path, ROUND, record_attempts(tmp_path, (1, 2), (1, 1, "fail", "ok"))).failed
+
+
+@pytest.mark.parametrize(
+    ("attempts", "trivial"),
+    [([(1, 1)], {"no-loss", "real-time"}), ([(1, 1, "ok")], {"real-time"}), ([(1, 1, "ok"), (2, 2)], set())],
+)
+def test_a_rule_compares_nothing_without_an_answer_or_a_later_message(tmp_path, attempts, trivial):
+    checked = report(tmp_path, ROUND, [*record_attempts(tmp_path, *attempts), record(tmp_path, "1?", "b", shift=5)])
+    assert {each.rule for each in checked.verdicts if each.has_compared_nothing} == {"order", "session-order", *trivial}
+
+
+def test_a_message_that_was_acknowledged_after_the_file_was_measured_is_not_lost(tmp_path):
+    history = record(tmp_path, "1 2 3")
+    checked = check(write_output(tmp_path, ROUND), Evidence(read_histories([history], {history: 0})))
+    assert "PASS: 1 acknowledged message from 1 session" in map(describe, checked.verdicts)
+
+
+@pytest.mark.parametrize(
+    ("written", "rule", "result"),
+    [("a1 a2 a3", "real-time", "NOT CHECKED: checked for only 1 of 3"), ("a1", "no-loss", "FAIL")],
+)
+def test_a_history_with_a_lost_line_has_no_clock_after_it(tmp_path, written, rule, result):
+    history = record(tmp_path, "1 2 3")
+    history.write_text(
+        history.read_text().replace('"line":5', '"line":6').replace('"line":8', '"line":9').replace('"line":7', '"line":8')
+    )
+    assert describe(verdicts(tmp_path, write_messages(written), [history])[rule]).startswith(result)
+
+
+def test_an_answer_without_its_request_still_proves_a_loss(tmp_path):
+    history = record(tmp_path, "1 2")
+    lines = history.read_text().splitlines(True)
+    history.write_text("".join(lines[:3] + lines[4:]))
+    assert "but the file has only 1 message" in describe(verdicts(tmp_path, ROUND, [history])["no-loss"])
+
+
+@pytest.mark.parametrize(
+    ("attempts", "overlap", "status"),
+    [
+        ([(1, 1)], 10, "FAIL"),
+        ([(1, 1)], 9, "NOT CHECKED"),
+        ([(1, 1), (2, 1)], 15, "NOT CHECKED"),
+        ([(1, 1), (2, 2), (2, 2)], 50, "FAIL"),
+        ([(1, 1), (1, 1)], 50, "NOT CHECKED"),
+        ([(1, 1), (2, 1), (2, 1)], 50, "NOT CHECKED"),
+    ],
+)
+def test_an_overlap_counts_if_it_surely_follows_the_first_message(tmp_path, attempts, overlap, status):
+    moment = 2 * 10**15 + overlap
+    sections = PrintedSections(
+        [CriticalSection(moment + shift, moment + shift + 2, node) for node, shift in enumerate([-1, 0, 9])]
+    )
+    rules = verdicts(tmp_path, ROUND, record_attempts(tmp_path, *attempts, ts=2e9), sections=sections, **CUSTOM)
+    assert rules["one-writer"].status == status
+
+
+@pytest.mark.parametrize(
+    ("data", "sent", "size"), [(ROUND, "1", None), (ROUND + BLOCK, "", len(ROUND)), (ROUND + b"junk\n", "", None)]
+)
+def test_further_sections_suggest_no_loss_if_something_else_explains_them(tmp_path, data, sent, size):
+    sections = PrintedSections([CriticalSection(1, 2, 0), CriticalSection(3, 4, 1)])
+    histories = read_histories([record(tmp_path, sent)]) if sent else None
+    assert check(write_output(tmp_path, data), Evidence(histories, sections=sections, **CUSTOM), size).problems == ()
+
+
+@pytest.mark.parametrize(
+    ("words", "end", "sent", "notes"),
+    [
+        ("b5 b1 a1 a3 a2", b"", "", ["Session a goes from 1 to 3"]),
+        ("a1 a3", b"", "1 2? 3", []),
+        ("a2", b"", "1? 2", []),
+        ("a1 a3", b"x Mensagem\n", "", []),
+    ],
+)
+def test_a_gap_in_the_numbers_suggests_a_loss_unless_a_history_or_a_broken_line_explains_it(tmp_path, words, end, sent, notes):
+    checked = report(tmp_path, write_messages(words) + end, [record(tmp_path, sent)] if sent else None, **CUSTOM)
+    assert [note.partition(" at line")[0] for note in checked.notes] == notes
+
+
+@pytest.mark.parametrize(
+    ("words", "status"), [("a5 a6 a7", "PASS"), ("a5 a6 a5", "PASS"), ("a5 a6 a8", "NOT CHECKED"), ("a5 a9 a10", "NOT CHECKED")]
+)
+def test_the_numbers_are_followed_from_one_batch_to_the_next(tmp_path, words, status):
+    data = b"junk\njunk\n".join(map(write_messages, words.split()))
+    assert verdicts(tmp_path, data, client_starts=ClientStarts([ClientStart(10)]))["session-order"].status == status

@@ -1,8 +1,12 @@
 """What a fresh start, `down -v` and a removed member move or delete, where to, and what they leave."""
 
+import contextlib
+import errno
 import json
+import os
 import re
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
@@ -27,11 +31,13 @@ from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.project import moves, removal
 from votesync_cli.cluster.project.node_kinds import EDITED, HAND_WRITTEN, LINKED, WITHOUT_PEERS
 from votesync_cli.cluster.project.other_mounts import list_other_mounts
+from votesync_cli.cluster.project.ownership import record_owner
 from votesync_cli.cluster.project.services import BUILT_IN, Build, Mount
 from votesync_cli.cluster.project.state import Intent
-from votesync_cli.errors import CheckFailed, CommandFailed, EnvironmentFault
+from votesync_cli.errors import CheckFailed, CommandFailed, EnvironmentFault, VotesyncError
 from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations import remove as removing
 from votesync_cli.operations.remove import remove_cluster, remove_project
 from votesync_cli.operations.up.data_check import check_data, choose_intent
 
@@ -357,3 +363,85 @@ def test_down_leaves_the_cluster_of_another_compose_file(tmp_path):
     project = replace(sketch_project(tmp_path), other_cluster_file=tmp_path / "other.yml")
     with pytest.raises(CheckFailed, match=r"The cluster of other\.yml exists"):
         remove_project(GlobalOptions(engine="local"), project, record=False)
+
+
+@pytest.mark.parametrize(
+    ("source", "target", "is_possible"),
+    [("disk/a", "disk/b", True), ("disk/a", "b", False), ("disk", "b", False), ("link", "b", True)],
+)
+def test_nothing_moves_from_one_mount_to_another(tmp_path, monkeypatch, source, target, is_possible):
+    def rename(*paths):
+        is_crossing = len({"disk" in path.resolve().parts for path in paths}) > 1
+        raise OSError(errno.EXDEV if is_crossing else errno.ENOENT, "")
+
+    make_files(tmp_path, "disk/a", "link>disk")
+    monkeypatch.setattr(os, "rename", rename)
+    assert moves.can_move(tmp_path / source, tmp_path / target) is is_possible
+    assert not moves.is_on_same_mount(tmp_path, Path("/dev"))
+
+
+def test_a_directory_of_root_can_only_be_renamed_in_its_place():
+    with become_ordinary_user("a/", "b/", of_root=["a"]) as directory:
+        assert [moves.can_move(directory / "a", directory / target) for target in ("c", "b/a", "a/old")] == [True, False, False]
+
+
+@pytest.mark.parametrize(("kind", "warnings"), [(WITHOUT_PEERS, 0), (EDITED, 1)])
+def test_a_directory_that_docker_has_created_needs_no_record_of_its_owner(capsys, kind, warnings):
+    with become_ordinary_user(".votesync/", "shared_data/", of_root=[".votesync"]) as directory:
+        record_owner(sketch_project(directory, 1, kind))
+        assert list_files(directory) == {"shared_data/.votesync-owner"}
+    assert capsys.readouterr().err.count("might not notice") == warnings
+
+
+def test_a_common_data_directory_is_made_again_with_its_permissions(tmp_path):
+    make_files(tmp_path, "common/term")
+    (tmp_path / "common").chmod(0o777)
+    project = sketch_project(tmp_path, 2, HAND_WRITTEN)
+    for node in range(2):
+        project = change_service(
+            project,
+            node,
+            volumes=(Mount(tmp_path / "common", "/data"),),
+            owns_data_dir=False,
+            environment={"DATA_DIR": "/data"},
+        )
+    removal.start_fresh(project, removal.plan_fresh_start(project))
+    assert (os.listdir(tmp_path / "common"), (tmp_path / "common").stat().st_mode & 0o777) == ([], 0o777)
+
+
+@pytest.mark.parametrize(
+    ("files", "name", "left"),
+    [(["disk/a", f"{DATA}>disk"], f"{DATA}/a", []), (["mine", f"{HISTORY}/a>mine"], f"{HISTORY}/a", ["mine"])],
+)
+def test_a_link_counts_by_its_place(tmp_path, files, name, left):
+    make_files(tmp_path, *files)
+    removal.delete_data(sketch_project(tmp_path), tmp_path / name)
+    assert list_files(tmp_path) == set(left)
+
+
+@pytest.mark.parametrize("lacking", ["mount", "source"])
+def test_a_fresh_start_that_cannot_succeed_is_refused_first(tmp_path, lacking):
+    project = sketch_project(tmp_path, settings={"standalone": lacking == "source"})
+    project = change_service(project, 0, build=Build(tmp_path), required_paths=(tmp_path / "gone",) * (lacking == "mount"))
+    with pytest.raises(VotesyncError, match="gone" if lacking == "mount" else "Dockerfile|node_runtime"):
+        check_data(MemoryEngine(), project, [], Intent.DISCARD)
+
+
+def test_down_with_volumes_stops_nothing_if_the_data_is_another_project_s(tmp_path):
+    make_files(tmp_path, "lab/compose.yml=[", f"lab/{FILE}", "copy/shared_data>lab/shared_data")
+    project = sketch_project(tmp_path / "copy")
+    engine = MemoryEngine(project, project.nodes)
+    with pytest.raises(CheckFailed, match="belongs to the project"):
+        remove_cluster(engine, project, volumes=True)
+    assert engine.calls == []
+
+
+def test_down_holds_the_lock_and_takes_the_records_over(tmp_path, monkeypatch):
+    project = sketch_project(tmp_path)
+    make_files(tmp_path, ".votesync/")
+    engine = MemoryEngine()
+    engine.restore_records = lambda _, takes_over: engine.calls.append((takes_over, project.paths.locate_lock("lab").exists()))
+    engine.list_other_containers = lambda _: ["other"]
+    monkeypatch.setattr(removing, "open_engine", lambda *_: contextlib.nullcontext(engine))
+    assert remove_project(GlobalOptions(), project, record=False).other_containers == ()
+    assert engine.calls == [(True, True), "teardown lab"]

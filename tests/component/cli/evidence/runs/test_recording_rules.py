@@ -5,7 +5,9 @@ import json
 import math
 import os
 import shutil
+import threading
 from dataclasses import replace
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -376,3 +378,28 @@ def test_a_run_that_sudo_has_recorded_belongs_to_the_user(lab, tmp_path, monkeyp
     recorder.save_final_log(make_engine(lab), lab, RunStart(NOW, ended_run=run), "cluster_sync_1")
     archive = pack.pack_run(run, tmp_path / "run.tar.gz", force=False).path
     assert {path.stat().st_uid for path in (archive, *run.path.rglob("[!.]*"))} == {1234}
+
+
+def test_a_log_that_never_arrives_is_left_out(lab, tmp_path, monkeypatch):
+    is_reading, may_end = threading.Event(), threading.Event()
+
+    def read_log(*_):
+        yield b"a\n"
+        is_reading.set()
+        may_end.wait()
+
+    monkeypatch.setattr(gather._LogCopier, "join", lambda *_: is_reading.wait())
+    budget = CopyBudget(9, math.inf)
+    gather.copy_logs(SimpleNamespace(raw_log=read_log), lab, [node_state(0)], tmp_path, budget)
+    may_end.set()
+    assert budget.missing == ["the log of cluster_sync_1 after byte 0: the engine did not deliver it in time"]
+    assert list_files(tmp_path / "votes") == set()
+
+
+def test_a_run_is_marked_while_its_evidence_is_replaced(lab, monkeypatch):
+    run = open_run(lab)
+    states = set()
+    rename = Path.rename
+    monkeypatch.setattr(Path, "rename", lambda *paths: states.add(store.read_run(run.path).state) or rename(*paths))
+    assert (recorder.record_run(MemoryEngine(), lab).state, states) == ("open", {"half"})
+    assert list(run.path.glob(".new-*")) == []

@@ -136,6 +136,7 @@ def test_a_recovery_supersedes_every_marked_journal(tmp_path):
     project = sketch_project(tmp_path, 3)
     make_files(tmp_path, f"{MARKERS}/node_1={IDENTITY}\n")
     journals.mark_recovered(project, {"cluster_sync_1": IDENTITY})
+    assert journals.is_fresh(replace(project.nodes[0], volumes=()))
     assert [journals.is_superseded(project, node, bytes.fromhex(IDENTITY)) for node in range(3)] == [False, True, False]
     assert journals.is_superseded(project, 0, bytes(16))
 
