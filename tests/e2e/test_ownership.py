@@ -49,61 +49,72 @@ DECOYS = (
 DATA_MOUNTS = ("./src:/data", "./src:/data:ro", ".:/data", "../outside:/data", "./single.txt:/data", "./conf:/elsewhere")
 NEEDED_VARIABLES = {"ID", "PEERS", "BIND", "PORT", "CLUSTER_PORT", "SHARED_DIR"}
 
+# Each command has its exit code in a project that `up` has started, and in one that it refuses.
 SILENT_COMMANDS = (
-    "ps",
-    "tail --no-follow",
-    "tail --no-follow --event round",
-    "verify",
-    "file",
-    "access",
-    "explain 1",
-    "timeline",
-    "report --json",
-    "runs",
-    "runs keep",
-    "doctor",
-    "completion bash",
-    "demo",
-    "wait --timeout 1",
-    "up --dry-run",
-    "pause 0",
-    "unpause 0",
-    "stop 0",
-    "start 0",
-    "kill 1",
-    "restart 1",
-    "up",
-    "up --fresh",
-    "up --nodes 4",
-    "generate",
-    "fault delay 0 5ms",
-    "fault heal",
-    "start all",
-    "chaos --for 1s --kinds delay",
-    "replace 0",
-    "backup",
-    "restore node.py",
-    "recover --yes",
-    "grade --scenario no-such",
-    "compare --scenario no-such",
+    ("ps", 0, 0),
+    ("tail --no-follow", 0, 1),
+    ("tail --no-follow --event round", 0, 1),
+    ("verify", 0, 0),
+    ("file", 0, 0),
+    ("access", 0, 1),
+    ("explain 1", 3, 3),
+    ("timeline", 0, 0),
+    ("report --json", 0, 0),
+    ("runs", 0, 0),
+    ("runs keep", 0, 1),
+    ("doctor", 0, 0),
+    ("completion bash", 0, 0),
+    ("demo", 0, 0),
+    ("wait --timeout 1", 3, 3),
+    ("up --dry-run", 0, 2),
+    ("pause 0", 0, 1),
+    ("unpause 0", 0, 1),
+    ("stop 0", 0, 1),
+    ("start 0", 0, 1),
+    ("kill 1", 0, 1),
+    ("restart 1", 0, 1),
+    ("up", 0, 2),
+    ("up --fresh", 0, 2),
+    ("up --nodes 4", 2, 2),
+    ("generate", 2, 2),
+    ("fault delay 0 5ms", 1, 1),
+    ("fault heal", 0, 1),
+    ("start all", 0, 1),
+    ("chaos --for 1s --kinds delay", 1, 2),
+    ("replace 0", 2, 2),
+    ("backup", 2, 2),
+    ("restore node.py", 1, 1),
+    ("recover --yes", 2, 2),
+    ("grade --scenario no-such", 2, 2),
+    ("compare --scenario no-such", 2, 2),
 )
 ASKING_COMMANDS = (
-    "status --timeout 1",
-    "top --once",
-    "who --timeout 1",
-    "kill leader",
-    "send --timeout 1 hello",
-    "bench --nodes 9",
+    ("status --timeout 1", 1, 1),
+    ("top --once", 1, 1),
+    ("who --timeout 1", 0, 1),
+    ("kill leader", 1, 1),
+    ("send --timeout 1 hello", 4, 1),  # the nodes' variables name credentials that cannot be read
+    ("bench --nodes 9", 2, 2),
 )
-WITHOUT_CLUSTER = ("down", "verify", "tail", "up --fresh", "down -v", "recover --yes", "runs prune --keep 0", "down -v")
+WITHOUT_CLUSTER = (
+    ("down", 0, 0),
+    ("verify", 3, 0),  # --fresh has moved the file
+    ("tail", 0, 1),
+    ("up --fresh", 0, 2),
+    ("down -v", 0, 0),
+    ("recover --yes", 2, 2),
+    ("runs prune --keep 0", 0, 0),
+    ("down -v", 0, 0),
+)
 CHANGING = ("up", "down", "generate", "replace", "recover", "backup", "restore", "start", "restart", "fault", "chaos")
 
 
 class Project:
-    """A project with two nodes, which a seed determines. Every fifth has a network of its own, so that `up` may refuse it."""
+    """A project with two nodes, which a seed determines. Every fifth has a network of its own, so that `up` refuses it."""
 
     def __init__(self, root, seed, engine, image):
         self.root = root
+        self.can_start = seed % 5 != 0
         self.directory = root / "project"
         self.record = root.parent / "record" / "received"
         self.environment = {"COMPOSE_PROJECT_NAME": f"vst{os.getpid()}-own{seed}"}
@@ -127,7 +138,7 @@ class Project:
         volumes = ["./shared_data:/shared", "./node.py:/app/node.py:ro", DATA_MOUNTS[seed % len(DATA_MOUNTS)]]
         volumes += [f"{self.root / 'outside'}:{self.root / 'outside'}", f"{self.record.parent}:{self.record.parent}"]
         node = {"image": image, "init": True, "working_dir": "/app", "command": "python3 node.py", "volumes": volumes}
-        if seed % 5 == 0:
+        if not self.can_start:
             node["networks"] = ["lab"]
         return {name: {**node, "environment": {**variables, "ID": number}} for number, name in enumerate("ab")}
 
@@ -136,16 +147,16 @@ class Project:
         paths = [path for path in self.root.rglob("*") if "local" not in path.relative_to(self.root).parts]
         return {path: path.read_bytes() if path.is_file() else None for path in paths}
 
-    def run(self, line, *, may_ask=False):
+    def run(self, line, code, code_if_refused, *, may_ask=False):
         before = self.read_files()
         self.record.write_bytes(b"")
-        done = votesync(self.directory, *self.engine, *line.split(), code=None, **self.environment)
+        expected = code if self.can_start else code_if_refused
+        done = votesync(self.directory, *self.engine, *line.split(), code=expected, **self.environment)
         after = self.read_files()
         said = f"votesync {line}: {done.stdout}{done.stderr}"
         assert self.users_files.items() <= after.items(), said
         assert after == before or done.returncode == 0 or not line.startswith(CHANGING), said
         assert may_ask or self.record.read_bytes() == b"", said
-        return done
 
     def open_live_page(self):
         command = [sys.executable, "-m", "votesync_cli", "live", "--no-open", *self.engine]
@@ -160,7 +171,7 @@ class Project:
 
 
 def test_every_command_is_tried():
-    tried = {line.split()[0] for line in (*SILENT_COMMANDS, *ASKING_COMMANDS, *WITHOUT_CLUSTER, "live")}
+    tried = {line.split()[0] for line, *_ in (*SILENT_COMMANDS, *ASKING_COMMANDS, *WITHOUT_CLUSTER)} | {"live"}
     assert tried == COMMANDS.keys()
 
 
@@ -173,20 +184,19 @@ def test_the_files_and_the_nodes_of_the_user_are_left_alone(request, tmp_path, e
     image = request.getfixturevalue("base_image") if engine_name == "docker" else "python:3.12-slim"
     project = Project(tmp_path / "home", seed, engine_name, image)
     try:
-        project.run("down -v")
-        has_started = project.run("up").returncode == 0
-        assert has_started or seed % 5 == 0
-        for line in SILENT_COMMANDS:
-            project.run(line)
-        if has_started:
+        project.run("down -v", 0, 0)
+        project.run("up", 0, 2)
+        for step in SILENT_COMMANDS:
+            project.run(*step)
+        if project.can_start:
             project.open_live_page()
-            project.run("status --timeout 1", may_ask=True)
+            project.run("status --timeout 1", 1, 1, may_ask=True)
             assert project.record.read_bytes(), "the node records what it receives"
-        for line in ASKING_COMMANDS:
-            project.run(line, may_ask=True)
-        for line in WITHOUT_CLUSTER:
-            project.run(line)
-        assert not has_started or not (project.directory / "shared_data" / "output.txt").exists(), "--fresh has moved it"
+        for step in ASKING_COMMANDS:
+            project.run(*step, may_ask=True)
+        for step in WITHOUT_CLUSTER:
+            project.run(*step)
+        assert not project.can_start or not (project.directory / "shared_data" / "output.txt").exists(), "--fresh has moved it"
     finally:
         votesync(project.directory, "down", "--no-keep", *project.engine, code=None, **project.environment)
         if engine_name == "docker":
