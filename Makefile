@@ -34,7 +34,7 @@ QUICK_SUITES := unit scenarios
 SLOW_SUITES := released simulation component e2e
 SUITES := $(QUICK_SUITES) $(SLOW_SUITES)
 # What `make long` runs. Each is a target with its variables.
-LONG := long-tests 'tours WHOLE=1' docker-suite crashes sim verdicts 'mutants QUICK=1' 'fuzz SECONDS=10' 'soak SECONDS=600'
+LONG := long-tests 'tours WHOLE=1' docker-suite crashes sim verdicts 'mutants QUICK=1' cli-mutants 'fuzz SECONDS=10' 'soak SECONDS=600'
 PYTEST := $(BIN)/python -m pytest
 # Tests of real processes mostly wait: four of them keep two cores busy. Quick tests are handed out in piles.
 WORKERS = $(if $(filter released component e2e long-tests,$@),--numprocesses 4 --dist loadgroup,--numprocesses 2 --dist worksteal)
@@ -44,7 +44,7 @@ JOBS ?= 2
 BENCH ?= all
 MARKS ?= not long
 
-.PHONY: help venv demo check $(CHECKS) types-linux types-darwin scripts test smoke test-rest $(SUITES) tours long long-tests docker-suite crashes sim sim-long verdicts mutants fuzz soak docs python-api configuration pictures bench clean
+.PHONY: help venv demo check $(CHECKS) types-linux types-darwin scripts test smoke test-rest $(SUITES) tours long long-tests docker-suite crashes sim sim-long verdicts mutants cli-mutants fuzz soak docs python-api configuration pictures bench clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^##@/ { printf "\n%s\n", substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  make %-14s%s\n", $$1, $$2 }' \
@@ -159,6 +159,9 @@ verdicts: $(TESTS) ## Check the four laws of verify on 5,000 simulated runs, or 
 
 mutants: $(TESTS) ## Break one invariant after the other to see what notices; QUICK=1 simulates only what no test notices
 	@$(BIN)/python -m tests.mutants --jobs $(JOBS) $(if $(QUICK),--quick)
+
+cli-mutants: $(TESTS) ## Measure how many generated mutants of the command line the quick tests catch: SEED=7 COUNT=200
+	@$(BIN)/python -m tests.mutants.generated --seed $(or $(SEED),3) --count $(or $(COUNT),200) --minimum 85
 
 $(FUZZES): $(TESTS)
 	@echo "Installing Atheris (once)" >&2
