@@ -39,6 +39,8 @@ def check_hosts_file(global_options: GlobalOptions, project: ComposeProject) -> 
                 print_warning(f"This is only what was copied to this machine. For the cluster on the swarm, add -p {other}.")
                 return HostsFile(is_copy_unconfirmed=True)
         name = selection.find_last_engine(project)
+    elif name is None and project.paths.swarm.exists():  # up to 0.14.0, a start on a swarm left the old journals here
+        name = selection.find_last_engine(project)
     if name is None or not selection.find_capabilities(name).has_remote_files:
         return HostsFile()
     copy = relative_to_cwd(project.output)

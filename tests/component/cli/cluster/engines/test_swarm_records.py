@@ -28,6 +28,8 @@ from votesync_cli.cluster.project import journals, recovery, uploads
 from votesync_cli.cluster.project.certificates import authority_of
 from votesync_cli.cluster.project.state import Intent, ProjectState
 from votesync_cli.errors import CheckFailed, EnvironmentFault, TimedOut
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations.stale_copy import check_hosts_file
 from votesync_cli.operations.survey import diagnose_project
 from votesync_cli.operations.up.journal_move import move_journals
 from votesync_cli.operations.up.planned_backend import refuse_outage
@@ -398,3 +400,11 @@ def test_the_copy_of_a_swarm_that_runs_under_another_name_says_so(tmp_path):
     (tmp_path / "shared_data/node_0").mkdir(exist_ok=True)
     (tmp_path / "shared_data/node_0/output.txt").write_bytes(OUTPUT)
     assert "For the cluster on the swarm, add -p other" in votesync(tmp_path, "file").stderr
+
+
+@pytest.mark.parametrize("last", ["local", "swarm"])
+def test_journals_that_were_left_behind_do_not_confirm_a_swarms_copy(local_project, tmp_path, monkeypatch, last):
+    monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/none")
+    local_project.paths.swarm.mkdir()
+    selection.record_last_engine(local_project, last)
+    assert check_hosts_file(GlobalOptions(), local_project).is_copy_unconfirmed == (last == "swarm")
