@@ -26,6 +26,7 @@ from pathlib import Path
 from node_runtime.file_system import is_inside, is_same_path, remove_tree
 from node_runtime.net import admin_client
 from node_runtime.net.faults.store import FAULTS_FILE
+from node_runtime.state_paths import LOCAL_STATE_FILE
 from votesync_cli.advice import format_command, format_retry
 from votesync_cli.cluster.engines import log_files
 from votesync_cli.cluster.engines.base import (
@@ -455,7 +456,7 @@ def _observe_service(project: ComposeProject, lifecycle: Lifecycle, name: str) -
         client_address=None if port is None or has_lost_port else f"{LOOPBACK}:{port}",
         is_address_assumed=is_assumed,
         has_lost_port=has_lost_port,
-        is_misplaced=_is_misplaced(project, record),
+        is_misplaced=_is_misplaced(project, record) or (pid is not None and _logs_to_other_project(project, pid)),
         cluster_id=record.environment.get("CLUSTER_ID"),
         started_at=record.started_at,
         log_offset=lifecycle.read_log_offset(name),
@@ -481,6 +482,15 @@ def _is_misplaced(project: ComposeProject, record: ServiceRecord) -> bool:
     mounts = [mount for service in project.services if service.name == record.service for mount in service.volumes]
     paths = [record.environment[name] for name in ("DATA_DIR", "SHARED_DIR") if name in record.environment]
     return bool(mounts and paths) and not any(is_inside(path, mount.source) for path in paths for mount in mounts)
+
+
+def _logs_to_other_project(project: ComposeProject, pid: int) -> bool:
+    """Return whether a process's project was moved away, and this one has taken its path. Only Linux tells that quickly."""
+    with suppress_and_log(OSError):
+        directory = Path(f"/proc/{pid}/fd/1").readlink().parent
+        is_engine_dir = directory.is_absolute() and (directory / LOCAL_STATE_FILE).exists()
+        return is_engine_dir and not is_same_path(directory, _engine_dir(project))
+    return False
 
 
 def _observe_unrecorded(project: ComposeProject, lifecycle: Lifecycle, name: str) -> ServiceState:

@@ -1,6 +1,7 @@
 """A copy of a local project whose original was moved afterwards, so that no path tells that it is a copy."""
 
 import shutil
+import sys
 from contextlib import closing
 from dataclasses import replace
 
@@ -112,3 +113,14 @@ def test_a_node_that_leaves_can_be_found_until_it_is_removed(local, original):
         local.remove(smaller, "cluster_sync_2")
         assert addresses.find_address(1) is None
     assert port not in list_ports(smaller)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="it reads /proc")
+def test_running_services_are_misplaced_for_a_copy_that_has_taken_the_path_of_their_project(local, tmp_path):
+    made = project_in(tmp_path / "lab")
+    start_all(local, made)
+    until(lambda: all(each.pid for each in local.observe(made)), "all services run")
+    assert [each.is_misplaced for each in local.observe(made)] == [False] * 3
+    shutil.copytree(made.directory.rename(tmp_path / "moved"), made.directory)
+    assert [each.may_use_other_files for each in local.observe(made)] == [True] * 3
+    remove_all(local, made)
