@@ -383,7 +383,7 @@ def _list_kept_places(project: ComposeProject, reported: Sequence[Path]) -> list
     if nodes and not _has_source(project, project.shared_dir):
         earlier = ("output-", f"{HISTORY_DIR}-", ".")
         paths += [path for path in sorted(project.shared_dir.glob("*")) if not path.name.startswith(earlier)]
-    paths = [path for path in paths if path not in reported and not _has_source(project, path)]
+    paths = [path for path in paths if path not in (*reported, project.output) and not _has_source(project, path)]
     names = [_display_path(path, project) for path in paths if not is_kept_name(path.name) and _has_content(path)]
     return list(dict.fromkeys([*names, *(volume for node in nodes for volume in node.other_volumes)]))
 

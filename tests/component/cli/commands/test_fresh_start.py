@@ -51,7 +51,7 @@ def test_a_file_that_the_nodes_create_while_they_stop_is_moved_too(lab):
 
 def test_an_empty_file_stays_for_nodes_that_need_it(lab):
     lab.project.output.write_bytes(b"")
-    lab.run("up", "--fresh", "--no-wait")
+    assert "Not moved" not in lab.run("up", "--fresh", "--no-wait")
     assert list(lab.project.shared_dir.glob("output*")) == [lab.project.output]
 
 
