@@ -165,6 +165,6 @@ def test_a_restore_leaves_a_cluster_of_its_name_alone(make_project, base_image):
     archive = back_up(lab)
     old = lab.directory.rename(lab.directory.with_name("old"))
     lab.directory.mkdir()
-    assert "exists on the docker engine" in lab.cli("restore", archive, code=1).stderr
+    assert f"`votesync down -p {lab.name} --engine docker`" in lab.cli("restore", archive, code=1).stderr
     old.rename(lab.directory)  # fails unless that is empty
     lab.cli("send", "still running")

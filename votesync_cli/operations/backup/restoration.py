@@ -177,9 +177,10 @@ def _require_free_name(engine_name: str, project: ComposeProject) -> None:
         is_taken = bool(engine.observe(project)) or engine.has_remote_journals(project)
     if not is_taken:
         return
-    removal = f"{format_command('down', ProjectFlags(project.name))} in its directory"
+    flags = ProjectFlags(project.name, engine=engine_name)  # the directory may have lost its record of the engine
+    removal = f"{format_command('down', flags)} in its directory"
     if selection.find_capabilities(engine_name).has_remote_files:
-        removal = f"{format_command('down -v', ProjectFlags(project.name))} in its directory, which gives up its journals"
+        removal = f"{format_command('down -v', flags)} in its directory, which gives up its journals"
     raise _NameTaken(
         f"A cluster named {project.name} exists on the {engine_name} engine.",
         f"To restore beside it, add -p with another name. To replace it, first run {removal}.",
