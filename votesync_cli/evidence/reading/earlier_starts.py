@@ -78,6 +78,9 @@ def describe_untested_code(report: Report, run_evidence: RunEvidence) -> str:
         is_old = report.size and all(part.run and not part.is_edited for part in run_evidence.file_history.parts)
         origin = ", and the file is from an earlier start" if is_old else ""
         return f"The last start has failed and was rolled back{origin}. Fix the cause of that failure first."
+    runs = run_evidence.file_history.runs
+    if project and runs and runs[-1].has_failed_update and not _has_unrecorded_start(run_evidence):
+        return "The last start failed before any new code ran, so this is the run before it. Fix that failure first."
     if project and (edit_note := describe_edited_script(project, run_evidence.services)):
         return edit_note
     if any(not start.keeps_nodes for start in starts):

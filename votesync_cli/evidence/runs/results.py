@@ -20,7 +20,7 @@ LARGE_TOTAL_BYTES = 2 * 1024**3  # if all runs together are larger, a note sugge
 # The keys of `run.json` that `runs --json` leaves out.
 _INTERNAL_KEYS = frozenset(
     {"votesync", "format", "gathering", "histories", "size", "begins_at", "final", "dropped", "cut_logs", "copies", "lengths"}
-    | {"began_empty", "position", "starts", "containers", "has_other_nodes"}
+    | {"began_empty", "position", "starts", "containers", "has_other_nodes", "has_failed_update"}
 )
 
 

@@ -10,6 +10,7 @@ import pytest
 from tests.support.cli import votesync
 from tests.support.printing_nodes import NODE, ROUNDS, TRACEBACK, open_nodes
 from tests.support.verify_builders import blocks, file_of
+from votesync_cli.errors import CommandFailed
 from votesync_cli.evidence.reading import networks
 from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.evidence.runs.starts import Start
@@ -151,6 +152,24 @@ def test_what_a_failed_start_wrote_is_not_explained_by_the_run_before(lab):
     assert "has failed and was rolled back. Fix" in said
     assert "clients have finished" not in said
     assert "votesync down" not in said
+
+
+@pytest.mark.parametrize("command", ["up --no-wait", "up --fresh --no-wait"])
+def test_after_a_failed_build_nothing_is_tested_until_one_succeeds(lab, monkeypatch, command):
+    def fail(*_, **__):
+        raise CommandFailed("The build has failed.", "Fix it.")
+
+    lab.project.output.write_bytes(GOOD)
+    piped = votesync(lab.project.directory, "verify").stdout
+    with monkeypatch.context() as patch:
+        patch.setattr(lab, "prepare_images", fail)
+        patch.setattr(lab, "prepare_next_cluster", fail)
+        assert "The build has failed." in lab.run(*command.split(), code=1)
+    assert read_totals(lab)["outcome"] == "not-tested"
+    assert show(lab).endswith(f"Fix that failure first. {ADVICE}")
+    assert votesync(lab.project.directory, "verify").stdout == piped
+    lab.run(*command.split())
+    assert "failure" not in show(lab, code=None)
 
 
 def test_a_job_that_ended_before_the_nodes_began_is_no_sender(lab):
