@@ -307,6 +307,20 @@ def test_journals_that_the_caller_has_read_are_all_judged(lab, is_remote):
     assert diagnose_project(engine, lab, remains=read_remains(engine, lab, [])).state.label == "minority lost"
 
 
+@pytest.mark.parametrize(("removed", "state"), [([], "stopped"), ([A], "minority lost")])
+def test_a_node_that_has_yet_to_join_has_lost_no_journal(lab, removed, state):
+    change_files(lab, removed)
+    fifth = sketch_project(lab.directory, 5).nodes[4]
+    project = replace(lab, services=(*lab.nodes, fifth), settings={"first": 4})
+    assert diagnose_project(MemoryEngine(), project, thorough=True).state.label == state
+
+
+def test_journals_that_a_recovery_has_set_aside_keep_waiting_for_the_swarm(tmp_path):
+    make_files(tmp_path, f"{UPLOADS}/cluster_sync_1/state")
+    with move_journals(make_swarm(), sketch_project(tmp_path, 1)):
+        assert list_files(tmp_path) == {f"{UPLOADS}/cluster_sync_1/state"}
+
+
 # --- a recovery ---
 
 
@@ -495,7 +509,7 @@ def test_a_copy_of_four_bytes_is_confirmed_by_hosts_that_have_as_many(
     engine.measure_remote_output = lambda _: size
     monkeypatch.setattr(selection, "connect_engine", lambda _: engine)
     make_files(tmp_path, FILE, *files)
-    assert check_hosts_file(GlobalOptions(engine=option), sketch_project(tmp_path)) == result
+    assert check_hosts_file(GlobalOptions(engine=option), sketch_project(tmp_path)) == (*result, False)
     assert bool(capsys.readouterr().err) == result[1]
 
 

@@ -287,3 +287,8 @@ def test_a_damaged_journal_excuses_no_wrong_file(tmp_path):
     verdict = judge(tmp_path, b"x")
     assert (verdict.violations, verdict.damaged) == (2, "")
     assert verdict.counterexample.places[1].text == "Container 0 "
+
+
+def test_a_later_list_of_members_does_not_decide_an_earlier_round(tmp_path):
+    write(tmp_path, 0, [ROUNDS[0], encode_member_round(ROUNDS[0], 1, (Member(0, bytes(16), True),))], 0, nodes=2)
+    assert read_decided(tmp_path) == (b"", False)

@@ -471,3 +471,8 @@ def test_a_gap_in_the_numbers_suggests_a_loss_unless_a_history_or_a_broken_line_
 def test_the_numbers_are_followed_from_one_batch_to_the_next(tmp_path, words, status):
     data = b"junk\njunk\n".join(map(write_messages, words.split()))
     assert verdicts(tmp_path, data, client_starts=ClientStarts([ClientStart(10)]))["session-order"].status == status
+
+
+def test_a_message_in_a_malformed_line_is_not_lost(tmp_path):
+    checked = report(tmp_path, ROUND + b"at 2: 2\n", [record(tmp_path, "1 2")])
+    assert ([each.rule for each in checked.failed], checked.last_round) == (["framing"], 0)

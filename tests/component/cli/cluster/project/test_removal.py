@@ -28,7 +28,7 @@ from tests.support.sketches import (
 )
 from votesync_cli.cluster.engines import selection, swarm
 from votesync_cli.cluster.engines.base import ServiceState
-from votesync_cli.cluster.project import moves, removal
+from votesync_cli.cluster.project import moves, other_mounts, removal
 from votesync_cli.cluster.project.node_kinds import EDITED, HAND_WRITTEN, LINKED, WITHOUT_PEERS
 from votesync_cli.cluster.project.other_mounts import list_other_mounts
 from votesync_cli.cluster.project.ownership import record_owner
@@ -445,3 +445,12 @@ def test_down_holds_the_lock_and_takes_the_records_over(tmp_path, monkeypatch):
     monkeypatch.setattr(removing, "open_engine", lambda *_: contextlib.nullcontext(engine))
     assert remove_project(GlobalOptions(), project, record=False).other_containers == ()
     assert engine.calls == [(True, True), "teardown lab"]
+
+
+@pytest.mark.parametrize(("key", "mounts"), [("extends", ["db"]), ("include", ["db"]), ("image", [])])
+def test_compose_is_asked_for_the_mounts_in_other_files(tmp_path, monkeypatch, key, mounts):
+    monkeypatch.setattr(other_mounts, "find_current_compose", lambda: ["compose"])
+    monkeypatch.setattr(other_mounts, "command_output", lambda *_: "services: {db: {volumes: ['./db:/db']}}")
+    make_files(tmp_path, "db/", f"compose.yml=services: {{db: {{{key}: other}}}}", "more.yml=services: {}")
+    project = sketch_project(tmp_path, overrides=(tmp_path / "more.yml",))
+    assert name_paths(tmp_path, list_other_mounts(project)) == mounts
