@@ -70,6 +70,9 @@ def _find_rollback_log(project: ComposeProject) -> Path | None:
     if not os.path.isfile(path):
         return None
     saved_at = path.stat().st_mtime
+    with suppress_and_log(OSError):
+        if project.nodes and project.output.stat().st_mtime > saved_at:  # Compose has started the nodes since
+            return None
     has_later_run = any(run.ended is None or run.ended.timestamp() > saved_at for run in store.project_runs(project))
     return None if has_later_run else path
 

@@ -16,6 +16,7 @@ from votesync_cli.cluster.engines.base import NodeStatus, ServiceState
 from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.project import removal
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import Interrupted, VotesyncError
 from votesync_cli.evidence.runs.file_copies import release_spare_copy
 from votesync_cli.operations.draft import ComposeDraft
@@ -159,15 +160,19 @@ class UpRun:
         done: list[Operation] = []
         _try_undo(lambda: done.extend(backend.list_done()))
         steps = plan_rollback(done, keeps_recreated=self._project.node_kind.is_hand_written)
+        log = None
         if steps:
             removed = [step.service for step in steps if step.kind == "remove"]
-            save_output(self._engine, self._project, removed, backend.read_job_output())
+            log = save_output(self._engine, self._project, removed, backend.read_job_output())
             print_progress(f"Rolling back {plural(len(steps), 'service')} (--no-rollback keeps them)")
         for group in group_operations(steps):
             change_in_parallel([partial(backend.execute_step, step) for step in group], _try_undo, self._engine.parallel_limit)
         if not _has_replaced(done):
             _try_undo(self._restore_files)
         backend.finish_rollback()  # stops the jobs, so that they can be removed
+        if log is not None:
+            with suppress_and_log(OSError):
+                log.touch()  # a file that is newer than the log was written by a later start
         if not backend.before:
             _try_undo(partial(self._engine.teardown, self._project))
 

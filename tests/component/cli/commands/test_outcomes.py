@@ -144,10 +144,22 @@ def test_an_open_round_is_a_mistake_once_the_clients_have_finished(lab):
     assert "PASS: framing NOT CHECKED" in show(lab, code=1), "one message shows no order"
 
 
+def write_near_rollback(lab, content, seconds_after):
+    lab.project.output.write_bytes(content)
+    written_at = lab.project.paths.locate_rollback_log(lab.project.name).stat().st_mtime_ns + seconds_after * 10**9
+    os.utime(lab.project.output, ns=(written_at, written_at))
+
+
+def test_a_file_that_was_written_after_a_rollback_is_not_blamed_on_it(lab):
+    roll_back(lab)
+    write_near_rollback(lab, GOOD, seconds_after=1)
+    assert "rolled back" not in show(lab)
+
+
 def test_what_a_failed_start_wrote_is_not_explained_by_the_run_before(lab):
     lab.project.output.touch()
     roll_back(lab)
-    lab.project.output.write_bytes(blocks(ROUNDS[0][0]))
+    write_near_rollback(lab, blocks(ROUNDS[0][0]), seconds_after=0)
     said = show(lab, code=1)
     assert "has failed and was rolled back. Fix" in said
     assert "clients have finished" not in said
