@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import chain, islice
+from pathlib import Path
 
 from node_runtime.protocol import votelog
 from votesync_cli.advice import add_project_flags, format_command, format_retry
@@ -213,8 +214,11 @@ def _describe_failures(failures: Sequence[Failure]) -> str:
     return "\n".join(filter(None, [*parts, describe_doubt(failures)]))
 
 
-def save_output(engine: Engine, project: ComposeProject, names: Collection[str], more: Iterable[str]) -> None:
-    """Save what these services have printed, and `more` lines, before a rollback removes them. A failure is only printed."""
+def save_output(engine: Engine, project: ComposeProject, names: Collection[str], more: Iterable[str]) -> Path | None:
+    """Save what these services have printed, and `more` lines, before a rollback removes them.
+
+    Return the log, if one was written. A failure is only printed.
+    """
     path = project.paths.locate_rollback_log(project.name)
     try:
         existing = [each.service for each in engine.observe(project) if each.service in names and not each.problem]
@@ -227,5 +231,7 @@ def save_output(engine: Engine, project: ComposeProject, names: Collection[str],
         if first := next(output, ""):
             write_chunks(path, chain([first], output))
             print_progress(f"Saved what the services printed in {relative_to_cwd(path)}")
+            return path
     except VotesyncError as error:
         print_warning(f"What the services printed is not saved. {error.message}")
+    return None
