@@ -8,7 +8,6 @@ import hashlib
 import json
 import os
 import re
-import shutil
 import tarfile
 import tempfile
 import time
@@ -33,6 +32,7 @@ CHECKPOINT = "checkpoint"
 PROJECT = "project/"
 
 _CHUNK = 256 * 1024
+_SYNC_BYTES = 4 * 1024 * 1024  # on the same disk, one sync of a large archive would delay the syncs of the nodes
 _MAX_MANIFEST = 4 * 1024 * 1024
 _MAX_HEADER = 64 * 1024  # bytes between the contents of two members, and after the last one
 _LEVEL = 1  # the fastest compression leaves the most processor time to the nodes
@@ -88,7 +88,10 @@ class Spool:
     def copy_to(self, archive: IO[bytes]) -> None:
         """Write the content as one gzip stream. A sequence of such streams is a gzip file too. Raises: OSError."""
         self._file.seek(0)
-        shutil.copyfileobj(self._file, archive)
+        while part := self._file.read(_SYNC_BYTES):
+            archive.write(part)
+            archive.flush()
+            os.fsync(archive.fileno())
         archive.write(self._compressor.flush())
 
 
