@@ -85,13 +85,13 @@ class Spool:
             with translate_os_errors(self._directory):
                 self._file.write(compressed)
 
-    def copy_to(self, archive: IO[bytes]) -> None:
-        """Write the content as one gzip stream. A sequence of such streams is a gzip file too. Raises: OSError."""
+    def copy_to(self, archive: IO[bytes], path: Path) -> None:
+        """Write one gzip stream to the open archive at `path`. A sequence of them is a gzip file too. Raises: OSError."""
         self._file.seek(0)
         while part := self._file.read(_SYNC_BYTES):
             archive.write(part)
             archive.flush()
-            os.fsync(archive.fileno())
+            system.sync_path(path)
         archive.write(self._compressor.flush())
 
 
@@ -124,7 +124,7 @@ def write_archive(path: Path, members: Mapping[str, Spool | bytes], modes: Mappi
                 header.mtime = int(time.time())
                 archive.write(gzip.compress(header.tobuf()))
                 if isinstance(content, Spool):
-                    content.copy_to(archive)
+                    content.copy_to(archive, draft)
                 else:
                     archive.write(gzip.compress(content))
                 archive.write(gzip.compress(bytes(-header.size % tarfile.BLOCKSIZE)))
