@@ -23,7 +23,7 @@ from node_runtime.file_system import find_relative_path
 from votesync_cli.cluster.engines.docker.containers import Summary
 from votesync_cli.cluster.engines.docker.images.content import list_layers, open_image
 from votesync_cli.cluster.engines.docker.images.context_archive import list_data_patterns
-from votesync_cli.cluster.engines.docker.images.identity import find_image, find_image_with_manifests, identify_image
+from votesync_cli.cluster.engines.docker.images.identity import find_image_with_manifests, identify_image
 from votesync_cli.cluster.engines.docker.images.record import read_image_record, write_image_record
 from votesync_cli.cluster.engines.docker.labels import labelled_service
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
@@ -65,7 +65,7 @@ class EqualImages:
         oldest_first = sorted(containers, key=lambda container: container.get("Created", 0))
         # For each name, its newest container. Without one, its image only shows whether the build changes anything.
         self._users = {name: each for each in oldest_first if (name := names.get(labelled_service(each)))}
-        self._unused = {name: find_image(api, name) or {} for name in builds if name not in self._users}
+        self._unused = self._inspect(builds.keys() - self._users.keys())
         self._restored: set[str] = set()  # the names that have their old images again
         self.current: dict[str, Image] = {}
 
@@ -123,7 +123,7 @@ class EqualImages:
             return True
         if container := self._users.get(name):
             return identify_image(self._api, new) != (_read_manifest(container) or container["ImageID"])
-        old = self._unused[name]
+        old = self._unused.get(name, {})
         return list_layers(old) != list_layers(new) or _read_settings(old) != _read_settings(new)
 
     def _restore_record(self, old_ids: Mapping[str, str]) -> None:
