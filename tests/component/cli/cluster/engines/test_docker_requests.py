@@ -55,6 +55,9 @@ def fake(tmp_path, monkeypatch):
         helper = tmp_path / "bin" / f"docker-credential-{name}"
         helper.write_text(f'#!/bin/sh\necho "$1" >> "{tmp_path}/asked"\n{script}\n', "utf-8")
         helper.chmod(0o755)
+    docker = tmp_path / "bin/docker"
+    docker.write_text("#!/bin/sh\nexit 1\n", "utf-8")  # it has no buildx, whatever this machine has
+    docker.chmod(0o755)
     with FakeDocker() as engine:
         engine.sent = {}
 
