@@ -268,8 +268,11 @@ def render_page() -> str:
     )
 
 
-def _describe_command(name: str, command: Any) -> Iterable[str]:
-    """Yield the paragraphs about a command and its subcommands. They do not depend on how Click formats its help."""
+def _describe_command(name: str, command: Any, sibling_tables: dict[str, str]) -> Iterable[str]:
+    """Yield the paragraphs about a command and its subcommands. They do not depend on how Click formats its help.
+
+    `sibling_tables` collects the tables of options of one command's subcommands, each with the first subcommand that has it.
+    """
     subcommands = getattr(command, "commands", {})
     arguments = [param for param in command.params if param.param_type_name == "argument"]
     options = [param for param in command.params if param not in arguments]
@@ -282,19 +285,22 @@ def _describe_command(name: str, command: Any) -> Iterable[str]:
     if rows := [[f"`{argument.metavar}`", argument.help.removesuffix(".")] for argument in arguments if argument.help]:
         yield _format_table("argument, meaning", rows)
     if own_options:
-        yield _format_options(own_options)
+        table = _format_options(own_options)
+        first = sibling_tables.setdefault(table, name)
+        yield table if first == name else f"It has the options of [`{first}`](#{first.replace(' ', '-')})."
     if own_options != options:
         yield f"[Configuration](configuration.md#options-of-up) lists its {'other ' if own_options else ''}options."
     for listing in listings:
         title, _, lines = listing.partition("\n")
         yield f"{title}\n\n```text\n{textwrap.dedent(lines).strip()}\n```"
+    tables: dict[str, str] = {}
     for word, subcommand in subcommands.items():
-        yield from _describe_command(f"{name} {word}", subcommand)
+        yield from _describe_command(f"{name} {word}", subcommand, tables)
 
 
 def render_commands_page() -> str:
     """Return the page of all commands as it should be."""
-    paragraphs = [text for name in sorted(COMMANDS) for text in _describe_command(name, load_command(name))]
+    paragraphs = [text for name in sorted(COMMANDS) for text in _describe_command(name, load_command(name), {})]
     return "\n\n".join([COMMANDS_INTRODUCTION, *paragraphs]) + "\n"
 
 
