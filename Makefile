@@ -103,7 +103,7 @@ imports: $(TESTS)
 	@$(BIN)/lint-imports --no-logo
 
 form: $(TESTS)
-	@$(PYTEST) tests/test_tidy.py tests/test_logged_events.py tests/test_invariants.py tests/test_docs.py tests/test_python_api.py
+	@$(PYTEST) tests/test_*.py
 
 $(CHECKS_SCRIPTS): | $(RUNS)
 	@command -v npm >/dev/null || { \
