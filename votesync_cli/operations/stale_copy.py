@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Callable
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -43,11 +44,16 @@ def check_hosts_file(global_options: GlobalOptions, project: ComposeProject) -> 
         name = selection.find_last_engine(project)
     if name is None or not selection.find_capabilities(name).has_remote_files:
         return HostsFile()
+    return compare_with_hosts(project, lambda: selection.connect_engine(name))
+
+
+def compare_with_hosts(project: ComposeProject, connect: Callable[[], Engine]) -> HostsFile:
+    """Compare the copy here with the file of the hosts that `connect` reaches. Warn if they cannot confirm it."""
     copy = relative_to_cwd(project.output)
     copied = file_size(copy)  # measured first, because another command may be fetching more
     try:
         require_own_state(project)
-        with contextlib.closing(selection.connect_engine(name)) as engine:
+        with contextlib.closing(connect()) as engine:
             size = engine.measure_remote_output(project)
             if size is None and selection.recorded_engine(project) is None and not engine.has_remote_journals(project):
                 return HostsFile()  # as after `down -v`: this machine has all that is left
