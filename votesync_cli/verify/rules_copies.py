@@ -64,7 +64,7 @@ def _compare_chunks(chunks: dict[int, bytes], start: int, files: dict[int, Binar
         (common_byte, top_count), (_, second_count) = Counter(byte_by_node.values()).most_common(2)
         if top_count > second_count:
             deviating = [node for node, byte in byte_by_node.items() if byte != common_byte]
-            predicate = "differs from the others"
+            predicate = "differs from the others" if len(deviating) == 1 else "differ from the others"
         else:  # a tie, so it is unknown which copy is right
             deviating = list(byte_by_node)
             predicate = "differ"
