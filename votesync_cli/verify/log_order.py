@@ -20,7 +20,7 @@ _RESETS = frozenset({"start", "dropped", "thinned"})  # lines before these event
 
 @dataclass(slots=True)
 class _GrantRange:
-    """A leader's log has every grant from `first` to `last`."""
+    """A leader's log has every grant from `first` to `last`, which are of one term."""
 
     first: GrantKey
     last: GrantKey
@@ -54,7 +54,7 @@ class LogOrderChecker:
 
     def has_all_grants_around(self, key: GrantKey) -> bool:
         """Return True if the leader's log is complete where this grant would be."""
-        return any(known.first[0] == key[0] == known.last[0] and known.first <= key <= known.last for known in self._ranges)
+        return any(known.first <= key <= known.last for known in self._ranges)
 
     def advance(self, event: Event, offset: int) -> bool:
         """Go to the next line of a node's log, near `offset` of the file. Return False if it repeats the line before."""

@@ -191,7 +191,7 @@ def _observe_stall(trial: Trial, awaited: PhaseOutcome) -> Stall:
 
 def _is_loss(trial: Trial, awaited: PhaseOutcome) -> bool:
     """Return whether the late messages of a phase count only as lost, and not against the promise of the phase."""
-    if not (awaited.late and awaited.has_all_answers):
+    if not awaited.has_all_answers:
         return False
     return (trial.protocol == "json" and awaited.proves == named.ANSWERED) or not _may_be_waiting(trial, awaited)
 
