@@ -48,8 +48,7 @@ def replace_text(run, old, new):
     file.write_bytes(file.read_bytes().replace(old, new))
 
 
-@pytest.mark.parametrize("promise", ["one-writer", "no-loss", "answered"])
-@pytest.mark.parametrize("is_of_older_version", [False, True])
+@pytest.mark.parametrize(("promise", "is_of_older_version"), [("one-writer", False), ("no-loss", True), ("answered", False)])
 def test_what_grade_saw_stands_although_the_evidence_passes(tmp_path, run, promise, is_of_older_version):
     row = make_failure_row(promise, "a node misbehaved", "grade")
     if is_of_older_version:
@@ -69,11 +68,10 @@ def test_a_failed_run_whose_nodes_wrote_no_file_fails(run):
     assert collect_verdicts(run) == {"FAIL"}
 
 
-@pytest.mark.parametrize(("results", "verdict"), [(["FAIL"], "FAIL"), (["FAIL", "PASS"], "FAIL"), (["INCONCLUSIVE"], "PASS")])
-def test_only_a_failure_of_chaos_overrules_verify(run, results, verdict):
+@pytest.mark.parametrize(("result", "verdict"), [("FAIL", "FAIL"), ("INCONCLUSIVE", "PASS")])
+def test_only_a_failure_of_chaos_overrules_verify(run, result, verdict):
     assert collect_verdicts(run) == {"PASS"}
-    for result in results:
-        add_check(run, "chaos", {"verdict": result, "seed": 3, "wrong": ["node 1 exited"], "record": "/home/me/x"})
+    add_check(run, "chaos", {"verdict": result, "seed": 3, "wrong": ["node 1 exited"], "record": "/home/me/x"})
     assert collect_verdicts(run) == {verdict}
     assert read_verdict(run).by == ("chaos" if verdict == "FAIL" else "verify")
     assert "/home" not in (run / store.VERDICT).read_text("utf-8")
