@@ -65,6 +65,18 @@ def write_history(path: Path, lines: list[dict[str, Any]]) -> Path:
     return path
 
 
+def write_short_history(directory, words, session="a", *, exclusive=True, done=True, boot="b", shift=0, base=0, **fields):
+    """Write a history. Message `2` is sent at 20 and acknowledged at 25; `2?` gets no answer, and `2!` is refused."""
+    lines = [{"event": "begin", "from": int(words[0]), "boot": boot, "mono": 0, "ts": 1.0, "exclusive": exclusive}]
+    for word in words.split():
+        seq = int(word[0])
+        lines.append({"event": "invoke", "seq": seq, "time": base + seq, "text": word[0], "node": 0, "mono": 10 * seq + shift})
+        if word[1:] != "?":
+            lines.append({"event": "fail" if word[1:] else "ok", "seq": seq, "mono": 10 * seq + 5 + shift})
+    lines += [{"event": "done", "mono": 99, "ts": 2.0}] * done
+    return write_history(directory / f"{session}.jsonl", [line | {"session": session} | fields for line in lines])
+
+
 def number_history(lines: list[dict[str, Any]]) -> list[dict[str, Any]]:
     """Give the lines their numbers now, so that removing one leaves a gap."""
     numbered = ("begin", "ok", "fail", "done")

@@ -141,3 +141,10 @@ def test_the_timeline_has_the_faults_the_news_and_the_votes_of_a_failure():
     )
     assert [row[:2] for row in rows] == [(1, "chaos"), (2, "chaos"), (5, "node 0"), (7, "node 1")]
     assert (rows[-1].what, evaluation.rules_without_evidence(report)) == ('!! written {"round": 1}', ["none"])
+
+
+def test_the_timeline_has_each_fault_once_and_no_routine_event():
+    fault = {"event": "fault", "fault": "f1", "detail": {"kind": "cut", "from": [0], "to": [1]}}
+    routine = {"event": "repair", "start": 0, "end": 0, "changed": 0}
+    rows = evaluation.timeline_rows([], read_logs(fault, fault | {"node": 1}, routine), [])
+    assert [row[:2] for row in rows] == [(5, "node 0")]

@@ -9,9 +9,10 @@ import pytest
 from node_runtime.protocol.votelog import encode
 from tests.support.journal_builders import chain, make_logs, write
 from tests.support.memory_engine import MemoryEngine
-from tests.support.sketches import DATA, change_service, client_state, make_files, node_state, sketch_project
+from tests.support.sketches import DATA, change_service, client_state, make_files, name_paths, node_state, sketch_project
 from tests.support.verify_builders import file_of, good_rounds, history_lines, write_history
 from tests.support.vote_builders import number_lines
+from votesync_cli.advice import ProjectFlags, advise_for
 from votesync_cli.cluster.project.node_kinds import EDITED
 from votesync_cli.cluster.project.services import BUILT_IN, Build
 from votesync_cli.errors import EnvironmentFault, Inconclusive
@@ -100,7 +101,7 @@ def test_a_stored_failure_fails_the_run_and_is_mentioned_for_the_file(tmp_path, 
     write_verdict(evidence.run.path, stored)
     report = verify(monkeypatch, evidence, is_about_run=source == "run")
     assert (report.exit_code, "is still FAIL" in "".join(report.notes)) == result
-    assert (report.size, report.outcome) == (len(data or b""), "")
+    assert (report.size, report.outcome, report.caveat) == (len(data or b""), "", "")
     assert data or (report.blocks, report.rounds, report.sessions) == (0, 0, 0)
 
 
@@ -138,6 +139,7 @@ def test_only_a_named_copy_may_have_other_line_ends(tmp_path, source, is_named, 
     evidence = find_evidence(tmp_path, source, CONTENT.replace(b"\n", b"\r\n"))
     checked = check_run(evidence, CheckOptions(evidence.file if is_named else None, can_advise=can_advise))
     assert (bool(checked.report.failed), "For advice" in "".join(checked.report.notes)) == (fails, fails and not can_advise)
+    assert ("only its text is checked" in "".join(checked.report.notes)) != fails
     assert (checked.evidence.is_project, checked.evidence.is_running) == (source == "project" and can_advise, source == "run")
 
 
@@ -148,11 +150,10 @@ def test_only_a_named_copy_may_have_other_line_ends(tmp_path, source, is_named, 
 def test_votes_of_a_history_that_was_given_up_are_left_out_if_the_journals_cover_the_file(
     tmp_path, journal_rounds, logged, status
 ):
-    logs = number_lines(make_logs(ROUNDS if logged == "own" else [ROUNDS[0], [(0, "0", 7, "x")]]))
-    (tmp_path / "votes.log").write_bytes(b"".join(encode(*log) for log in logs.values()))
+    logs = write_logs(tmp_path, ROUNDS if logged == "own" else [ROUNDS[0], [(0, "0", 7, "x")]])
     for node in range(2) if journal_rounds else ():
         write(tmp_path / DATA, node, chain(ROUNDS[:journal_rounds]), journal_rounds)
-    report = check_run(find_evidence(tmp_path, logs=LogFiles([tmp_path / "votes.log"]), lost_vote_notes=["Lost."])).report
+    report = check_run(find_evidence(tmp_path, logs=logs, lost_vote_notes=["Lost."])).report
     verdict = next(each for each in report.verdicts if each.rule == "majority")
     assert (verdict.status, verdict.is_partly_checked) == (status, status == "NOT CHECKED")
     assert [note[:17] for note in report.notes] == ["Left out: 1 round", "Lost."] * (status == "NOT CHECKED")
@@ -245,7 +246,7 @@ def test_the_states_of_the_services_decide_whether_a_run_has_finished(
     assert checking.read_for_checker(evidence).unfinished_hint.partition(",")[0] == hint
     report = verify(monkeypatch, evidence)
     assert sentence in report.outcome_sentence
-    assert (report.failed_clients, report.next_step) == (failed_clients, "")
+    assert (report.failed_clients, report.next_step, report.caveat) == (failed_clients, "", "")
 
 
 @pytest.mark.parametrize(
@@ -280,6 +281,7 @@ def test_code_that_has_written_nothing_gets_advice_if_it_is_the_user_s(
         ([node_state(0), FINISHED], False, ""),
         ([node_state(0, "exited", exit_code=1)], False, ""),
         ([node_state(0, "exited", exit_code=1), client_state(0)], True, "other"),
+        ([node_state(0)], False, "other"),
     ],
 )
 def test_a_missing_file_gets_advice_unless_the_services_explain_it(tmp_path, services, is_recorded, advice):
@@ -312,3 +314,85 @@ def test_only_a_start_of_clients_lets_them_count_again(tmp_path):
     starts = [(1, Start(0, "")), (2, Start(0, "", starts_clients=True))]
     evidence = find_evidence(tmp_path, file_history=SimpleNamespace(locate_starts=lambda: starts, checked_runs=()))
     assert checking.read_for_checker(evidence).client_starts.list_between(0, 9) == [(2, False)]
+
+
+def write_logs(directory, rounds):
+    (directory / "votes.log").write_bytes(b"".join(encode(*log) for log in number_lines(make_logs(rounds)).values()))
+    return LogFiles([directory / "votes.log"])
+
+
+@pytest.mark.parametrize(
+    ("kind", "data", "notes"),
+    [
+        (BUILT_IN, CONTENT, ("Source.", "Lost.")),
+        (EDITED, CONTENT, ("Source.", "Lost.")),
+        (BUILT_IN, CONTENT + b"junk\n", ("Source.",)),
+    ],
+    ids=["built in", "edited", "damaged"],
+)
+def test_lost_logs_explain_missing_votes_unless_the_file_is_damaged(tmp_path, kind, data, notes):
+    evidence = find_evidence(
+        tmp_path, "project", data, kind, logs=write_logs(tmp_path, ROUNDS[:1]), notes=["Source."], lost_vote_notes=["Lost."]
+    )
+    assert check_run(evidence).report.notes == notes
+
+
+def test_votes_of_another_history_are_left_out_if_the_journals_refute_the_end_of_the_file(tmp_path):
+    write(tmp_path / DATA, 0, chain(ROUNDS[:1]), 1, nodes=1)
+    evidence = find_evidence(tmp_path, logs=write_logs(tmp_path, [ROUNDS[0], [(0, "0", 7, "x")]]))
+    report, _ = checking.check_with_own_votes(evidence, checking.read_for_checker(evidence), None)
+    assert [each.rule for each in report.failed] == ["agreement"]
+
+
+def test_what_was_written_after_the_file_was_measured_is_not_checked(tmp_path):
+    report = check_run(find_evidence(tmp_path, data=CONTENT + b"junk\n", size=len(CONTENT))).report
+    assert (report.exit_code, report.size) == (0, len(CONTENT))
+
+
+@pytest.mark.parametrize(
+    ("data", "is_remote", "can_advise", "has_advice"),
+    [(b"", False, True, True), (None, False, True, True), (b"", True, True, False), (b"", False, False, False)],
+)
+def test_the_journals_explain_a_lost_file_but_restore_only_the_project_s_own(tmp_path, data, is_remote, can_advise, has_advice):
+    write(tmp_path / DATA, 0, chain(ROUNDS), 2, 2, nodes=1)
+    report = check_run(find_evidence(tmp_path, data=data, is_remote=is_remote), CheckOptions(can_advise=can_advise)).report
+    assert (len(report.diagnoses), "votesync up" in report.advice) == (1, has_advice)
+
+
+@pytest.mark.parametrize(("source", "is_said"), [("project", True), ("run", True), ("archive", False)])
+def test_a_failure_mentions_the_edited_source_of_the_project(tmp_path, source, is_said):
+    make_files(tmp_path, "node_runtime/node.py")
+    evidence = find_evidence(tmp_path, source, b"junk\n")
+    project = evidence.project and change_service(
+        replace(evidence.project, settings={"standalone": True}), 0, build=Build(tmp_path)
+    )
+    report = check_run(replace(evidence, project=project, run=None if project else evidence.run)).report
+    assert ("The source of the nodes was edited" in "".join(report.notes)) is is_said
+
+
+@pytest.mark.parametrize(("is_named", "counts"), [(False, (1, 0)), (True, (0, 1))])
+def test_messages_in_another_file_are_mentioned_once(tmp_path, is_named, counts):
+    evidence = find_evidence(tmp_path, data=b"", kind=EDITED)
+    evidence.file.with_name("other.txt").write_bytes(CONTENT)
+    checked = check_run(evidence, CheckOptions(evidence.file if is_named else None))
+    report = run_outcome.add_outcome(checked.report, evidence, checked.evidence)
+    assert tuple(text.count("There are messages in") for text in ("".join(report.stall), report.next_step)) == counts
+
+
+def test_a_crash_does_not_explain_a_missing_file_if_another_file_has_messages(tmp_path):
+    evidence = find_evidence(tmp_path, "project", None, EDITED, [node_state(0, "exited", exit_code=1)])
+    evidence.file.with_name("other.txt").write_bytes(CONTENT)
+    write_verdict(evidence.run.path, FAILURE)
+    with pytest.raises(run_outcome.MissingFile) as caught:
+        check_run(evidence)
+    assert "other.txt" in caught.value.hint
+
+
+@pytest.mark.parametrize(
+    ("source", "typed", "first", "names"),
+    [("project", None, ["."], {".", DATA}), ("run", "link/compose.yml", ["link"], {"link", "."}), ("archive", None, [], set())],
+)
+def test_the_directories_that_a_stored_verdict_leaves_out(tmp_path, source, typed, first, names):
+    with advise_for(ProjectFlags(file=typed and tmp_path / typed)):
+        found = name_paths(tmp_path, verification.list_private_directories(find_evidence(tmp_path, source)))
+    assert (found[:1], set(found)) == (first, names)

@@ -35,6 +35,7 @@ def describe(verdict):
 def read_decided(directory, data=b"", limit=10**6):
     """Return the decided file, and whether it is whole."""
     with write_output(directory, data).open("rb") as file:
+        file.read()  # as the other rules have done
         decided = JournalChecker(file, find_journal_dirs(directory), FileFacts(0)).write_decided_file(io.BytesIO(), limit)
     return decided and (decided.file.getvalue(), decided.is_whole)
 
@@ -60,17 +61,22 @@ def read_decided(directory, data=b"", limit=10**6):
         ("ooy-", "", "NOT CHECKED", 1),
         ("ooR-", "", "NOT CHECKED", None),
         ("oou-", "", "NOT CHECKED", None),
+        ("yyyt", "", "PASS", 2),
+        ("ttyy", "", "NOT CHECKED", 1),
+        ("oooop-", "", "FAIL: line 5 is not what was decided: round 3 in the journal of node 0", None),
     ],
 )
 def test_only_more_than_half_of_the_voters_decide_the_last_round(tmp_path, voters, learners, result, decided):
     """A node has that round (y), lacks it (n), has another one (o), or its journal is missing (-).
 
     A journal that has replaced a lost one lacks it (r) or has the other (R). So does one whose end is unknown (u).
+    A leader of another term has proposed the same messages (t) or the other ones (p).
     """
     kinds = voters + learners
     members = tuple(Member(node, bytes([node]) * 16, voter=node < len(voters)) for node in range(len(kinds)))
     start = [ROUNDS[0], encode_member_round(ROUNDS[0], 1, members)]
     ends = {"y": chain(ROWS[1:2], start[1])} | dict.fromkeys("oRu", chain(OTHER, start[1]))
+    ends |= {"t": chain(ROWS[1:2], start[1], term=2), "p": chain(OTHER, start[1], term=2)}
     for node, kind in enumerate(kinds):
         if kind != "-":
             place = write(tmp_path, node, start + ends.get(kind, []), 2, nodes=1 if kind in "rR" else len(kinds))
@@ -198,6 +204,10 @@ def flip(data, index):
         pytest.param(lambda data, _: flip(data, data.rindex(b"message")), False, (1, True, False, False), id="torn"),
         pytest.param(lambda data, _: flip(data, data.index(b"message")), None, (0, False, True, False), id="first changed"),
         pytest.param(lambda data, _: data[:10], True, (0, False, False, True), id="cut in the header"),
+        pytest.param(lambda data, second: data[:second] + b"x" * 999, True, (1, False, True, True), id="overwritten"),
+        pytest.param(
+            lambda data, _: flip(data, data.rindex(b"message")) + b"x", True, (1, False, True, True), id="changed before junk"
+        ),
     ],
 )
 def test_a_damaged_journal_is_told_from_a_short_one(tmp_path, change, is_promised, state):
@@ -292,3 +302,72 @@ def test_a_damaged_journal_excuses_no_wrong_file(tmp_path):
 def test_a_later_list_of_members_does_not_decide_an_earlier_round(tmp_path):
     write(tmp_path, 0, [ROUNDS[0], encode_member_round(ROUNDS[0], 1, (Member(0, bytes(16), True),))], 0, nodes=2)
     assert read_decided(tmp_path) == (b"", False)
+
+
+@pytest.mark.parametrize(
+    ("synced", "result"), [((1, 1), "NOT CHECKED"), ((1, 2), f"FAIL: the file has {SIZE} bytes, but node 1 has fsynced")]
+)
+def test_a_shared_file_has_to_have_what_any_node_has_fsynced(tmp_path, synced, result):
+    for node, count in enumerate(synced):
+        write(tmp_path, node, ROUNDS, 4, count, nodes=2)
+    assert describe(judge(tmp_path, file_of(ROWS[:1]))).startswith(result)
+
+
+def test_a_copy_has_to_have_only_what_its_own_node_has_fsynced(tmp_path):
+    journal = write(tmp_path, 1, ROUNDS, 4, 4, nodes=2)
+    (tmp_path / "other").touch()
+    rules = verdicts(
+        tmp_path, b"", journals=[journal], copies={0: tmp_path / "output.txt", 1: tmp_path / "other"}, is_project=True
+    )
+    assert (rules["agreement"].status, rules["copies"].violations) == ("NOT CHECKED", 1)
+    assert rules["copies"].counterexample.hint == "`votesync up` restores it from the other nodes."
+
+
+def test_an_empty_file_that_nobody_has_written_yet_is_not_too_short(tmp_path):
+    write(tmp_path, 0, ROUNDS, 4, nodes=1)
+    assert describe(judge(tmp_path, b"")).startswith("NOT CHECKED: the last decided rounds")
+
+
+def change_voters(after, count):
+    return encode_member_round(after, 1, tuple(Member(node, bytes([node]) * 16, True) for node in range(count)))
+
+
+def test_each_round_is_decided_by_the_voters_of_its_time(tmp_path):
+    first = change_voters(ROUNDS[0], 3)
+    (second,) = chain(ROWS[1:2], first)
+    for node in 0, 1:
+        write(tmp_path, node, [ROUNDS[0], first, second, change_voters(second, 4)], 2, nodes=2)
+    assert judge(tmp_path, file_of(ROWS[:2])).detail.startswith("2 journals, decided up to round 3 ")
+
+
+def test_the_longest_journal_knows_the_end_of_the_log_and_its_voters(tmp_path):
+    write(tmp_path, 0, [], 0, nodes=2)
+    write(tmp_path, 1, [ROUNDS[0], change_voters(ROUNDS[0], 3)], 2, nodes=2)
+    assert describe(judge(tmp_path, file_of(ROWS[:1]))) == "NOT CHECKED: the journal of node 2"
+    with (tmp_path / "output.txt").open("rb") as file:
+        checkers = [JournalChecker(file, journals, FileFacts(0)) for journals in ([], find_journal_dirs(tmp_path))]
+        assert [each.log_end for each in checkers] == [0, SIZE]
+        assert not checkers[1].write_decided_file(io.BytesIO(), SIZE).is_compacted
+
+
+def test_a_line_that_shifts_the_rest_of_the_file_is_one_violation(tmp_path):
+    write(tmp_path, 0, ROUNDS, 4, nodes=1)
+    assert judge(tmp_path, b"junk\n" + file_of(ROWS)).violations == 1
+
+
+@pytest.mark.parametrize("change", ["compacted", "emptied"])
+def test_no_decided_file_is_made_from_a_journal_that_has_changed_meanwhile(tmp_path, change):
+    place = write(tmp_path, 0, ROUNDS, 4, nodes=1)
+    with write_output(tmp_path, b"").open("rb") as file:
+        checker = JournalChecker(file, [place], FileFacts(0))
+        place.rename(tmp_path / "old")
+        write_compacted(tmp_path) if change == "compacted" else write(tmp_path, 0, [], 0, nodes=1)
+        assert checker.write_decided_file(io.BytesIO(), 10**6) is None
+
+
+def test_a_difference_in_the_last_round_that_stays_is_remembered(tmp_path):
+    with write_output(tmp_path, b"Cx").open("rb") as file:
+        journal = NodeJournal(file.fileno(), tmp_path)
+        journal.apply_frame(0, ROUNDS, 0)
+        journal.apply_frame(1, [], 0)
+    assert (journal.first_difference(1), journal.has_all_votes) == ((1, b"Container 0 "), False)

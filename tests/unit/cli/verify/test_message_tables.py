@@ -1,11 +1,26 @@
 """What the rules say about files of a few messages: without a history, with a whole one, and with a part of one."""
 
+import os
+import time
+from pathlib import Path
+
 import pytest
 
 from node_runtime.protocol.blocks import SEPARATOR
-from tests.support.verify_builders import blocks, closed_round, report, verdicts, write_history, write_output
+from tests.support.verify_builders import (
+    blocks,
+    closed_round,
+    history_lines,
+    report,
+    verdicts,
+    write_history,
+    write_output,
+    write_short_history,
+)
+from tests.support.vote_builders import load_logs, logs_of
 from votesync_cli.cluster.project.node_kinds import EDITED, HAND_WRITTEN, WITHOUT_PEERS
-from votesync_cli.sections.reader import CriticalSection, PrintedSections
+from votesync_cli.cluster.project.services import BUILT_IN
+from votesync_cli.sections.reader import CriticalSection, Marker, PrintedSections, explain_unusable_sections
 from votesync_cli.verify.check import Evidence, check, check_missing
 from votesync_cli.verify.client_starts import ClientStart, ClientStarts
 from votesync_cli.verify.history import MessageContent, read_histories
@@ -58,6 +73,7 @@ def describe(verdict):
             "",
             "begins at line 13",
         ),
+        ("a1 b2 a3 b4 a6 b7", CUSTOM, "", "lacks 1 message of client a or b (5)"),
     ],
 )
 def test_numbers_that_are_not_consecutive_are_pointed_out_but_fail_no_rule(tmp_path, words, evidence, remark, note):
@@ -100,15 +116,23 @@ def test_numbers_that_are_not_consecutive_are_pointed_out_but_fail_no_rule(tmp_p
         (blocks((0, "a", 3, "3")) + BLOCK + ROUND, None, {}, "order", "2 violations"),
         (FREE_FORM + ROUND, None, {}, "session-order", "1 of 2 sessions; 1 session with consecutively numbered messages;"),
         (closed_round((0, "a", 1, "")), None, {}, "session-order", "NOT CHECKED"),
-        (ROUND, None, {"is_bare": True}, "agreement", "(--journals DIR)"),
+        (ROUND, None, {"is_bare": True}, "agreement", "needs votesync's own nodes (--journals DIR)"),
+        (ROUND, None, {}, "agreement", "needs the nodes' journals"),
+        (ROUND + BLOCK, len(ROUND), {}, "complete", "PASS"),
+        (b"junk\n" + ROUND + b"junk\n", 5 + len(ROUND), {"recorded_size": 0}, "framing", "FAIL: 2 violations"),
+        (ROUND + ROUND, 3, {"recorded_size": 0}, "framing", "NOT CHECKED"),
+        (ROUND, None, CUSTOM, "agreement", "NOT CHECKED: needs votesync's own nodes"),
+        (ROUND, None, {}, "majority", "NOT CHECKED: needs the nodes' vote logs"),
     ],
     ids=lambda value: "" if isinstance(value, bytes) else None,
 )
 def test_the_rules_that_need_only_the_file(tmp_path, data, size, evidence, rule, result):
+    started = time.monotonic()
     checked = check(write_output(tmp_path, data), Evidence(**evidence), size)
     assert result in describe(next(each for each in checked.verdicts if each.rule == rule))
     assert checked.unchecked_bytes == (len(data) - size if size and evidence else 0)
     assert sum("(--journals DIR)" in each.needs for each in checked.verdicts) <= 1
+    assert (checked.last_round, 0 <= checked.seconds <= time.monotonic() - started) == (0, True)
 
 
 def test_a_missing_file_fails_only_if_it_had_content(tmp_path):
@@ -125,7 +149,7 @@ def test_a_missing_file_fails_only_if_it_had_content(tmp_path):
     ],
 )
 def test_who_may_leave_out_the_space_after_the_node(tmp_path, evidence, has_history, passes):
-    checked = report(tmp_path, ROUND.replace(b"0 \n", b"0\n"), [record(tmp_path, "1")] * has_history, **evidence)
+    checked = report(tmp_path, ROUND.replace(b"0 \n", b"0\n"), [write_short_history(tmp_path, "1")] * has_history, **evidence)
     assert (not checked.failed, "missing in 1 `Container` line." in "".join(checked.notes)) == (passes, passes)
 
 
@@ -157,6 +181,8 @@ def test_mixed_lines_of_the_user_s_nodes_are_explained(tmp_path, before, evidenc
         (b"x\nx", True, True, False),
         (b"\0", False, True, False),
         (b"\0", True, False, False),
+        (BLOCK[:-1] + b"\0", True, True, True),
+        (BLOCK[:-1], True, True, False),
     ],
 )
 def test_zero_bytes_get_a_remedy_if_the_project_has_journals(tmp_path, end, is_project, has_journal, is_said):
@@ -182,18 +208,6 @@ def test_the_critical_sections_of_two_messages(tmp_path, times, kind, exemption,
     assert describe(next(each for each in checked.verdicts if each.rule == "one-writer")).startswith(result)
     assert all(part in note for part, note in zip(notes, checked.notes, strict=True))
     assert len(checked.repeated_notes) == result.startswith("PASS")
-
-
-def record(directory, words, session="a", *, exclusive=True, done=True, boot="b", shift=0, base=0, **fields):
-    """Write a history. Message `2` is sent at 20 and acknowledged at 25; `2?` gets no answer, and `2!` is refused."""
-    lines = [{"event": "begin", "from": int(words[0]), "boot": boot, "mono": 0, "ts": 1.0, "exclusive": exclusive}]
-    for word in words.split():
-        seq = int(word[0])
-        lines.append({"event": "invoke", "seq": seq, "time": base + seq, "text": word[0], "node": 0, "mono": 10 * seq + shift})
-        if word[1:] != "?":
-            lines.append({"event": "fail" if word[1:] else "ok", "seq": seq, "mono": 10 * seq + 5 + shift})
-    lines += [{"event": "done", "mono": 99, "ts": 2.0}] * done
-    return write_history(directory / f"{session}.jsonl", [line | {"session": session} | fields for line in lines])
 
 
 SHARED = {"exclusive": False}
@@ -225,10 +239,11 @@ SHARED = {"exclusive": False}
         ("1 2", SHARED | {"line": 0}, "9 1' 2 1", "UNKNOWN:0 UNCOVERED RECORDED:1 RECORDED:0", 2),
         ("1 2", SHARED | {"line": 0}, "1' 1 1", "UNCOVERED RECORDED:0 REPEATED:0", 2),
         ("1", SHARED, "1'", "UNKNOWN:0", 1),
+        ("1 2", SHARED | {"line": 0}, "1' 9 2", "UNCOVERED UNKNOWN:1 RECORDED:1", 2),
     ],
 )
 def test_which_message_a_block_is(tmp_path, sent, options, written, kinds, required):
-    matcher = SessionMatcher(read_histories([record(tmp_path, sent, **options)]).sessions[b"a"])
+    matcher = SessionMatcher(read_histories([write_short_history(tmp_path, sent, **options)]).sessions[b"a"])
     contents = [
         MessageContent(0 if word[1:] else options.get("base", 0) + int(word), word[0].encode()) for word in written.split()
     ]
@@ -289,13 +304,17 @@ def test_which_message_a_block_is(tmp_path, sent, options, written, kinds, requi
             "1 session checked against the histories | session a: line 7 has message 2 after message 3",
         ),
         ("1 2? 3", {}, "a1 a3", "session-order", "PASS: 1 session in the same order as in the histories"),
+        ("1", {"text": "x" * 60}, "", "no-loss", f'"{"x" * 60}", was'),
+        ("1", {"text": "x" * 61}, "", "no-loss", f'"{"x" * 60}…", was'),
     ],
 )
 def test_the_rules_that_need_a_history(tmp_path, sent, options, written, rule, result):
-    assert result in describe(verdicts(tmp_path, write_messages(written), [record(tmp_path, sent, **options)])[rule])
+    assert result in describe(
+        verdicts(tmp_path, write_messages(written), [write_short_history(tmp_path, sent, **options)])[rule]
+    )
 
 
-@pytest.mark.parametrize("between", [b"", b"junk\n", FREE_FORM], ids=["one batch", "two batches", "block by block"])
+@pytest.mark.parametrize("between", [b"", b"junk\n", FREE_FORM], ids=["at once", "after junk", "after a free form"])
 @pytest.mark.parametrize(
     ("options", "result"),
     [
@@ -305,7 +324,7 @@ def test_the_rules_that_need_a_history(tmp_path, sent, options, written, rule, r
     ],
 )
 def test_real_time_fails_only_if_an_answer_came_before_an_earlier_block_was_sent(tmp_path, between, options, result):
-    histories = [record(tmp_path, "1 2"), record(tmp_path, "1", "b", **options)]
+    histories = [write_short_history(tmp_path, "1 2"), write_short_history(tmp_path, "1", "b", **options)]
     verdict = verdicts(tmp_path, write_messages("a1 a2") + between + write_messages("b1"), histories)["real-time"]
     assert (result in describe(verdict), verdict.violations) == (True, options == {"shift": 4})
 
@@ -320,7 +339,7 @@ def test_real_time_fails_only_if_an_answer_came_before_an_earlier_block_was_sent
     ],
 )
 def test_a_duplicate_and_an_invention_are_shown_with_what_was_expected(tmp_path, written, places):
-    rules = verdicts(tmp_path, write_messages(written), [record(tmp_path, "1 2")])
+    rules = verdicts(tmp_path, write_messages(written), [write_short_history(tmp_path, "1 2")])
     example = rules["no-duplicate"].counterexample or rules["no-invention"].counterexample
     assert [(place.source[-7:], place.line) for place in example.places] == places
 
@@ -329,7 +348,7 @@ def test_a_duplicate_and_an_invention_are_shown_with_what_was_expected(tmp_path,
     ("time", "found"), [(b"0", '"1" with time 0'), (b"10", '"1" with time 10'), (b"01", '"1"'), (b"1.0", '"1"')]
 )
 def test_a_message_with_another_time_is_another_message(tmp_path, time, found):
-    verdict = verdicts(tmp_path, ROUND.replace(b"time: 1", b"time: " + time), [record(tmp_path, "1")])["no-loss"]
+    verdict = verdicts(tmp_path, ROUND.replace(b"time: 1", b"time: " + time), [write_short_history(tmp_path, "1")])["no-loss"]
     assert f'"1" with time 1, was acknowledged, but line 1 of the file has {found} in its place' in describe(verdict)
 
 
@@ -343,7 +362,7 @@ def test_a_message_with_another_time_is_another_message(tmp_path, time, found):
 )
 def test_messages_in_other_words_are_not_lost_if_they_are_in_order(tmp_path, texts, result):
     data = b"".join(FREE_FORM.replace(b"hello", text.encode()) for text in texts) + ROUND
-    rules = verdicts(tmp_path, data, [record(tmp_path, "1 2 3")])
+    rules = verdicts(tmp_path, data, [write_short_history(tmp_path, "1 2 3")])
     assert describe(rules["no-loss"]).startswith(result)
     assert ("line 2 lacks" in describe(rules["framing"])) == ("2 2" in texts)
 
@@ -355,6 +374,8 @@ def test_messages_in_other_words_are_not_lost_if_they_are_in_order(tmp_path, tex
         (["ab", "ax", "ab", "a"], 4, 1, "the copy of node 1 differs from the others at byte 1"),
         (["ab", "ax", "ab", "ax"], 4, 4, "the copies of node 0, node 1, node 2, node 3 differ at byte 1"),
         (["ab", "ax", "ab", "xb"], 4, 2, "the copy of node 3 differs from the others at byte 0"),
+        (["ab", "ax", "ab", "ay"], 4, 2, "the copies of node 1, node 3 differ from the others at byte 1"),
+        ([None, "ab", "ab", "ab"], 3, 0, ""),
     ],
 )
 def test_which_of_four_copies_are_wrong(tmp_path, contents, checked, count, what):
@@ -393,12 +414,14 @@ def test_a_message_that_was_refused_and_later_acknowledged_may_be_written(tmp_pa
     [([(1, 1)], {"no-loss", "real-time"}), ([(1, 1, "ok")], {"real-time"}), ([(1, 1, "ok"), (2, 2)], set())],
 )
 def test_a_rule_compares_nothing_without_an_answer_or_a_later_message(tmp_path, attempts, trivial):
-    checked = report(tmp_path, ROUND, [*record_attempts(tmp_path, *attempts), record(tmp_path, "1?", "b", shift=5)])
+    checked = report(
+        tmp_path, ROUND, [*record_attempts(tmp_path, *attempts), write_short_history(tmp_path, "1?", "b", shift=5)]
+    )
     assert {each.rule for each in checked.verdicts if each.has_compared_nothing} == {"order", "session-order", *trivial}
 
 
 def test_a_message_that_was_acknowledged_after_the_file_was_measured_is_not_lost(tmp_path):
-    history = record(tmp_path, "1 2 3")
+    history = write_short_history(tmp_path, "1 2 3")
     checked = check(write_output(tmp_path, ROUND), Evidence(read_histories([history], {history: 0})))
     assert "PASS: 1 acknowledged message from 1 session" in map(describe, checked.verdicts)
 
@@ -408,7 +431,7 @@ def test_a_message_that_was_acknowledged_after_the_file_was_measured_is_not_lost
     [("a1 a2 a3", "real-time", "NOT CHECKED: checked for only 1 of 3"), ("a1", "no-loss", "FAIL")],
 )
 def test_a_history_with_a_lost_line_has_no_clock_after_it(tmp_path, written, rule, result):
-    history = record(tmp_path, "1 2 3")
+    history = write_short_history(tmp_path, "1 2 3")
     history.write_text(
         history.read_text().replace('"line":5', '"line":6').replace('"line":8', '"line":9').replace('"line":7', '"line":8')
     )
@@ -416,7 +439,7 @@ def test_a_history_with_a_lost_line_has_no_clock_after_it(tmp_path, written, rul
 
 
 def test_an_answer_without_its_request_still_proves_a_loss(tmp_path):
-    history = record(tmp_path, "1 2")
+    history = write_short_history(tmp_path, "1 2")
     lines = history.read_text().splitlines(True)
     history.write_text("".join(lines[:3] + lines[4:]))
     assert "but the file has only 1 message" in describe(verdicts(tmp_path, ROUND, [history])["no-loss"])
@@ -447,7 +470,7 @@ def test_an_overlap_counts_if_it_surely_follows_the_first_message(tmp_path, atte
 )
 def test_further_sections_suggest_no_loss_if_something_else_explains_them(tmp_path, data, sent, size):
     sections = PrintedSections([CriticalSection(1, 2, 0), CriticalSection(3, 4, 1)])
-    histories = read_histories([record(tmp_path, sent)]) if sent else None
+    histories = read_histories([write_short_history(tmp_path, sent)]) if sent else None
     assert check(write_output(tmp_path, data), Evidence(histories, sections=sections, **CUSTOM), size).problems == ()
 
 
@@ -461,7 +484,7 @@ def test_further_sections_suggest_no_loss_if_something_else_explains_them(tmp_pa
     ],
 )
 def test_a_gap_in_the_numbers_suggests_a_loss_unless_a_history_or_a_broken_line_explains_it(tmp_path, words, end, sent, notes):
-    checked = report(tmp_path, write_messages(words) + end, [record(tmp_path, sent)] if sent else None, **CUSTOM)
+    checked = report(tmp_path, write_messages(words) + end, [write_short_history(tmp_path, sent)] if sent else None, **CUSTOM)
     assert [note.partition(" at line")[0] for note in checked.notes] == notes
 
 
@@ -474,5 +497,112 @@ def test_the_numbers_are_followed_from_one_batch_to_the_next(tmp_path, words, st
 
 
 def test_a_message_in_a_malformed_line_is_not_lost(tmp_path):
-    checked = report(tmp_path, ROUND + b"at 2: 2\n", [record(tmp_path, "1 2")])
+    checked = report(tmp_path, ROUND + b"at 2: 2\n", [write_short_history(tmp_path, "1 2")])
     assert ([each.rule for each in checked.failed], checked.last_round) == (["framing"], 0)
+
+
+def test_only_the_recorded_part_of_a_long_copy_is_compared(tmp_path):
+    sizes = {0: 2**20 + 9, 1: 2**20 + 1, 2: 5, 3: 2**20}
+    copies = {node: tmp_path / str(node) for node in sizes}
+    for node, size in sizes.items():
+        copies[node].write_bytes(bytes(size) + b"later")
+    result = check_copies(copies, sizes, {}, is_final=True, hint="")
+    assert (result.findings.count, result.detail) == (0, "4 copies, behind: node 1, node 2, node 3")
+
+
+@pytest.mark.parametrize(
+    ("kind", "options", "result"),
+    [(EDITED, {}, "PASS"), (BUILT_IN, {}, "FAIL"), (BUILT_IN, {"line": 0}, "NOT CHECKED: checked for only 1 of 2")],
+)
+def test_only_a_node_of_the_user_s_may_write_a_message_under_its_own_id(tmp_path, kind, options, result):
+    rules = verdicts(
+        tmp_path, ROUND + closed_round((1, "a", 2, "2")), [write_short_history(tmp_path, "1 2", **options)], node_kind=kind
+    )
+    assert describe(rules["no-invention"]).startswith(result)
+
+
+def test_a_duplicate_is_shown_with_its_original_after_a_malformed_line(tmp_path):
+    example = verdicts(tmp_path, b"junk\n" + ROUND * 3, [write_short_history(tmp_path, "1")])["no-duplicate"].counterexample
+    assert [place.line for place in example.places] == [2, 5]
+
+
+def test_a_client_that_has_sent_nothing_needs_no_common_clock(tmp_path):
+    idle = write_history(tmp_path / "b.jsonl", history_lines([], "b"))
+    assert verdicts(tmp_path, ROUND, [write_short_history(tmp_path, "1"), idle])["real-time"].status == "PASS"
+
+
+def test_a_message_in_other_words_hides_no_loss_in_another_session(tmp_path):
+    histories = [write_short_history(tmp_path, "1 2"), write_short_history(tmp_path, "1 2", "b")]
+    lines = histories[1].read_text().splitlines(True)
+    histories[1].write_text("".join(lines[:3] + lines[4:]))
+    verdict = verdicts(tmp_path, write_messages("a1 b1") + b"at 2: 2\n", histories)["no-loss"]
+    assert "message 2 of session b was acknowledged, but the file has only 1" in describe(verdict)
+
+
+MIXED = b"Container 0 \nContainer 1 \nMensagem: a\nMensagem: b\n" + SEPARATOR
+
+
+@pytest.mark.parametrize(
+    ("before", "size"),
+    [(ROUND, len(ROUND)), (b"junk\n" * 30 + ROUND, None)],
+    ids=["after the recorded part", "after much junk"],
+)
+def test_mixed_lines_are_found_late_in_the_file(tmp_path, before, size):
+    checked = check(write_output(tmp_path, before + MIXED), Evidence(recorded_size=size, **CUSTOM), size)
+    assert "Containers 0 and 1 wrote at the same time" in "".join([checked.causes[0].what, *checked.notes])
+
+
+@pytest.mark.skipif(not os.path.isdir("/dev/fd"), reason="a pipe needs a name")
+def test_a_pipe_is_checked_without_the_explanations_that_read_the_file_again():
+    reading, writing = os.pipe()
+    with open(reading, "rb"):
+        with open(writing, "wb") as pipe:
+            pipe.write(write_messages("a1 a3") + MIXED)
+        checked = check(Path(f"/dev/fd/{reading}"), Evidence(**CUSTOM))
+    assert ([each.rule for each in checked.failed], checked.notes) == (["framing"], ())
+
+
+SECTION = CriticalSection(1, 2, 0)
+AMBIGUOUS = [Marker(3, "ENTER", 1, 1, "RE", "REENTER 3")]
+NOTHING_PRINTED = PrintedSections(obstacle=explain_unusable_sections((), lines=()))
+
+
+@pytest.mark.parametrize(
+    ("data", "printed", "has_votes", "note"),
+    [
+        (ROUND, PrintedSections([SECTION], ignored=AMBIGUOUS), False, "No two nodes"),
+        (ROUND + BLOCK, PrintedSections([SECTION], ignored=AMBIGUOUS), False, "REENTER"),
+        (ROUND, PrintedSections(ignored=AMBIGUOUS, obstacle="it is garbled"), False, "not checked: it is garbled."),
+        (MIXED, PrintedSections(obstacle="it is garbled"), False, "checks only what is printed: it is garbled."),
+        (ROUND, NOTHING_PRINTED, False, "Mutual exclusion was not checked"),
+        (ROUND, NOTHING_PRINTED, True, ""),
+        (ROUND, PrintedSections([SECTION]), True, "No two nodes"),
+    ],
+    ids=lambda value: "" if isinstance(value, bytes) else None,
+)
+def test_the_note_on_mutual_exclusion(tmp_path, data, printed, has_votes, note):
+    checked = report(tmp_path, data, sections=printed, votes=load_logs(logs_of([])) if has_votes else None, **CUSTOM)
+    assert [(note in each.sentence, each.is_in_outcome) for each in checked.findings] == [
+        (True, printed is NOTHING_PRINTED)
+    ] * bool(note)
+
+
+@pytest.mark.parametrize("data", [FREE_FORM + SEPARATOR, ROUND.replace(b"time: 1", b"time: 1.5")], ids=["no time", "decimals"])
+def test_an_overlap_in_the_last_round_is_quoted_as_it_was_printed(tmp_path, data):
+    markers = [
+        Marker(moment, word, node, 1, "", f"{word} {moment}")
+        for moment, word, node in [(1, "ENTER", 0), (2, "ENTER", 1), (3, "LEAVE", 0)]
+    ]
+    sections = PrintedSections([CriticalSection(1, 3, 0), CriticalSection(2, 2, 1, has_left=False)], markers)
+    example = verdicts(tmp_path, data, [write_short_history(tmp_path, "1?")], sections=sections, **CUSTOM)[
+        "one-writer"
+    ].counterexample
+    assert example.quote.lines == (("node 0", "ENTER 1"), ("node 1", "ENTER 2"), ("node 0", "LEAVE 3"))
+
+
+@pytest.mark.parametrize(("sent", "session"), [("1 2", "a"), ("1?", "b")])
+def test_further_sections_suggest_a_loss_if_the_histories_do_not_rule_it_out(tmp_path, sent, session):
+    sections = PrintedSections([SECTION, CriticalSection(3, 4, 1)])
+    assert report(tmp_path, ROUND, [write_short_history(tmp_path, sent, session)], sections=sections, **CUSTOM).problems == (
+        "messages may be missing",
+    )

@@ -7,6 +7,7 @@ import pytest
 from votesync_cli.notes import FILE_HAS_STOPPED, Note, ServiceTable, Weight
 from votesync_cli.result import Table
 from votesync_cli.verify.outcome import RunState, decide_outcome
+from votesync_cli.verify.promises import RULES
 from votesync_cli.verify.verdict import (
     Counterexample,
     Coverage,
@@ -27,6 +28,8 @@ OPEN_ROUND = Verdict("complete", Status.NOT_CHECKED, "")
 NO_HISTORY = Verdict("no-loss", Status.NOT_CHECKED, "")
 EXAMPLE = Counterexample("it is late", (Place(3, "a\nb"), Place(0, "{}", "log"), Place(9, "c", "copy")), ({"é": 1},), "Sort.")
 FAILED = Verdict("order", Status.FAIL, "", violations=1, counterexample=EXAMPLE)
+UNENDED = replace(FAILED, rule="complete")
+RUNNING = {"running_clients": "a"}
 EMPTY = {"size": 0, "blocks": 0}
 
 
@@ -78,6 +81,12 @@ def test_the_exit_code_without_and_with_strict(report, codes):
         (make_report(TRIVIAL, NO_HISTORY, blocks=3), {}, "order-not-tested", "the same time"),
         (make_report(TRIVIAL, blocks=2), {}, "order-not-tested", "only one message"),
         (make_report(problems=(FILE_HAS_STOPPED,)), {"finished_clients": "ab"}, "no-mistake", "4 messages"),
+        # A round without its end is no mistake if the run has stopped within it.
+        (make_report(UNENDED), RUNNING, "not-finished", "The file ends within round 3, after 4 messages in all."),
+        (make_report(UNENDED), {}, "mistake", RULES["complete"].failure),
+        (make_report(UNENDED, FAILED), RUNNING, "mistake", RULES["order"].failure),
+        (make_report(replace(UNENDED, counterexample=Counterexample("shorter"))), RUNNING, "mistake", "Mistake found"),
+        (make_report(replace(UNENDED, counterexample=None)), RUNNING, "mistake", "Mistake found"),
     ],
 )
 def test_the_first_outcome_that_applies(report, state, outcome, text):
@@ -167,6 +176,7 @@ BRIEF = {"is_brief": True}
         (PARTLY, BRIEF | {"outcome": "no-mistake", "is_strict": True}, f"strict note quote {STALL} outcome step stale"),
         (FAILED, BRIEF | {"outcome": "mistake"}, f"cause note quote {STALL} file step stale"),
         (PASSED, BRIEF | EMPTY | {"outcome": "not-tested"}, f"{STALL} outcome step stale"),
+        (FAILED, BRIEF | {"outcome": "not-finished"}, f"cause note quote {STALL} outcome step stale"),
     ],
 )
 def test_the_parts_of_the_text_and_their_order(verdict, fields, parts):
@@ -199,3 +209,40 @@ def test_a_failure_shows_three_causes_and_one_repair(count, hidden):
     assert "kept.txt" in page[-2]
     passed = make_report(PASSED, replace(PASSED, rule="copies"), repairs=repairs, is_brief=True)
     assert passed.page[-1] == "But a copy of the file was changed and then repaired (see above)."
+
+
+@pytest.mark.parametrize(
+    ("rule", "remark", "is_said"),
+    [("session-order", "a jump", True), ("session-order", "", False), ("majority", "other", False)],
+)
+def test_no_mistake_comes_with_a_warning_if_the_numbers_jump(rule, remark, is_said):
+    outcome, sentence = decide_outcome(
+        make_report(PASSED, NO_HISTORY, replace(NO_HISTORY, rule=rule, remark=remark)), RunState()
+    )
+    assert (outcome, "not consecutive" in sentence) == ("no-mistake", is_said)
+
+
+BY_BYTES = Verdict(
+    "agreement", Status.NOT_CHECKED, "", "journals", coverage=Coverage(9, 99, "byte", on_terminal=Coverage(1, 2, "round"))
+)
+
+
+@pytest.mark.parametrize(
+    ("report", "shown", "hidden"),
+    [
+        (make_report(PASSED, BY_BYTES), "9 of 99 bytes", "stale"),
+        (make_report(PASSED, BY_BYTES, **BRIEF), "1 of 2 rounds", "bytes"),
+        (
+            make_report(
+                FAILED, replace(TRIVIAL, rule="real-time"), replace(PASSED, rule="no-loss"), outcome="mistake", **BRIEF
+            ),
+            "no-loss",
+            "real-time",
+        ),
+        (make_report(FAILED, **BRIEF), "It is late.", "stale"),
+        (make_report(repairs=(FileRepair(1e9, 0, 0, 5, "kept.txt"),), **BRIEF), "found the file damaged", "incomplete"),
+    ],
+)
+def test_what_the_text_shows_and_leaves_out(report, shown, hidden):
+    page = repr(report.page)
+    assert (shown in page, hidden in page) == (True, False), page

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from node_runtime.protocol.config import MAX_NODES
-from tests.support.verify_builders import file_of, good_rounds, report
+from tests.support.verify_builders import file_of, good_rounds, report, verdicts, write_short_history
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.verify.log_order import is_earlier
 from votesync_cli.verify.own_votes import select_own_votes
@@ -99,6 +99,17 @@ def load(*events):
         ([start(1), ballot(offset=SIZE)], "NOT CHECKED"),
         ([start(1), *votes(0), ballot(round=3, size=1)], "NOT CHECKED"),
         (votes(0, 1), "NOT CHECKED"),
+        ([members([0, 1]), *votes(0, first=2, round=3), *votes(1, first=2, round=4, digest="e")], "PASS"),
+        # A vote for one round needs no term.
+        ([start(2), ballot(), *votes(1, term=None)], "PASS"),
+        # A node that restarts tells the size of the cluster from its last round on.
+        ([start(4), start(1, last=1), ballot()], "PASS 1 round with at least 1 of 1 votes"),
+        ([start(0), ballot()], "NOT CHECKED logs with the nodes' `start` events"),
+        # Rounds before a list of members do not stand for those that the logs lack after it.
+        (
+            [ballot(offset=SIZE), decided(0), members([0, 1, 2, 3], round=3), ballot(round=5), decided(0, 1, round=5)],
+            "NOT CHECKED",
+        ),
     ],
 )
 def test_the_majority_of_one_round(tmp_path, events, result):
@@ -165,16 +176,22 @@ SECOND_TURN_AGAIN = grant(attempt=1, turn=1, turns=[[2, 1, 5, 10]])
         ([OWN, grant(), grant(2, term=2)], 2, ""),
         ([OWN, grant(term=2), grant(2, term=2)], 2, ""),
         ([OWN, grant(), SECOND_TURN_AGAIN], 1, ""),
-        ([grant(), grant(2), turn(1, [0, 10, 15], round=2), turn(1, [0, 0, 5])], 2, "under an old grant"),
+        ([grant(), grant(2), turn(1, [0, 10, 15], round=2), turn(1, [0, 0, 5])], 2, "round 1 under an old grant"),
         ([event("stop", term=2), event("stop")], 0, "went back from term 2 to term 1"),
         ([event("repair", start=10, end=30, changed=True)], 2, ""),
         ([event("repair", start=10, end=30), grant(4)], 0, ""),
+        ([grant(2), event("stop"), event("stop", ts=2, mono=2, line=2), grant(line=3)], 2, "after a later grant"),
+        ([grant(2), grant(4), turn(1, [0, 20, 25], round=3)], 1, "never granted"),
+        ([grant(turn=1, line=None), turn(1, [0, 0, 5])], 0, ""),
+        ([grant(3), LOST, grant(turns=[[1, 1, 0, 10]])], 1, ""),
+        ([event("repair", start=0, end=30, changed=True), event("repair", start=10, end=20, changed=True)], 3, ""),
     ],
 )
 def test_the_writers_of_three_rounds(events, covered, violation):
     result = check_writers(load(*events), [0, 10, 20, 30])
     assert (str(result.coverage), result.findings.count) == (f"{covered} of 3 rounds", bool(violation))
     assert violation in result.findings.description
+    assert all((place.source, place.line) == ("vote log", 0) for place in result.findings.places)
     assert (result.needs == "logs with grants") == all(each["event"] != "grant" for each in events)
 
 
@@ -304,3 +321,45 @@ def test_a_log_is_the_project_s_up_to_its_last_round_that_a_journal_has(events, 
     journals = [SimpleNamespace(digest=lambda _: b""), SimpleNamespace(digest=lambda _: b"\xaa")]
     selected = select_own_votes([b"text", *encode_lines(events)], journals)
     assert (sorted(json.loads(line)["ts"] for line in selected.lines), selected.other_rounds) == (own, other_rounds)
+
+
+def test_other_text_and_a_repeated_line_are_no_events():
+    (line,) = encode_lines([start(2)])
+    assert load_votes([b"text", line, line]).event_count == 1
+
+
+@pytest.mark.parametrize(
+    ("later", "digests"),
+    [
+        ([], ["second"]),
+        ([start(1), *votes(0, digest="third")], ["third"]),
+        ([*votes(0, ts=1), start(1, ts=2)], ["second"]),
+    ],
+    ids=["two clusters", "three clusters", "the beginning is read again"],
+)
+def test_only_the_votes_of_the_newest_cluster_count(later, digests):
+    assert [digest for _, digest in load(*votes(0), start(1), *votes(0, digest="second"), *later).votes] == digests
+
+
+def test_a_round_that_was_proposed_again_has_the_number_with_which_it_was_decided(tmp_path):
+    index = load(start(2), ballot(), ballot(round=3, term=2), decided(0, 1, round=3, term=2))
+    assert report(tmp_path, file_of(good_rounds(1, 1)), votes=index).last_round == 3
+
+
+def test_an_empty_file_lacks_a_round_and_no_logs(tmp_path):
+    assert verdicts(tmp_path, b"", votes=load(start(2)))["majority"].needs == "at least one round"
+
+
+def test_a_counterexample_has_the_votes_of_its_lines_in_the_file_once(tmp_path):
+    data = file_of([[(0, "b", 2, "2"), (0, "b", 1, "1")]])
+    rules = verdicts(tmp_path, data, [write_short_history(tmp_path, "1")], votes=load(ballot()))
+    assert [[vote["event"] for vote in rules[rule].counterexample.votes] for rule in ("order", "no-loss")] == [
+        ["ballot", "votes"],
+        [],
+    ]
+
+
+@pytest.mark.parametrize(("end", "lines"), [(SIZE, (1, 3)), (0, None), (SIZE + 1, None)])
+def test_a_repair_has_line_numbers_if_its_bytes_were_checked(tmp_path, end, lines):
+    checked = report(tmp_path, file_of(good_rounds(1, 1)), votes=load(repaired(1, 0, end)))
+    assert [each.lines for each in checked.repairs] == [lines]

@@ -86,10 +86,11 @@ def test_the_advice_on_sending_fits_the_project(kind, clients, advice):
 def record_run(project, content, log="vote\n", **fields):
     path = store.create_run_directory(project.paths.runs, NOON)
     make_files(path, f"output.txt={content}", f"votes/cluster_sync_1.log={log}")
-    return store.add_run(replace(RUN, path=path, size=len(content), **fields))
+    return store.add_run(replace(RUN, path=path, **{"size": len(content)} | fields))
 
 
 CONTINUES_FIRST = {"continues": "2026-11-24T12-00-00Z", "begins_at": 1}
+CONTINUES_SECOND = {"continues": "2026-11-24T12-00-00Z-2", "begins_at": 1}
 
 
 @pytest.mark.parametrize(
@@ -114,6 +115,12 @@ CONTINUES_FIRST = {"continues": "2026-11-24T12-00-00Z", "begins_at": 1}
         ([("a", {}), ("ab", {"ended": None})], BUILT_IN, True, [0]),
         ([("a", {}), ("ab", {"ended": None, "began_empty": True})], BUILT_IN, False, [1]),
         ([("x", {"ended": None})], BUILT_IN, False, []),
+        ([("ab", {}), ("a", {}), ("abc", CONTINUES_SECOND | {"ended": None})], BUILT_IN, True, [1]),
+        ([("xb", {})], BUILT_IN, True, []),
+        ([("", {}), ("xb", {})], BUILT_IN, True, []),
+        ([("x", {}), ("", {"size": None}), ("xb", {})], BUILT_IN, True, [2]),
+        ([("a", {"size": None, "ended": None})], BUILT_IN, False, []),
+        ([("a", {"size": None}), ("ab", CONTINUES_FIRST)], BUILT_IN, True, [1]),
     ],
 )
 def test_the_runs_whose_votes_count_for_the_file_abc(tmp_path, runs, kind, cluster_exists, history):
@@ -125,8 +132,8 @@ def test_the_runs_whose_votes_count_for_the_file_abc(tmp_path, runs, kind, clust
 
 
 def test_a_log_that_several_runs_have_recorded_is_read_once(tmp_path):
-    runs = [record_run(sketch_project(tmp_path), "", log) for log in ("a\nb\n", "a\nb\nc\n", "a\nx\n")]
-    assert b"".join(map(bytes.strip, read_vote_logs(runs))) == b"abcax"
+    runs = [record_run(sketch_project(tmp_path), "", log) for log in ("a\nb\n", "a\nb\nc\n", "a\nx\ny\nz\n")]
+    assert b"".join(map(bytes.strip, read_vote_logs(runs))) == b"abcaxyz"
 
 
 @pytest.mark.parametrize(
@@ -136,3 +143,8 @@ def test_a_part_of_a_file_is_found_after_a_shift(tmp_path, second, end, is_same)
     make_files(tmp_path, "first=abcd", f"second={second}")
     assert have_same_bytes(tmp_path / "first", tmp_path / "second", 1, end, 1) is is_same
     assert not have_same_bytes(tmp_path / "first", tmp_path / "missing", 1, end)
+
+
+def test_long_files_that_differ_only_at_their_end_are_not_the_same(tmp_path):
+    make_files(tmp_path, f"first={'a' * 99_999}b", f"second={'a' * 99_999}c")
+    assert not have_same_bytes(tmp_path / "first", tmp_path / "second", 0, 100_000)

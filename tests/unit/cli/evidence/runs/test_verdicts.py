@@ -1,6 +1,7 @@
 """Which of two checks gives a run its verdict. A stored FAIL becomes PASS only by a check that knows as much."""
 
 import hashlib
+import json
 from datetime import UTC, datetime
 
 import pytest
@@ -76,7 +77,8 @@ def test_a_failure_of_chaos_stays_and_is_stored(tmp_path, of_chaos, of_verify, w
 @pytest.mark.parametrize(("detail", "word"), [("lost", "FAIL"), ("3 messages", "PASS")])
 def test_a_failure_that_an_old_version_of_grade_has_stored_stays(tmp_path, detail, word):
     row = {"rule": "no-loss", "status": "FAIL", "detail": detail, "counterexample": {"what": "lost", "places": []}}
-    write_verdict(tmp_path, RunVerdict([row, "damaged", {"verdict": "FAIL"}]))
+    (tmp_path / "verdict.json").write_text(json.dumps({"verify": [row, "damaged", {"verdict": "FAIL"}, None, {}]}))
+    assert read_verdict(tmp_path).word == "FAIL"
     assert add_check(read_verdict(tmp_path), "PASS").word == word
 
 

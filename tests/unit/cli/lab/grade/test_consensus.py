@@ -18,8 +18,10 @@ from votesync_cli.lab.grade.card_output import CardOutput
 from votesync_cli.lab.grade.consensus import (
     ABSENCE_SCENARIOS,
     DECIDING_NODES,
+    Dependence,
     count_needed_lone_writers,
     explain_needed_node,
+    explain_no_majority,
     observe_dependence,
 )
 from votesync_cli.lab.grade.failure_report import FailureReport
@@ -204,3 +206,43 @@ def test_the_reason_is_given_and_costs_points_only_if_minority_is_required(condu
 def test_minority_is_in_doubt_if_every_node_writes_alone_even_without_its_network(split, is_in_doubt):
     card = ScoreCard(GradeSetup("node"), (build_run(Conduct(), "majority-cut", 1, Trial(splits=(split,))),))
     assert [row.promise for row in card.rows if row.grade is not Grade.KEPT] == [MINORITY] * is_in_doubt
+
+
+@pytest.mark.parametrize(
+    ("proves", "fields", "dependence"),
+    [
+        (ANSWERED, {}, Dependence(has_worked_with_all=True)),
+        (ANSWERED, {"late": LATE}, Dependence()),
+        (MINORITY, {"victims": (3,)}, Dependence()),
+        (MINORITY, {"victims": (3,), "late": LATE}, Dependence(stopped_without={3})),
+        (MINORITY, {"victims": (3,), "late": LATE, "have_others_written": True}, Dependence(worked_without={3})),
+        (MINORITY, {"victims": (2, 3), "late": LATE}, Dependence()),
+    ],
+)
+def test_what_a_phase_shows_about_the_nodes_that_four_need(proves, fields, dependence):
+    phases = PhaseOutcome(MINORITY, 1, 0, 10), PhaseOutcome(proves, 1, 0, 10, **fields)
+    assert observe_dependence(Trial(phase_outcomes=phases, nodes=4)) == dependence
+
+
+@pytest.mark.parametrize(
+    ("loads", "absences", "fields", "suspect"),
+    [
+        ([False, True], ABSENCE_SCENARIOS, {}, 1),
+        ([False], ABSENCE_SCENARIOS, {}, None),
+        ([True], ABSENCE_SCENARIOS[1:], {}, None),
+        ([True], ABSENCE_SCENARIOS, {"lone_writer": 0}, None),
+        ([True], ABSENCE_SCENARIOS, {"setup": GradeSetup()}, None),
+    ],
+)
+def test_a_node_is_suspected_if_working_nodes_stop_in_each_kind_of_its_absence(loads, absences, fields, suspect):
+    runs = [ScenarioResult("all-at-once", 1, (), dependence=Dependence(has_worked)) for has_worked in loads]
+    runs += [ScenarioResult(name, 1, (), dependence=Dependence(stopped_without={1, 3})) for name in absences]
+    assert replace(ScoreCard(GradeSetup("node"), tuple(runs)), **fields).suspect == suspect
+
+
+def test_the_suspect_is_tried_first():
+    assert "without node 2: 4 nodes wrote" in explain_needed_node(2, 4, lambda absent: not absent)
+
+
+def test_one_run_in_which_each_node_wrote_alone_shows_that_they_need_no_majority():
+    assert "each of them wrote" in explain_no_majority([Dependence(), Dependence(has_each_written_alone=True)], None)

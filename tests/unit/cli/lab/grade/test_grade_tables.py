@@ -10,6 +10,8 @@ from votesync_cli.lab.grade.card import CONTRACT, SILENT_NODES_NOTE, TEXT_PROTOC
 from votesync_cli.lab.grade.failure_report import FailureReport
 from votesync_cli.lab.grade.judge import (
     NO_PROGRESS_REASON,
+    STALLED_CONTEST_REASON,
+    TEXT_PROTOCOL_REASON,
     WHOLE_LINE_HINT,
     Grade,
     PromiseGrade,
@@ -17,7 +19,7 @@ from votesync_cli.lab.grade.judge import (
     judge_trial,
 )
 from votesync_cli.lab.grade.setup import GradeSetup
-from votesync_cli.lab.grade.trial import PhaseOutcome, ReaderViolation, Reply, SplitWriting, Trial, TrialFault
+from votesync_cli.lab.grade.trial import PhaseOutcome, ReaderViolation, Reply, SplitWriting, Trial, TrialFault, WrongLastSeq
 from votesync_cli.sections.reader import CriticalSection
 from votesync_cli.verify.promises import RULES
 from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, Verdict
@@ -29,6 +31,10 @@ BLOCKS = tuple(Place(line, "Container 0 \nMensagem: client c0 time: 1 - message:
 STUCK = {"phase_outcomes": (PhaseOutcome(named.ANSWERED, 2, SECOND, 10.0, (("c0", 1),)),)}
 EARLY = (ReaderViolation(named.NO_LOSS, "early"),)
 SPLIT = {"splits": (SplitWriting(0, SECOND),)}
+CONTEST = {"is_contest": True, "sections": (CriticalSection(1, 2, 0), CriticalSection(3, 4, 1))}
+BOTH_LATE = PhaseOutcome(named.ANSWERED, 2, SECOND, 10.0, (("c0", 1), ("c1", 1)))
+IN_TIME = replace(BOTH_LATE, late=(), has_all_answers=True)
+FIRST_UNWRITTEN = {"phase_outcomes": (replace(IN_TIME, late=(("c0", 1),)),), "protocol": "text"}
 
 
 def make_report(status, rules=RULES, places=()):
@@ -87,6 +93,21 @@ def judge(promise, **changes):
         (named.MINORITY, SPLIT | {"sections": (CriticalSection(1, 3, 0), CriticalSection(2, 4, 1))}, "kept"),
         (named.RECOVERY, SPLIT, "kept"),
         (named.RECOVERY, {"phase_outcomes": (PhaseOutcome(named.RECOVERY, 0, SECOND, 10.0),)}, "no message was sent"),
+        (named.RECOVERY, {"faults": TRIAL.faults[1:]}, "no fault had an effect"),
+        (named.ANSWERED, {"faults": (), "phase_outcomes": (IN_TIME,)}, "kept"),
+        (named.ANSWERED, FIRST_UNWRITTEN | {"protocol": "json"}, "kept"),
+        (named.NO_DUPLICATE, {"protocol": "text"}, TEXT_PROTOCOL_REASON),
+        (named.ONE_WRITER, {"messages": (FIRST,)}, "only one client"),
+        # Nodes have stalled in a contest if one of them still waits, but not if they have gone on after a lost message.
+        (named.PREFIX, CONTEST | STUCK, "kept"),
+        (named.ONE_WRITER, CONTEST | {"phase_outcomes": (IN_TIME,), "protocol": "text"}, "kept"),
+        (
+            named.ONE_WRITER,
+            CONTEST | {"phase_outcomes": (IN_TIME, BOTH_LATE), "messages": (WAITING, replace(LATER, is_rejected=True))},
+            STALLED_CONTEST_REASON,
+        ),
+        (named.ONE_WRITER, CONTEST | FIRST_UNWRITTEN | {"messages": (FIRST, sent_message("c0", 2, 2))}, STALLED_CONTEST_REASON),
+        (named.ONE_WRITER, CONTEST | FIRST_UNWRITTEN | {"messages": (FIRST, sent_message("c0", 2, 2, 3))}, "kept"),
     ],
 )
 def test_a_promise_is_kept_only_if_the_run_could_have_broken_it(promise, changes, result):
@@ -103,12 +124,36 @@ def test_a_promise_is_kept_only_if_the_run_could_have_broken_it(promise, changes
     ],
 )
 def test_the_clearest_of_two_missing_answers_is_shown(fields, what, hint):
-    phase = PhaseOutcome(named.ANSWERED, 2, SECOND, 10.0, (("c0", 1), ("c1", 1)))
     shown = judge(
-        named.ANSWERED, messages=(FIRST, replace(LATER, **fields)), phase_outcomes=(phase,), hint="Known."
+        named.ANSWERED, messages=(FIRST, replace(LATER, **fields)), phase_outcomes=(BOTH_LATE,), hint="Known."
     ).counterexample
     assert (shown.what, shown.hint[:6]) == (f"message 1 of client {what}", hint[:6])
     assert find_wrong_last_seq(TRIAL) is None
+
+
+def test_a_text_node_that_accepts_a_message_has_to_write_it():
+    shown = judge(named.ANSWERED, **FIRST_UNWRITTEN).counterexample
+    assert shown.what == "message 1 of client c0 was accepted, but not written within 10 s"
+    assert ("expected", "an answer counts once the message is in the file") in shown.lines
+
+
+def test_a_missing_answer_gets_a_hint_although_a_later_message_has_one():
+    shown = judge(named.ANSWERED, messages=(WAITING, sent_message("c0", 2, 2, 3)), **STUCK).counterexample
+    assert shown.hint == "The nodes may be waiting for each other. If the nodes only need more time, use --timeout."
+
+
+def test_a_block_of_a_fifth_node_among_four_is_shown_with_the_line_of_its_message():
+    block = Place(3, "Container 4 \nMensagem: client c0 time: 1 - message: 1")
+    shown = judge(named.NO_INVENTION, blocks=(block,), nodes=4).counterexample
+    assert shown.what == "line 4 of the file is in a block of node 4, which does not exist"
+
+
+@pytest.mark.parametrize(
+    ("report", "counts"), [(None, True), (make_report(Status.PASS), True), (make_report(Status.FAIL), False)]
+)
+def test_a_wrong_last_seq_counts_unless_a_loss_explains_it(report, counts):
+    wrong = WrongLastSeq(0, "c0", b"0", 1)
+    assert find_wrong_last_seq(Trial(report=report, wrong_last_seqs=(wrong,))) == (wrong if counts else None)
 
 
 def play(grade=Grade.KEPT, scenario="retry", **fields):
@@ -154,9 +199,41 @@ BREACH = (FailureReport("breach"),)
         ),
         ([play()], {"lone_writer": 0}, "passes", 0, ["text", "Not exercised: minority"]),
         ([play()], {"needed_node_finding": "of node 0"}, "passes", 0, ["text", "no consensus, because of node 0"]),
+        (
+            [play(no_effect="of a"), play(scenario="dead-node", no_effect="of b")],
+            {},
+            "passes",
+            0,
+            ["text", ": retry, because of a", ": dead-node, because of b"],
+        ),
     ],
 )
 def test_the_outcome_of_all_runs(runs, fields, outcome, code, notes):
     card = ScoreCard(GradeSetup("node", protocol="text"), tuple(runs), **fields)
     assert (card.outcome, card.exit_code) == (outcome, code)
     assert all(part in note for part, note in zip(notes, card.all_notes, strict=True))
+
+
+def play_in_vain(reason, scenario="dead-node", **fields):
+    return ScenarioResult(
+        scenario, 1, tuple(PromiseGrade(promise, Grade.NOT_EXERCISED, reason=reason, **fields) for promise in named.PROMISES)
+    )
+
+
+@pytest.mark.parametrize(
+    ("runs", "reason"),
+    [
+        ([play_in_vain("rare"), play_in_vain("common"), play_in_vain("common")], "common"),
+        ([play(), play_in_vain("doubt", "one-client", is_in_doubt=True)], "doubt"),
+        ([play_in_vain("other", "one-client")], "needs another scenario"),
+    ],
+)
+def test_why_no_run_has_shown_that_a_minority_may_fail(runs, reason):
+    card = ScoreCard(GradeSetup("node", protocol="text"), tuple(runs))
+    (row,) = (each for each in card.rows if each.promise == named.MINORITY)
+    assert (row.grade, card.explain_not_exercised(row).partition(":")[0]) == (Grade.NOT_EXERCISED, reason)
+
+
+@pytest.mark.parametrize(("scenario", "reason"), [("dead-node", "own"), ("one-client", "this scenario does not test it")])
+def test_a_run_gives_its_own_reason_only_for_a_promise_of_its_scenario(scenario, reason):
+    assert play_in_vain("own", scenario).explain_not_exercised(named.MINORITY) == reason

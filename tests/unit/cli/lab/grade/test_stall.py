@@ -76,6 +76,22 @@ def test_no_deadlock_is_claimed_without_a_silence_or_if_something_else_explains_
     assert seen in text_of(shown)
     assert "nodes 0 and 1 each have an unanswered client" in text_of(shown)
     assert (shown.suggests_deadlock, "deadlock" in shown.hint) == (False, False)
+    assert ("use --timeout" in shown.hint) == ("peer_log" in changes), "more time is of no use to silent nodes"
+
+
+@pytest.mark.parametrize(
+    ("command", "ended", "is_rejected", "waiting"),
+    [
+        ("kill", None, False, "node 0 has"),
+        ("kill", 1, False, "nodes 0 and 1 each have"),
+        ("pause", None, False, "nodes 0 and 1 each have"),
+        ("pause", 1, True, "node 0 has"),
+    ],
+)
+def test_nobody_waits_for_a_node_that_is_dead_or_has_refused(tmp_path, command, ended, is_rejected, waiting):
+    trial = stalled_trial(tmp_path, faults=(TrialFault(command, "", 0, ended, victims=(1,)),))
+    trial.messages[1].is_rejected = is_rejected
+    assert f"{waiting} an unanswered client" in text_of(judge(trial).counterexample)
 
 
 def test_heartbeats_do_not_displace_the_other_messages():
@@ -145,6 +161,16 @@ def test_nodes_that_answer_first_and_then_deadlock_are_shown_in_the_same_way(tmp
     shown = judge(trial, "no-loss").counterexample
     assert "nodes 0 and 1 each have acknowledged a message that is not in the file" in text_of(shown)
     assert shown.suggests_deadlock
+    for other_cause in (
+        {"peer_log": PeerLog((*REQUESTS, *HEARTBEATS))},
+        {"hint": "The links dropped 1."},
+        {"outputs": {1: NodeOutput(("KeyError: 'x'",), 1)}},
+        {"phase_outcomes": (replace(awaited, proves="minority"),)},
+        {"phase_outcomes": (replace(awaited, has_all_answers=False),)},
+    ):
+        assert not judge(replace(trial, **other_cause), "no-loss").counterexample.suggests_deadlock, other_cause
+    with_junk = replace(trial, report=make_trial(tmp_path, b"junk\n", *messages).report)
+    assert not judge(with_junk, "order").counterexample.suggests_deadlock
 
 
 @pytest.mark.parametrize("protocol", ["json", "text"])
