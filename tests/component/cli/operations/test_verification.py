@@ -23,9 +23,12 @@ from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles
 from votesync_cli.evidence.runs.starts import Start
 from votesync_cli.evidence.runs.verdicts import RunVerdict, make_failure_row, read_verdict, write_verdict
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.notes import Note, ServiceTable
 from votesync_cli.operations import run_outcome, verification
 from votesync_cli.operations.stale_copy import HostsFile
 from votesync_cli.operations.verification import CheckOptions, check_run, record_verdict, verify_run
+from votesync_cli.result import Table
+from votesync_cli.verify.verdict import add_notes
 
 pytestmark = pytest.mark.smoke
 
@@ -396,3 +399,33 @@ def test_the_directories_that_a_stored_verdict_leaves_out(tmp_path, source, type
     with advise_for(ProjectFlags(file=typed and tmp_path / typed)):
         found = name_paths(tmp_path, verification.list_private_directories(find_evidence(tmp_path, source)))
     assert (found[:1], set(found)) == (first, names)
+
+
+@pytest.mark.parametrize(
+    ("table", "text"), [(None, "The file has"), (ServiceTable(Table((), ()), "", False), "The file stops after")]
+)
+def test_a_run_has_stalled_if_a_note_shows_where_its_services_stand(tmp_path, table, text):
+    report, run_evidence, evidence, _ = check_run(
+        find_evidence(tmp_path, kind=EDITED, services=[node_state(0), client_state(0)])
+    )
+    assert (
+        text in run_outcome.add_outcome(add_notes(report, Note("Note.", table=table)), run_evidence, evidence).outcome_sentence
+    )
+
+
+def test_the_logs_of_a_recorded_run_need_no_snapshot(tmp_path):
+    evidence = find_evidence(tmp_path, "run", logs=write_logs(tmp_path, ROUNDS))
+    assert checking.read_for_checker(evidence, keep_logs=True).votes.written_size == len(CONTENT)
+
+
+def test_a_node_without_a_data_directory_has_no_journal(tmp_path):
+    make_files(tmp_path, f"{DATA}/cluster_sync_1/journal/")
+    evidence = find_evidence(tmp_path)
+    evidence = replace(evidence, project=change_service(evidence.project, 1, volumes=()))
+    assert checking.read_for_checker(evidence).journals == [tmp_path / DATA / "cluster_sync_1"]
+
+
+def test_a_run_without_a_file_keeps_its_hint_although_a_node_has_crashed(tmp_path):
+    with pytest.raises(run_outcome.MissingFile) as caught:
+        check_run(find_evidence(tmp_path, "run", None, EDITED, [node_state(0, "exited", exit_code=1)]))
+    assert ("runs show" in caught.value.hint, caught.value.report.outcome) == (True, "")

@@ -59,3 +59,8 @@ def test_the_copy_may_be_of_a_cluster_with_another_name(tmp_path, capsys, option
     make_files(tmp_path, f".votesync/engine-other={other_engine}")
     assert check_hosts_file(GlobalOptions(engine=option), sketch_project(tmp_path, copies=True)) == result
     assert ("add -p other." in capsys.readouterr().err) == result.is_copy_unconfirmed
+
+
+def test_a_chosen_engine_counts_although_the_project_ran_on_a_swarm(tmp_path):
+    make_files(tmp_path, ".votesync/swarm/", ".votesync/last-engine-lab=swarm")
+    assert check_hosts_file(GlobalOptions(engine="local"), sketch_project(tmp_path)) == HostsFile()

@@ -123,16 +123,20 @@ def open_journal(directory, node=0, nodes=1):
     return closing(Journal.open(PortableStorage(), place, TAG, node, 65536, lambda *_: None, range(nodes)))
 
 
+def install_base(journal, base, sessions=b""):
+    content = encode_head(base, TAG) + sessions
+    files = journal.checkpoints
+    files.write_draft(FETCHED_DRAFT, 0, content + seal(hashlib.sha256(content)))
+    journal.install_checkpoint(files.read_and_verify(f"{files.directory}/{FETCHED_DRAFT}"))
+
+
 def write_compacted(directory, node=0, nodes=1, decided=4, sessions=b""):
     """Write a journal that has only the hashes of rounds 1 and 2."""
     base = Checkpoint(None, (), b"")
     for index in 0, 1:
         base = base.followed_by(ROUNDS[index], [], hashlib.sha256(file_of([ROWS[index]])).digest())
-    content = encode_head(base, TAG) + sessions
     with open_journal(directory, node, nodes) as journal:
-        files = journal.checkpoints
-        files.write_draft(FETCHED_DRAFT, 0, content + seal(hashlib.sha256(content)))
-        journal.install_checkpoint(files.read_and_verify(f"{files.directory}/{FETCHED_DRAFT}"))
+        install_base(journal, base, sessions)
         journal.append(2, ROUNDS[2:], decided, 0)
 
 
@@ -371,3 +375,41 @@ def test_a_difference_in_the_last_round_that_stays_is_remembered(tmp_path):
         journal.apply_frame(0, ROUNDS, 0)
         journal.apply_frame(1, [], 0)
     assert (journal.first_difference(1), journal.has_all_votes) == ((1, b"Container 0 "), False)
+
+
+def test_a_checkpoint_keeps_the_voters_of_the_rounds_that_it_replaces(tmp_path):
+    change = change_voters(ROUNDS[0], 4)
+    (last,) = chain(ROWS[1:2], change)
+    with open_journal(tmp_path) as journal:
+        install_base(journal, Checkpoint(None, (), b"").followed_by(last, [change], hashlib.sha256(file_of(ROWS[:2])).digest()))
+    assert describe(judge(tmp_path, file_of(ROWS[:2]))) == "NOT CHECKED: the journal of node 1, node 2, node 3"
+
+
+def test_a_bad_header_of_a_segment_that_a_checkpoint_replaces_is_no_damage(tmp_path):
+    with open_journal(tmp_path) as journal:
+        journal.save_state(type(journal.state)(1))
+        for _ in range(3):  # more than one segment
+            journal.append(0, chain([[(0, "0", 7, "x" * 40_000)]]), 0, 0)
+    write_compacted(tmp_path)
+    (tmp_path / "cluster_sync_1/journal/00000001.log").write_bytes(b"x" * 100)
+    assert judge(tmp_path, file_of(ROWS)).status == "PASS"
+
+
+def test_a_journal_decides_no_round_that_it_lacks(tmp_path):
+    write(tmp_path, 0, ROUNDS[:2], 4, nodes=1)
+    assert describe(judge(tmp_path, file_of(ROWS[:2]))).startswith("PASS: 1 journal, decided up to round 2 ")
+
+
+def test_a_majority_may_refute_the_very_first_round(tmp_path):
+    for node in range(3):
+        write(tmp_path, node, chain(OTHER), 0, nodes=4)
+    assert describe(judge(tmp_path, file_of(ROWS[:1]))).startswith("FAIL: line 2 is not what was decided: round 1")
+
+
+def test_a_bad_first_frame_that_was_never_promised_is_a_torn_write(tmp_path):
+    place = write(tmp_path, 0, ROUNDS, 0, nodes=1)
+    (place / "promised").unlink()
+    segment = place / "journal/00000001.log"
+    segment.write_bytes(segment.read_bytes().replace(b"message", b"MESSAGE"))
+    journal = read_journal(tmp_path)
+    assert (len(journal), journal.damage) == (0, "")

@@ -123,6 +123,7 @@ def test_numbers_that_are_not_consecutive_are_pointed_out_but_fail_no_rule(tmp_p
         (ROUND + ROUND, 3, {"recorded_size": 0}, "framing", "NOT CHECKED"),
         (ROUND, None, CUSTOM, "agreement", "NOT CHECKED: needs votesync's own nodes"),
         (ROUND, None, {}, "majority", "NOT CHECKED: needs the nodes' vote logs"),
+        (ROUND + b"ju", None, {"recorded_size": 0}, "framing", "FAIL: 1 violation;"),
     ],
     ids=lambda value: "" if isinstance(value, bytes) else None,
 )
@@ -606,3 +607,15 @@ def test_further_sections_suggest_a_loss_if_the_histories_do_not_rule_it_out(tmp
     assert report(tmp_path, ROUND, [write_short_history(tmp_path, sent, session)], sections=sections, **CUSTOM).problems == (
         "messages may be missing",
     )
+
+
+def test_a_missing_space_does_not_pass_for_a_message(tmp_path):
+    history = write_short_history(tmp_path, "1", text="")
+    rules = verdicts(tmp_path, closed_round((1, "b", 5, "5")).replace(b"1 \n", b"1\n"), [history], node_kind=HAND_WRITTEN)
+    assert (rules["framing"].status, rules["no-loss"].status) == ("PASS", "FAIL")
+
+
+def test_an_observer_gets_each_block(tmp_path):
+    batches = []
+    check(write_output(tmp_path, ROUND + BLOCK), Evidence(), observers=[batches.append])
+    assert [text for batch in batches for text in batch.texts] == [b"1", b"2"]

@@ -110,6 +110,7 @@ def load(*events):
             [ballot(offset=SIZE), decided(0), members([0, 1, 2, 3], round=3), ballot(round=5), decided(0, 1, round=5)],
             "NOT CHECKED",
         ),
+        ([start(1), members([0, 1, 2, 3], round=2), ballot(), decided(0, 1)], "FAIL"),
     ],
 )
 def test_the_majority_of_one_round(tmp_path, events, result):
@@ -363,3 +364,10 @@ def test_a_counterexample_has_the_votes_of_its_lines_in_the_file_once(tmp_path):
 def test_a_repair_has_line_numbers_if_its_bytes_were_checked(tmp_path, end, lines):
     checked = report(tmp_path, file_of(good_rounds(1, 1)), votes=load(repaired(1, 0, end)))
     assert [each.lines for each in checked.repairs] == [lines]
+
+
+def test_a_log_without_line_numbers_is_of_one_process_and_proves_no_wrong_order():
+    lines = [json.dumps({"ts": 1} | each).encode() for each in (UNKNOWN, grant(2), grant(), KNOWN)]
+    assert select_own_votes(lines, [SimpleNamespace(digest=lambda _: b"\xaa")]) == (lines, 0)
+    result = check_writers(load_votes(lines), [0, 10, 20])
+    assert (result.findings.count, str(result.coverage)) == (0, "1 of 2 rounds")

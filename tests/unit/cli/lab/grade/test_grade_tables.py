@@ -113,6 +113,7 @@ def judge(promise, **changes):
 def test_a_promise_is_kept_only_if_the_run_could_have_broken_it(promise, changes, result):
     finding = judge(promise, **changes)
     assert result in (finding.reason or finding.grade)
+    assert (finding.grade is Grade.KEPT) == (result == "kept")
 
 
 @pytest.mark.parametrize(
