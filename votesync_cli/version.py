@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import cache
 from pathlib import Path
 
 from node_runtime import __version__
@@ -11,6 +12,7 @@ _HERE = Path(__file__).resolve().parent
 _COMMIT = _HERE / "commit.txt"  # written into packages by hatch_build.py
 
 
+@cache
 def full_version() -> str:
     """Return a version such as `0.2.0 (549f58a)`. The commit comes from git, or in a package from the build."""
     commit = git_commit() if (_HERE.parent / ".git").exists() else ""
