@@ -46,7 +46,7 @@ class FileWatch:
     @property
     def has_older_lines(self) -> bool:
         """Whether the user's nodes continue a file that other code may have written."""
-        return self._may_change_code and bool(self._starts[0].size) and not self._old_files
+        return self._may_change_code and bool(self._starts[0].size)  # which is 0 if the file has begun again
 
     @contextlib.contextmanager
     def record_starts(self) -> Iterator[None]:

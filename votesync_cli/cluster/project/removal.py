@@ -205,7 +205,7 @@ def _list_protected_paths(project: ComposeProject, directory: Path, other_mounts
         return paths
     is_own = _is_history_file if is_history else _is_node_file
     unknown = [directory / name for name in list_entries(directory) if not is_own(directory / name)]
-    if any(is_same_path(path, directory) for path in paths) and unknown:
+    if any(is_same_path(path, directory) for path in paths):
         return unknown
     return [path for path in paths if any(_leads_through(path, entry) for entry in unknown)]
 
