@@ -8,21 +8,37 @@ import os
 import shutil
 import subprocess
 import tarfile
+from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
+from node_runtime.disk.checkpoint_files import FETCHED_DRAFT
+from node_runtime.disk.journal import Journal
+from node_runtime.protocol.blocks import native_block
+from node_runtime.protocol.checkpoint import Checkpoint, encode_head, seal
+from node_runtime.protocol.messages import GENESIS, Policy, RoundMessage
+from node_runtime.protocol.round_codec import encode_round
+from node_runtime.recovery.survivors import LOCAL_DISK
 from tests.e2e.workspace import Workspace
 from tests.support.cli import votesync
+from tests.support.memory_engine import MemoryEngine
+from tests.support.projects import generated
 from tests.support.sketches import list_files, make_files, node_state
 from tests.support.stopped_cluster import OUTPUT, file_with, has_run
 from votesync_cli import system
+from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.local.engine import LocalEngine
-from votesync_cli.cluster.engines.selection import record_last_engine
-from votesync_cli.errors import CheckFailed
+from votesync_cli.cluster.project.compose.file import render
+from votesync_cli.cluster.project.spec import ClusterSpec
+from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
+from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.backup.archive import ArchiveReader
-from votesync_cli.operations.backup.restoration import check_archive
+from votesync_cli.operations.backup.creation import create_backup
+from votesync_cli.operations.backup.restoration import check_archive, restore_backup
+from votesync_cli.operations.recovery.remains import find_compacted_bytes, read_node_config
 
 BACKUP = "backup", "--engine", "local", "../saved.tar.gz"
 RESTORE = "restore", "../saved.tar.gz"
@@ -112,11 +128,6 @@ def test_journals_that_are_older_than_the_file_are_no_backup(lab, tmp_path):
     lab.output.write_bytes(file_with(4))
     assert "messages that the journals lack" in lab.cli(*BACKUP, code=1).stderr
     assert os.listdir(tmp_path) == ["lab"]
-
-
-def test_journals_that_a_move_to_a_swarm_has_left_here_are_no_backup(lab):
-    record_last_engine(lab.project, "swarm")
-    assert "may lack messages" in lab.cli(*BACKUP, code=1).stderr
 
 
 def test_nodes_of_the_users_own_are_refused(empty):
@@ -295,3 +306,96 @@ def test_a_restore_under_another_name_is_another_cluster_and_leaves_no_drafts(in
     (record,) = json.loads((empty.directory / "shared_data/history/recoveries.json").read_bytes())
     assert (record["generation"], "backup" in record, (state / "last-engine-trial").read_text()) == (5, True, "local\n")
     assert (empty.directory / "compose.yml").stat().st_mode & 0o777 == 0o644
+
+
+# --- a single node with a compacted journal ---
+
+FIRST = file_with(1)
+SINGLE = {"cluster": "lab", "nodes": 1, "clients": 0, "copies": True}
+SMALL_SEGMENTS = "services: {cluster_sync_1: {environment: {SEGMENT_BYTES: 65536}}}"
+
+
+def write_compacted_journal(project):
+    """Write a journal that has only the hash of round 1. In round 2, a client of the text protocol names another's session."""
+    blocks = [native_block(0, "writer", number, f"message {number}") for number in (1, 2)]
+    first = encode_round(1, 1, GENESIS, Policy.TURNS, 0, [RoundMessage(1, 0, "writer", 1, blocks[0])])
+    second = encode_round(2, 1, first.digest, Policy.TURNS, first.end, [RoundMessage(1, 0, "t0-1", 1, blocks[1])])
+    tag = read_node_config(project, project.nodes[0]).cluster_tag
+    head = encode_head(Checkpoint(None, (), b"").followed_by(first, [], hashlib.sha256(FIRST).digest()), tag)
+    with closing(Journal.open(LOCAL_DISK, str(project.nodes[0].data_dir), tag, 0, 65536, lambda *_: None, [0])) as journal:
+        files = journal.checkpoints
+        files.write_draft(FETCHED_DRAFT, 0, head + seal(hashlib.sha256(head)))
+        journal.install_checkpoint(files.read_and_verify(f"{files.directory}/{FETCHED_DRAFT}"))
+        journal.append(1, [second], 2, 0)
+
+
+@pytest.fixture(scope="module")
+def compacted(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("compacted")
+    project = replace(generated(directory, **SINGLE), overrides=(directory / "small.yml",))
+    make_files(directory, f"compose.yml={render(ClusterSpec(**SINGLE))}", f"small.yml={SMALL_SEGMENTS}")
+    make_files(directory, f"shared_data/node_0/output.txt={FIRST.decode()}", ".votesync/last-engine-lab=local")
+    (directory / "small.yml").chmod(0o640)
+    write_compacted_journal(project)
+    create_backup(MemoryEngine(), project, {}, directory / "saved")
+    return (directory / "saved").read_bytes()
+
+
+@pytest.fixture
+def restore(empty, saved, monkeypatch):
+    """Restores an archive in the `empty` directory, with these global options. Docker does not answer."""
+
+    def run(archive, **options):
+        saved.write_bytes(archive)
+        with saved.open("rb") as file:
+            return restore_backup(GlobalOptions(**options), saved, file)
+
+    def connect():
+        raise EnvironmentFault("It is off.", "")
+
+    monkeypatch.setitem(selection.ENGINES, "docker", connect)
+    monkeypatch.chdir(empty.directory)
+    return run
+
+
+@pytest.mark.smoke
+def test_a_restore_continues_after_a_correction_and_keeps_what_only_the_journal_knew(compacted, restore, empty):
+    assert read_members(compacted)["text-blocks.txt"] == b"%d\n" % len(FIRST)
+    with tarfile.open(fileobj=io.BytesIO(compacted)) as tar:
+        assert tar.getmember("project/small.yml").mode == 0o640
+    archive = repack(compacted, listed={"project/small.yml": b"services: ["}, header={"mode": 0o4640}, engine="docker")
+    with pytest.raises(UsageError) as caught:
+        restore(archive, engine="local")
+    assert "Correct or complete them" in caught.value.hint
+    assert Path("small.yml").stat().st_mode & 0o7777 == 0o640
+    make_files(empty.directory, f"small.yml={SMALL_SEGMENTS}")
+    Path(".votesync/restore/output.txt").unlink()
+    project = restore(archive, engine="local", project="trial")
+    assert (project.output.read_bytes(), find_compacted_bytes(project)) == (file_with(2), len(FIRST))
+    assert (selection.find_last_engine(project), list(project.state_dir.glob("old-*"))) == ("local", [])
+
+
+@pytest.mark.smoke
+@pytest.mark.parametrize("files", [["compose.yml"], ["compose.yml", "other.yml"]])
+def test_a_restore_uses_no_other_compose_files_than_the_backup_s(compacted, restore, empty, monkeypatch, files):
+    monkeypatch.setenv("COMPOSE_FILE", os.pathsep.join(files))
+    make_files(empty.directory, ".votesync/restore/.killed.new")
+    with pytest.raises(UsageError, match="selects other compose files"):
+        restore(repack(compacted, listed={"project/other.yml": b""}))
+    assert not Path(".votesync/restore/.killed.new").exists()
+
+
+@pytest.mark.smoke
+def test_journals_on_the_hosts_of_a_swarm_take_the_name(compacted, restore, monkeypatch):
+    engine = MemoryEngine()
+    engine.has_remote_journals = lambda _: True
+    monkeypatch.setitem(selection.ENGINES, "swarm", lambda: engine)
+    with pytest.raises(CheckFailed, match="exists on the swarm engine") as caught:
+        restore(repack(compacted, engine="swarm"))
+    assert "down -v" in caught.value.hint
+
+
+@pytest.mark.smoke
+def test_an_offset_that_is_no_number_is_refused_also_without_the_backup_s_engine(compacted, restore):
+    with pytest.raises(CheckFailed, match=r"text-blocks\.txt is invalid"):
+        restore(repack(compacted, listed={"text-blocks.txt": b"x\n"}, engine="docker"))

@@ -1,11 +1,15 @@
 """What a run records of each start, and what is kept and restored of the files that a start may change."""
 
 import contextlib
+import os
+import shutil
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
 from tests.support.sketches import DATA, FILE, change_service, client_state, list_files, make_files, node_state, sketch_project
+from votesync_cli.cluster.engines.base import ContainerFacts
 from votesync_cli.cluster.project.node_kinds import EDITED
 from votesync_cli.cluster.project.services import BUILT_IN, Mount
 from votesync_cli.evidence.runs import recorder, store
@@ -66,6 +70,7 @@ def test_a_start_records_which_services_may_run_other_code(tmp_path, kind, runni
         (EDITED, ["a", [A], "x"], True, [0], "a"),
         (EDITED, ["a", [A], "x", [B]], False, [0, 1], "a"),
         (EDITED, [ROUND + "b", [A], ROUND], False, [60], ""),
+        (EDITED, [ROUND, [A], "x"], False, [0], ROUND),
         (BUILT_IN, ["a", [A], ""], False, [1], ""),
     ],
 )
@@ -102,6 +107,33 @@ def test_beside_built_in_nodes_the_file_is_kept_from_a_client_that_can_write_it(
     project = change_service(sketch_project(tmp_path, clients=1), 2, runs_votesync=False, volumes=mounts)
     watch_starts(project, [], "a", [name])
     assert bool(list_files(project.paths.kept)) is is_kept
+
+
+@pytest.mark.parametrize(("restarted", "has_older_lines"), [(A, True), (B, False)])
+def test_a_restart_changes_the_code_of_a_node_whose_script_was_edited(tmp_path, restarted, has_older_lines):
+    make_files(tmp_path, FILE, "shared_data/node.py")
+    os.utime(tmp_path / "shared_data/node.py", (2000, 2000))
+    edited = node_state(0, started_at=1000, container_facts=ContainerFacts(scripts=("/shared/node.py",)))
+    watch = FileWatch(sketch_project(tmp_path, 2, EDITED), [edited, node_state(1)])
+    watch.prepare_start([restarted])
+    assert watch.has_older_lines is has_older_lines
+
+
+def test_beside_nodes_of_the_user_s_any_service_may_empty_the_file(tmp_path):
+    watch, run = watch_starts(sketch_project(tmp_path, 2, EDITED), [], "a", ["db"])
+    assert (watch.has_begun_again, run.starts[0].old_file) == (False, "kept/spare-lab.txt")
+
+
+@pytest.mark.parametrize(
+    ("steps", "said"),
+    [(["a", [A]], "has little room"), (["a", [A], "a" * 99, [B], ""], "No copy of the old file could be kept")],
+)
+def test_on_a_full_disk_the_user_learns_that_no_copy_is_left(tmp_path, monkeypatch, progress, steps, said):
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(total=100, free=40))
+    project = sketch_project(tmp_path, 2, EDITED)
+    watch_starts(project, [], *steps)
+    assert said in progress[-1]
+    assert list_files(project.paths.kept) == set()
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,9 @@
 """Whether a majority of the journals is left, and how they are replaced by a recovery or moved between engines."""
 
 import contextlib
+import errno
+import io
+import itertools
 import json
 import os
 import shutil
@@ -9,34 +12,43 @@ from types import SimpleNamespace
 
 import pytest
 
+from node_runtime.errors import DiskError, JournalError
 from node_runtime.net.faults.store import save_faults
-from node_runtime.recovery.survivors import OldJournal
+from node_runtime.recovery.survivors import OldJournal, count_voters
+from tests.support.backups import read_saved_file
 from tests.support.memory_engine import MemoryEngine
 from tests.support.sketches import (
     DATA,
     FILE,
     MARKERS,
+    become_ordinary_user,
     change_service,
     client_state,
     list_files,
     lock_data_dir,
     make_files,
+    name_paths,
     node_state,
     sketch_project,
     watch_syncs,
 )
 from tests.support.stopped_cluster import OUTPUT, file_with, has_run
 from votesync_cli.cluster.engines import selection, swarm
-from votesync_cli.cluster.engines.base import ContainerFacts, NodeStatus
+from votesync_cli.cluster.engines.base import ContainerFacts, NodeStatus, ServiceState
 from votesync_cli.cluster.project import journals, recovery, uploads
-from votesync_cli.cluster.project.node_kinds import EDITED
-from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.project.compose.file import render
+from votesync_cli.cluster.project.node_kinds import EDITED, LINKED
+from votesync_cli.cluster.project.services import BUILT_IN, ComposeProject
+from votesync_cli.cluster.project.spec import ClusterSpec
 from votesync_cli.errors import CheckFailed, CommandFailed, EnvironmentFault, UsageError
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations import unwritten
+from votesync_cli.operations.backup import creation
 from votesync_cli.operations.backup.creation import create_backup
 from votesync_cli.operations.recovery import phases
 from votesync_cli.operations.recovery import remains as reading
 from votesync_cli.operations.recovery.remains import find_compacted_bytes, read_remains
+from votesync_cli.operations.remove import remove_cluster
 from votesync_cli.operations.stale_copy import check_hosts_file
 from votesync_cli.operations.survey import can_read_journals, diagnose_project, warn_of_unfit_journals
 from votesync_cli.operations.unwritten import save_unwritten_messages
@@ -47,6 +59,7 @@ pytestmark = pytest.mark.smoke
 A, B, C, D = (f"{DATA}/cluster_sync_{number}" for number in (1, 2, 3, 4))
 STATES = [f"{node}/state" for node in (A, B, C, D)]
 UPLOADS = ".votesync/recovery/upload"
+WAITING = [f"{UPLOADS}/cluster_sync_{number}/" for number in (1, 2, 3, 4)]
 FROM_SWARM = ".votesync/last-engine-lab=swarm"
 FROM_LOCAL = ".votesync/last-engine-lab=local"
 
@@ -106,6 +119,7 @@ LONGER_COPY = f"shared_data/node_0/output.txt={file_with(4).decode()}"
         ([DATA], [], {}, "file only"),
         ([DATA, "shared_data"], [], {"thorough": True}, "new"),
         ([DATA, FILE], [], {"thorough": True}, "backup needed"),
+        ([DATA, "shared_data"], STATES[:2], {"thorough": True}, "majority lost"),
         ([], [f"{MARKERS}/node_0=replaced\n"], {"thorough": True}, "minority lost"),
         # Journals are read only if something looks wrong.
         ([], STATES[:2], {}, "stopped"),
@@ -114,6 +128,7 @@ LONGER_COPY = f"shared_data/node_0/output.txt={file_with(4).decode()}"
         ([], STATES[:1], {"observed": [node_state(0, "exited", exit_code=1)]}, "minority lost"),
         ([], STATES[:1], {"observed": [node_state(0, "exited"), client_state(0, "exited", exit_code=1)]}, "stopped"),
         ([], [LONGER_COPY], {}, "journals older"),
+        ([], [f"{FILE}={file_with(1).decode()}", f"shared_data/node_1/output.txt={OUTPUT.decode()}"], {}, "stopped"),
         ([], [LONGER_COPY], {"statuses": [answer(0)]}, "running"),
         # The journal of a running node may only look damaged.
         ([B], STATES[:1], {"observed": [node_state(0)]}, "minority lost"),
@@ -123,6 +138,8 @@ LONGER_COPY = f"shared_data/node_0/output.txt={file_with(4).decode()}"
         ([A, B], [], {"statuses": [answer(3)]}, "majority lost"),
         ([], [], {"statuses": [answer(0, 2)]}, "running"),
         ([], [], {"statuses": [answer(0, 1)]}, "stopped"),
+        ([], [], {"statuses": [answer(0, healthy=False)]}, "stopped"),
+        ([], [], {"statuses": [answer(0, peers={"1": {"connected": True}, "2": {}})]}, "running"),
         ([], [], {"statuses": [answer(0, role="refusing")]}, "file refused"),
         ([], [], {"statuses": HELD}, "elections held"),
         ([], [], {"statuses": [*HELD[:3], answer(3, faults=[{"kind": "hold", "left_ms": 5}, {"kind": "cut"}])]}, "running"),
@@ -141,12 +158,21 @@ LONGER_COPY = f"shared_data/node_0/output.txt={file_with(4).decode()}"
 def test_the_state_of_four_nodes(lab, removed, added, options, state):
     change_files(lab, removed, added)
     observed = [replace(each, config_hash=each.config_hash or lab.nodes[0].config_hash) for each in options.get("observed", ())]
-    assert diagnose_project(MemoryEngine(), lab, **{"statuses": ()} | options | {"observed": observed}).state.label == state
+    engine = MemoryEngine()
+    assert diagnose_project(engine, lab, **{"statuses": ()} | options | {"observed": observed}).state.label == state
+    assert engine.calls == []
 
 
-@pytest.mark.parametrize(("kinds", "state"), [(["hold", "move"], "elections held"), (["move"], "faults stored")])
-def test_the_faults_of_a_stopped_node_count(lab, kinds, state):
-    save_faults(f"{lab.directory / D}/faults", [{"kind": kind, "from": [3]} for kind in kinds], 0)
+@pytest.mark.parametrize(
+    ("kinds", "end", "state"),
+    [
+        (["hold", "move"], {}, "elections held"),
+        (["move"], {}, "faults stored"),
+        (["hold"], {"for_ms": 10**12}, "faults stored"),
+    ],
+)
+def test_the_faults_of_a_stopped_node_count(lab, kinds, end, state):
+    save_faults(f"{lab.directory / D}/faults", [{"kind": kind, "from": [3]} | end for kind in kinds], 0)
     assert diagnose_project(MemoryEngine(), lab, observed=[node_state(3, "exited")], statuses=HELD[:3]).state.label == state
 
 
@@ -156,6 +182,13 @@ def test_another_engine_counts_only_if_it_has_services(tmp_path, monkeypatch, ex
     assert diagnose_project(MemoryEngine(), sketch_project(tmp_path)).state.label == "new"
     make_files(tmp_path, ".votesync/engine-lab=local")
     assert diagnose_project(MemoryEngine(), sketch_project(tmp_path)).state.label == state
+
+
+def test_links_to_other_places_at_every_level_change_nothing(lab, tmp_path):
+    for number, part in enumerate([FILE, "shared_data/.votesync", "shared_data", f"{B}/journal", B, DATA, ".votesync"]):
+        path = lab.directory / part
+        path.symlink_to(path.rename(tmp_path / f"disk{number}"))
+    assert diagnose_project(MemoryEngine(), lab, thorough=True).state.label == "stopped"
 
 
 def test_nodes_of_the_user_s_do_not_continue_the_journals(lab):
@@ -190,9 +223,12 @@ def test_which_programs_can_continue_the_journals_of_four_nodes(lab, capsys, nod
         ([A], [], {}, "cannot move"),
         ([], STATES[:1], {}, "cannot move"),
         (STATES, [], {}, "cannot move"),
-        (STATES, [f"{UPLOADS}/cluster_sync_{number}/" for number in (1, 2, 3, 4)], {}, "stopped"),
+        (STATES, WAITING, {}, "stopped"),
         ([DATA], [], {}, "file only"),
         ([DATA], [], {"has_journals": True}, "new"),
+        ([DATA, "shared_data"], STATES, {"has_journals": True}, "stopped"),
+        ([DATA, "shared_data"], STATES, {}, "cannot move"),
+        ([DATA, "shared_data"], [f"{A}/journal/1"], {}, "stopped"),
         ([], [FROM_LOCAL, ".votesync/swarm/"], {"has_journals": True}, "two clusters"),
         ([], [FROM_SWARM], {"has_journals": True}, "two clusters"),
         ([], [FROM_SWARM, ".votesync/swarm/"], {"has_journals": True}, "stopped"),
@@ -207,27 +243,31 @@ def test_which_programs_can_continue_the_journals_of_four_nodes(lab, capsys, nod
 )
 def test_the_state_for_a_start_on_a_swarm(lab, removed, added, hosts, state):
     change_files(lab, removed, added)
-    diagnosis = diagnose_project(make_swarm(**hosts), lab)
-    assert diagnosis.state.label == state
+    engine = make_swarm(**hosts)
+    diagnosis = diagnose_project(engine, lab)
+    assert (diagnosis.state.label, engine.calls) == (state, [])
     assert ("only copies" in diagnosis.explanation) == (state == "cannot move" and removed == STATES)
     if state == "two clusters":
         assert f"up --engine {'local' if FROM_LOCAL in added else 'docker'}" in diagnosis.next_step
 
 
 @pytest.mark.parametrize(
-    ("removed", "last", "on_hosts", "state"),
+    ("removed", "added", "on_hosts", "state"),
     [
-        (STATES, FROM_SWARM, True, "journals on hosts"),
-        (STATES, FROM_SWARM, None, "journals on hosts"),
-        (STATES, FROM_SWARM, False, "cannot move"),
-        ([DATA], FROM_SWARM, None, "file only"),
-        ([DATA], FROM_LOCAL, True, "file only"),
-        ([], FROM_SWARM, True, "stopped"),
+        (STATES, [FROM_SWARM], True, "journals on hosts"),
+        (STATES, [FROM_SWARM], None, "journals on hosts"),
+        (STATES, [FROM_SWARM], False, "cannot move"),
+        ([DATA], [FROM_SWARM], None, "file only"),
+        ([DATA], [FROM_LOCAL], True, "file only"),
+        ([], [FROM_SWARM], True, "stopped"),
+        ([], [FROM_SWARM, ".votesync/swarm/"], True, "journals on hosts"),
+        ([], [FROM_SWARM, ".votesync/swarm/"], False, "stopped"),
+        (STATES, [FROM_SWARM, *WAITING], True, "stopped"),
     ],
 )
-def test_the_state_for_a_start_here_after_a_swarm(lab, monkeypatch, removed, last, on_hosts, state):
+def test_the_state_for_a_start_here_after_a_swarm(lab, monkeypatch, removed, added, on_hosts, state):
     monkeypatch.setattr(selection, "has_journals_on_engine", lambda *_: on_hosts)
-    change_files(lab, removed, [last])
+    change_files(lab, removed, added)
     assert diagnose_project(MemoryEngine(), lab).state.label == state
 
 
@@ -315,10 +355,149 @@ def test_a_node_that_has_yet_to_join_has_lost_no_journal(lab, removed, state):
     assert diagnose_project(MemoryEngine(), project, thorough=True).state.label == state
 
 
+@pytest.mark.parametrize(
+    ("make_engine", "removed", "added", "state"),
+    [
+        (MemoryEngine, STATES, [FROM_SWARM, *WAITING], "majority lost"),
+        (make_swarm, STATES, [], "cannot move"),
+        (make_swarm, [DATA], [], "file only"),
+    ],
+)
+def test_the_state_for_a_recovery_without_services(lab, monkeypatch, make_engine, removed, added, state):
+    monkeypatch.setattr(selection, "has_journals_on_engine", lambda *_: False)
+    change_files(lab, removed, added)
+    assert diagnose_project(make_engine(), lab, remains=read_remains(make_engine(), lab, [])).state.label == state
+
+
+@pytest.mark.parametrize("make_engine", [MemoryEngine, make_swarm])
+@pytest.mark.parametrize(
+    ("kind", "files", "state"),
+    [
+        (BUILT_IN, [], "new"),
+        (EDITED, [f"{A}/state", f"{A}/journal/1.base"], "stopped"),
+        (BUILT_IN, [f"{A}/state", ".votesync/recovery/plan.json"], "recovery unfinished"),
+        (BUILT_IN, [f"{A}/state", "shared_data>unmounted"], "link broken"),
+        (
+            BUILT_IN,
+            [f"{A}/state", "../other/compose.yml=[", f"../other/{FILE}", "shared_data>../other/shared_data"],
+            "foreign data",
+        ),
+    ],
+)
+def test_a_state_that_needs_no_journal_is_found_even_if_none_can_be_read(tmp_path, make_engine, kind, files, state):
+    make_files(tmp_path / "lab", *files)
+    project = change_service(sketch_project(tmp_path / "lab", 2, kind), 1, environment={"ID": "x"})
+    diagnosis = diagnose_project(make_engine(), project)
+    assert (diagnosis.state.label, "--copies" in diagnosis.next_step) == (state, False)
+
+
+@pytest.mark.parametrize(("kind", "observed"), [(BUILT_IN, [client_state(0)]), (EDITED, [])])
+def test_no_former_swarm_is_asked_about_a_cluster_that_is_here_or_has_no_journals(tmp_path, monkeypatch, kind, observed):
+    monkeypatch.setitem(selection.ENGINES, "swarm", lambda: pytest.fail("the swarm was asked"))
+    make_files(tmp_path, FROM_SWARM)
+    assert diagnose_project(MemoryEngine(), sketch_project(tmp_path, 2, kind), observed=observed).state.label == "new"
+
+
+@pytest.mark.parametrize(
+    ("name", "fields", "text", "is_serving"),
+    [
+        ("cluster_sync_1", {}, "node 0 is healthy", True),
+        ("cluster_sync_1", {"config_hash": "old"}, "runs with older settings", True),
+        ("cluster_sync_1", {"is_misplaced": True}, "uses other directories", False),
+        ("client_1", {"config_hash": "old"}, "node 0 is healthy", True),
+    ],
+)
+def test_a_running_node_is_asked_and_compared_with_the_compose_file(tmp_path, name, fields, text, is_serving):
+    project = sketch_project(tmp_path, 1, clients=1)
+    engine = MemoryEngine(project, project.services)
+    engine.services[name] = replace(engine.services[name], **fields)
+    diagnosis = diagnose_project(engine, project, statuses=None if is_serving else [answer(0)])
+    assert (text in diagnosis.explanation, diagnosis.is_serving) == (True, is_serving)
+
+
+def test_up_updates_the_generation_only_in_a_compose_file_that_is_as_generated(tmp_path):
+    text = render(ClusterSpec(cluster="lab", nodes=2, clients=0))
+    for content, generation, step in (text, 0, "Start the nodes"), (text, 1, "updates it"), ("{}", 1, "Set GENERATION"):
+        make_files(tmp_path, f"compose.yml={content}", f".votesync/generation={generation}")
+        assert step in diagnose_project(MemoryEngine(), sketch_project(tmp_path)).next_step
+
+
+@pytest.mark.parametrize(
+    ("links", "state"), [([], "other implementation"), ([ServiceState("links", "links", 0, "exited")], "stopped")]
+)
+def test_nodes_with_links_may_have_written_journals_like_the_built_in_ones(tmp_path, links, state):
+    make_files(tmp_path, f"{A}/state=VSST")
+    observed = [*links, node_state(0, "exited")]
+    assert diagnose_project(MemoryEngine(), sketch_project(tmp_path, 2, LINKED), observed=observed).state.label == state
+
+
+def test_the_journals_of_another_user_are_not_judged():
+    with become_ordinary_user(*STATES[:2], of_root=[A]) as directory:
+        assert diagnose_project(MemoryEngine(), sketch_project(directory), thorough=True).state.label == "stopped"
+
+
+def test_the_newer_file_is_named_as_the_user_would_type_it(lab, monkeypatch):
+    change_files(lab, [], [LONGER_COPY])
+    monkeypatch.chdir(lab.directory)
+    assert "copy: shared_data/node_0/output.txt has" in diagnose_project(MemoryEngine(), lab).explanation
+
+
+def test_the_journals_of_members_that_have_left_the_file_are_journals_too(lab):
+    change_files(lab, [A])
+    project = replace(lab, services=lab.nodes[:1], settings={"first": 4})
+    assert diagnose_project(MemoryEngine(), project, thorough=True).state.label == "too few nodes"
+
+
 def test_journals_that_a_recovery_has_set_aside_keep_waiting_for_the_swarm(tmp_path):
     make_files(tmp_path, f"{UPLOADS}/cluster_sync_1/state")
     with move_journals(make_swarm(), sketch_project(tmp_path, 1)):
         assert list_files(tmp_path) == {f"{UPLOADS}/cluster_sync_1/state"}
+
+
+@pytest.mark.parametrize(
+    ("error", "kind", "text"),
+    [
+        (JournalError("It is damaged."), CheckFailed, "cluster: It is damaged."),
+        (DiskError("It is full.", "Free some."), EnvironmentFault, "Free some."),
+        (OSError(errno.EIO, "broken", "state"), EnvironmentFault, "use state: broken."),
+        (OSError(errno.EIO, "broken"), EnvironmentFault, ".votesync: broken."),
+    ],
+)
+def test_a_damaged_journal_and_a_failing_disk_are_different_errors(tmp_path, error, kind, text):
+    with pytest.raises(kind) as caught, reading.convert_recovery_errors(sketch_project(tmp_path)):
+        raise error
+    assert caught.value.message.endswith(text)
+
+
+@pytest.mark.parametrize(("quick", "said"), [(False, ["A host is off."]), (True, [])])
+def test_the_state_files_of_other_hosts_count_and_the_marker_files_here_do_not(lab, original, progress, quick, said):
+    change_files(lab, STATES, [f"{MARKERS}/node_0=replaced\n"])
+    engine = make_swarm()
+    engine.fetch_states = lambda *_: original / DATA
+    engine.fetch_files = lambda _: ["A host is off."]
+    remains = read_remains(engine, replace(lab, services=lab.nodes[:1]), [node_state(0)], quick=quick)
+    assert (remains.quorum.able_to_vote, progress) == ((0, 1, 2, 3), said)
+
+
+def test_without_journals_nothing_is_compacted_and_nothing_has_to_be_saved(tmp_path):
+    assert find_compacted_bytes(sketch_project(tmp_path, 0)) == unwritten.find_acknowledged_size([], [0, 1]) == 0
+
+
+@pytest.mark.parametrize(("nodes", "removed"), [(4, [A, FILE]), (1, [FILE])])
+def test_down_with_volumes_saves_the_messages_from_the_journals_that_are_left(lab, nodes, removed):
+    change_files(lab, removed)
+    engine = MemoryEngine()
+    remove_cluster(engine, replace(lab, services=lab.nodes[:nodes]), volumes=True)
+    assert [path.read_bytes() for path in lab.shared_dir.glob("output*")] == [OUTPUT]
+    assert "fetch lab" not in engine.calls
+
+
+def test_no_byte_after_the_acknowledged_ones_is_saved():
+    stream = io.BytesIO()
+    writer = unwritten._FileWriter(stream, 3)
+    for offset, data in (0, b"ab"), (2, b"cd"), (4, b"ef"):
+        writer.write_file(offset, data)
+    assert stream.getvalue() == b"abc"
 
 
 # --- a recovery ---
@@ -441,6 +620,32 @@ def test_a_recovery_renews_each_old_key_once(lab, monkeypatch, install):
     assert renewed == [1]
 
 
+@pytest.mark.parametrize(
+    ("files", "places"),
+    [
+        ([], [".votesync"]),
+        ([".votesync/{}/history/", DATA + "/{}/"], [DATA]),
+        ([".votesync/{}/history/", ".votesync/{}/cluster_sync_2/", A + "/{}/"], [".votesync", A]),
+    ],
+)
+def test_a_recovery_names_the_places_that_have_old_journals(tmp_path, files, places):
+    make_files(tmp_path, *(name.format("old-T-generation-0") for name in files))
+    found = phases.list_old_journal_dirs(sketch_project(tmp_path), phases.RecoveryPlan("local", 1, "T", 0, 0, {}, {}))
+    assert name_paths(tmp_path, (path.parent for path in found)) == places
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
+@pytest.mark.parametrize("place", [".votesync/recovery/cluster_sync_1", f"{DATA}/recovered/cluster_sync_1"])
+def test_a_recovery_by_root_gives_the_journal_to_the_node_s_user(lab, install, progress, place):
+    project = change_service(replace(lab, services=lab.nodes[:1]), 0, user="1234")
+    engine = MemoryEngine()
+    engine.discard_remote_data = lambda _: ["A volume stays."]
+    plan, _ = phases.prepare_recovery(engine, project, read_remains(engine, project, []))
+    os.renames(project.paths.recovery / "cluster_sync_1", lab.directory / place)
+    install(project, plan, engine)
+    assert ({path.stat().st_uid for path in (lab.directory / A).rglob("*")}, progress) == ({1234}, ["A volume stays."])
+
+
 # --- between engines ---
 
 
@@ -472,6 +677,38 @@ def test_a_journal_can_vote_in_only_one_place(tmp_path, monkeypatch, progress, h
             raise CommandFailed("It has failed.", "")
     assert ((tmp_path / A / "state").exists(), (tmp_path / UPLOADS / "cluster_sync_1/state").exists()) == (is_here, not is_here)
     assert engine.calls == ["discard lab"] * (not hosts)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
+def test_a_journal_that_root_takes_back_belongs_to_its_node_s_user_or_else_to_the_first(tmp_path):
+    make_files(tmp_path, f"{C}/", f"{UPLOADS}/cluster_sync_2/state", f"{UPLOADS}/cluster_sync_3/state")
+    uploads.take_back_journals(change_service(change_service(sketch_project(tmp_path), 0, user="1000"), 1, user="1001"))
+    assert [(tmp_path / name).stat().st_uid for name in STATES[1:3]] == [1001, 1000]
+
+
+def test_no_journal_comes_back_once_a_host_has_one(tmp_path):
+    files = {f"{A}/journal/1", f"{B}/journal/1", f"{UPLOADS}/cluster_sync_2/state"}
+    project = change_service(sketch_project(tmp_path, 3), 2, volumes=())
+    assert not uploads.are_all_waiting(project)
+    make_files(tmp_path, *files)
+    with move_journals(MemoryEngine(), project):
+        assert (list_files(tmp_path), uploads.find_local_journals(project)) == (files, {})
+
+
+def test_a_failed_move_after_an_interrupted_one_leaves_all_journals_on_their_engine(tmp_path, progress):
+    def start():
+        selection.record_engine(project, "swarm")
+        raise CommandFailed("It has failed.", "")
+
+    project = sketch_project(tmp_path, copies=True)
+    make_files(tmp_path, FROM_LOCAL, f"{A}/journal/1", f"{B}/journal/1", f"{B}/state")
+    make_files(tmp_path / UPLOADS, "cluster_sync_1/state", "cluster_sync_2/state")
+    engine = make_swarm()
+    engine.discard_remote_data = lambda _: ["A volume stays."]
+    with pytest.raises(CommandFailed), move_journals(engine, project):
+        start()
+    assert (list(uploads.find_local_journals(project)), selection.find_last_engine(project)) == ([0, 1], "local")
+    assert progress[1:] == ["A volume stays."]
 
 
 def test_taking_journals_back_overwrites_no_state_file(tmp_path):
@@ -549,3 +786,34 @@ def test_a_backup_of_a_swarm_reads_only_its_hosts(lab, tmp_path, hosts, error):
     engine.read_remote_file = lambda _, name, path, offset, __: (lab.paths.data / name / path[5:]).read_bytes()[offset:]
     with pytest.raises(CheckFailed, match=error) if error else contextlib.nullcontext():
         assert create_backup(engine, lab, {}, tmp_path / "saved").messages == 3
+
+
+@pytest.mark.parametrize(
+    ("file", "reason"), [("saved", "already exists"), (FROM_SWARM, "journals on this machine may lack messages")]
+)
+def test_a_backup_is_refused_before_any_journal_is_read(tmp_path, file, reason):
+    make_files(tmp_path, file)
+    with pytest.raises((CheckFailed, UsageError), match=reason):
+        create_backup(MemoryEngine(), sketch_project(tmp_path), {}, tmp_path / "saved")
+
+
+@pytest.mark.parametrize(("names", "named"), [((), "saved"), (("key",), "key"), (("draft", None, "target"), "target")])
+def test_a_backup_names_the_file_that_has_failed(tmp_path, names, named):
+    class FailingEngine(MemoryEngine):
+        def restore_records(self, project):
+            raise OSError(errno.EIO, "broken", *names)
+
+    with pytest.raises(EnvironmentFault, match=f"{named}: broken"):
+        create_backup(FailingEngine(), sketch_project(tmp_path), {}, tmp_path / "saved")
+
+
+@pytest.mark.parametrize(("failures", "is_saved"), [(2, True), (3, False)])
+def test_journals_that_change_meanwhile_are_read_up_to_three_times(lab, tmp_path, monkeypatch, failures, is_saved):
+    def count_voters_later(survivors, peers):
+        return count_voters(survivors if next(attempts) >= failures else [], peers)
+
+    attempts = itertools.count()
+    monkeypatch.setattr(creation, "count_voters", count_voters_later)
+    with contextlib.nullcontext() if is_saved else pytest.raises(CheckFailed, match="no majority"):
+        create_backup(MemoryEngine(), lab, {}, tmp_path / "saved")
+        assert read_saved_file(tmp_path / "saved") == OUTPUT

@@ -67,14 +67,6 @@ def test_invariant_28_a_lost_journal_is_reported(project):
     assert state_of(project) is ProjectState.MAJORITY_LOST
 
 
-@pytest.mark.parametrize(("messages", "state"), [(3, ProjectState.STOPPED), (4, ProjectState.JOURNALS_OLDER)])
-def test_a_longer_file_of_the_other_mode_is_compared_with_the_journals(project, messages, state):
-    project.output.write_bytes(file_with(1))
-    (project.shared_dir / "node_1").mkdir()
-    (project.shared_dir / "node_1" / "output.txt").write_bytes(file_with(messages))
-    assert state_of(project) is state
-
-
 @pytest.mark.smoke
 def test_custom_nodes_do_not_start_on_the_data_of_votesync_s_nodes(project):
     custom = generated(project.directory, cluster=project.cluster, node="python my_node.py")

@@ -25,6 +25,7 @@ ANSWERS = {
     "L": HEALTHY | {"role": "leader"},
     "a": HEALTHY | {"decided": 2},  # ahead
     "b": HEALTHY | {"decided": 0},  # behind
+    "e": {"healthy": True},  # reports no round
     "u": {"why": "no leader."},  # unhealthy
     "f": {"faults": [{"kind": "cut"}]},
     "r": {"role": "recovering"},
@@ -34,8 +35,9 @@ ANSWERS = {
 
 def read_statuses(letters):
     """Return a node for each letter of ANSWERS. With `-`, it does not answer."""
-    peers = {"peers": {str(node): {} for node, letter in enumerate(letters) if letter != "n"}}
-    answers = [None if letter == "-" else ANSWERS[letter] | peers for letter in letters]
+    ids = {node for node, letter in enumerate(letters) if letter != "n"}
+    peers = [{"peers": {str(peer): {} for peer in ids - {node}}} for node in range(len(letters))]
+    answers = [None if letter == "-" else ANSWERS[letter] | peers[node] for node, letter in enumerate(letters)]
     return [
         NodeStatus(f"cluster_sync_{node + 1}", node, "running", each, "" if each else "silent")
         for node, each in enumerate(answers)
@@ -70,6 +72,7 @@ def test_the_working_nodes_of_four_are_known_after_an_election(tmp_path, monkeyp
     steps = [Operation("nothing", "cluster_sync_1", "node"), *map(recreate, (1, 2, 3))]
     monitor = script_monitor(answers, project=sketch_project(tmp_path, 4, kind))
     assert rolling_update.disruptive_steps(monitor, steps, observed) == list(map(recreate, working))
+    assert rolling_update.disruptive_steps(None, steps[:1], observed) == [], "no node is asked without need"
 
 
 @pytest.mark.parametrize(
@@ -80,6 +83,9 @@ def test_the_working_nodes_of_four_are_known_after_an_election(tmp_path, monkeyp
         ("hhhb aaah hhhh", {}, [[0], [1]], ""),
         ("hhhhb aaaah", {}, [[0]], "it is still catching up"),
         ("bbbb", {}, [[0], [1]], ""),
+        ("eeee", {}, [[0], [1]], ""),
+        ("hhhe", {}, [], "it is still catching up"),
+        ("Lnnn", {}, [[1], [0]], ""),
         ("hhhn", {}, [[0], [1]], ""),
         ("hhhu", {}, [[0, 1]], "at once"),
         ("uuuu", {}, [[0, 1]], "at once"),
@@ -224,6 +230,21 @@ def test_an_unfinished_change_names_the_last_refusal(tmp_path, last, refused, re
     assert ("recover" in caught.value.hint) == ("fault list" in caught.value.hint) == bool(last)
 
 
+def test_a_wanted_node_keeps_its_journal_if_a_new_leader_has_not_invited_it(tmp_path):
+    project = sketch_project(tmp_path, 4)
+    lists = [*[list_members(0, 1, 2, joining=3)] * 2, list_members(0, 1, 2), list_members(0, 1, 2, 3)]
+    engine = ScriptedLeader(project, lists)
+    retired = []
+    membership.change_members(engine, project, range(9), retired.append)
+    assert ([request["add"]["node"] for request in engine.asked], retired) == ([3], [])
+
+
+def test_no_change_begins_without_a_leader(tmp_path):
+    project = sketch_project(tmp_path)
+    with pytest.raises(TimedOut, match=r"waiting for a leader \(no leader answers\)"):
+        membership.change_members(MemoryEngine(project, project.nodes, leader=None), project, range(1), print)
+
+
 def test_only_the_node_that_is_down_may_be_replaced(tmp_path):
     project = sketch_project(tmp_path, 4)
     engine = MemoryEngine(project, project.nodes[:3])
@@ -242,3 +263,12 @@ def test_only_a_built_in_leader_hands_over_before_it_stops(tmp_path, kind, name,
     engine = MemoryEngine(project, project.nodes)
     membership.transfer_leadership(engine, project, name)
     assert engine.calls == calls
+
+
+@pytest.mark.parametrize("roles", [["follower"], ["leader", "follower"]])
+def test_a_leader_that_has_agreed_to_hand_over_is_only_watched_until_it_has(tmp_path, roles):
+    asked = []
+    answers = iter([{"role": "leader"}, {"ok": True}, *({"role": role} for role in roles)])
+    engine = SimpleNamespace(admin_request=lambda _, __, request, ___: asked.append(request["op"]) or next(answers))
+    membership.transfer_leadership(engine, sketch_project(tmp_path, 4), "cluster_sync_4")
+    assert (asked[:3], asked.count("lead")) == (["status", "lead", "status"], 1)

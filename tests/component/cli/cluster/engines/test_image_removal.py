@@ -1,5 +1,7 @@
 """Which tags and images a project removes. The answers are those of `ImageList` and `ImageDelete` in the Engine API."""
 
+import contextlib
+import threading
 from types import SimpleNamespace
 
 import pytest
@@ -8,7 +10,7 @@ from docker.errors import APIError, NotFound
 from tests.support.sketches import sketch_project
 from votesync_cli.cluster.engines.docker.images.record import ImageRecord, RecordedTag, read_image_record, write_image_record
 from votesync_cli.cluster.engines.docker.images.removal import remove_project_tags, remove_replaced_images
-from votesync_cli.errors import EnvironmentFault
+from votesync_cli.errors import EnvironmentFault, VotesyncError
 
 pytestmark = pytest.mark.smoke
 
@@ -20,14 +22,22 @@ def make_error(status):
 
 
 class ImageStore:
-    """The images of an engine by ID. `status` in one is the error of its removal. Stopped containers have the `used` tags."""
+    """The images of an engine by ID. `status` in one is the error of its removal. Stopped containers have the `used` tags.
 
-    def __init__(self, images, used=()):
+    The first `failures` lists fail, as if somebody removed an image meanwhile.
+    """
+
+    def __init__(self, images, used=(), failures=0):
         self.stored = {name: {"Id": name} | fields for name, fields in images.items()}
         self.used = used
+        self.thread = threading.current_thread()
+        self.failures = failures
         self.removed = []
 
     def images(self, name=None, all=False, filters=None):
+        if self.failures:
+            self.failures -= 1
+            raise make_error(404)
         if filters:
             return [image for image in self.stored.values() if filters["dangling"] != ("RepoTags" in image)]
         return [image for image in self.stored.values() if all or "RepoTags" in image]
@@ -43,6 +53,7 @@ class ImageStore:
     def remove_image(self, name, noprune):
         assert noprune, "its parents may be in the cache"
         image = self.stored.get(name, {})
+        assert "ParentId" not in image or threading.current_thread() is self.thread, "the steps of a build go one by one"
         if image.get("vanishes"):
             del self.stored[name]
         if "status" in image:
@@ -59,7 +70,7 @@ class ImageStore:
         ([SHARED, f"{SHARED}-lab"], [f"{SHARED}-lab"], {}, False),
         ([SHARED, f"{SHARED}-lab"], [], {"status": 404}, False),
         ([SHARED, f"{SHARED}-lab"], [], {"status": 409}, False),
-        (None, [], {}, False),
+        (None, None, {}, False),
     ],
 )
 def test_a_tag_is_removed_only_if_it_is_an_unused_second_name(tmp_path, tags, used, status, is_removed):
@@ -75,6 +86,7 @@ def test_a_tag_is_removed_only_if_it_is_an_unused_second_name(tmp_path, tags, us
         ({"a": {"RepoTags": ["mine"]}}, {}, "", "a"),
         ({"a": {}}, {"tags": {"old": RecordedTag("a", ""), "new": RecordedTag("b", "")}}, "a", "b"),
         ({"a": {"status": 409}, "b": {"status": 500, "vanishes": True}}, {}, "", "a"),
+        ({"a": {"status": 404}}, {}, "", "a"),
         ({"a": {}, "b": {}}, {"cache": {"image": ["a"]}}, "b", "a"),
         ({"a": {}, "b": {"ParentId": "a", "RepoTags": ["<none>:<none>"]}}, {"cache": {"image": ["c"]}}, "ab", ""),
         ({"a": {}, "b": {"ParentId": "a", "RepoTags": ["mine"]}}, {"cache": {"image": ["c"], "other": []}}, "", "ab"),
@@ -95,3 +107,11 @@ def test_the_engine_is_asked_only_if_there_is_an_image_and_its_failure_is_report
     write_image_record(project.state_dir, ImageRecord(created=["a"]))
     with pytest.raises(EnvironmentFault, match="remove a replaced image"):
         remove_replaced_images(ImageStore({"a": {"status": 500}}), project)
+
+
+@pytest.mark.parametrize(("failures", "removed"), [(4, [f"{SHARED}-lab"]), (5, [])])
+def test_the_images_are_listed_up_to_five_times(tmp_path, failures, removed):
+    api = ImageStore({"a": {"RepoTags": [SHARED, f"{SHARED}-lab"]}}, failures=failures)
+    with contextlib.nullcontext() if removed else pytest.raises(VotesyncError, match="list the images"):
+        remove_project_tags(api, sketch_project(tmp_path))
+    assert api.removed == removed

@@ -29,8 +29,6 @@ from votesync_cli.operations.survey import diagnose_project
 pytestmark = needs_symlinks
 
 JOURNAL = ".votesync/data/cluster_sync_2"
-PARTS = ["shared_data", "shared_data/output.txt", "shared_data/.votesync", ".votesync", ".votesync/data", JOURNAL]
-PARTS += [f"{JOURNAL}/journal"]
 CHANGING = ["up", "up --fresh", "down -v", "recover --yes", "start 0", "start clients", "replace 1", "generate"]
 
 
@@ -74,18 +72,6 @@ def read_files(directory):
 def remove_records(directory):
     for record in list(directory.parent.rglob("*.votesync-owner")):
         record.unlink()
-
-
-@pytest.mark.parametrize("has_records", [True, False], ids=["recorded", "of 0.5.0"])
-@pytest.mark.parametrize("part", PARTS)
-def test_data_behind_a_link_at_any_level_belongs_to_the_original(lab, part, has_records):
-    link(lab, part)
-    record_owner(read(lab))
-    if not has_records:
-        remove_records(lab)
-    other = copy(lab)
-    assert find_foreign_data(read(other))[:2] == (other / part, lab)
-    assert state_of(lab) is ProjectState.STOPPED
 
 
 @pytest.mark.parametrize("kind", ["shared_data", ".votesync", "hard links"])
@@ -157,16 +143,6 @@ def test_a_project_restored_in_its_place_has_the_data_and_the_one_moved_aside_do
 def test_a_project_is_the_same_through_a_link_to_its_directory(lab):
     lab.with_name("alias").symlink_to(lab)
     assert state_of(lab.with_name("alias")) is ProjectState.STOPPED
-
-
-@pytest.mark.parametrize("content", [b"", b"\xff", b"[]", b'{"directory": 1}', b'{"directory": "x", "files": []}'])
-def test_a_damaged_record_counts_as_none_and_is_written_again(lab, content):
-    link(lab, "shared_data")
-    record = lab / "shared_data/.votesync-owner"
-    record.write_bytes(content)
-    assert find_foreign_data(read(copy(lab))).owner == lab
-    run(lab, "generate --nodes 3")
-    assert json.loads(record.read_text())["directory"] == str(lab)
 
 
 def test_a_record_that_cannot_be_written_stops_nothing(lab):

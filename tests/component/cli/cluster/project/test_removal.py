@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from node_runtime import platform
+from node_runtime.net.faults.store import save_faults
 from tests.support.memory_engine import MemoryEngine
 from tests.support.sketches import (
     DATA,
@@ -29,6 +31,7 @@ from tests.support.sketches import (
 from votesync_cli.cluster.engines import selection, swarm
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.project import moves, other_mounts, removal
+from votesync_cli.cluster.project.dependencies import STARTED, DependencyGraph
 from votesync_cli.cluster.project.node_kinds import EDITED, HAND_WRITTEN, LINKED, WITHOUT_PEERS
 from votesync_cli.cluster.project.other_mounts import list_other_mounts
 from votesync_cli.cluster.project.ownership import record_owner
@@ -40,6 +43,7 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations import remove as removing
 from votesync_cli.operations.remove import remove_cluster, remove_project
 from votesync_cli.operations.up.data_check import check_data, choose_intent
+from votesync_cli.progress import redirect_steps
 
 pytestmark = pytest.mark.smoke
 
@@ -72,6 +76,8 @@ def add_mount(project, source, **options):
     [
         (BUILT_IN, [f"{FIRST}/lost+found/", f"{FIRST}/{OLD}/state", f"{FIRST}/.votesync-owner"], []),
         (BUILT_IN, [f"{FIRST}/.votesync-recovered-ready/state", f"{FIRST}/.nfs000000000000000100000001"], []),
+        (BUILT_IN, [f"{FILE}="], [FILE]),
+        (HAND_WRITTEN, [f"{FILE}="], []),
         (BUILT_IN, [f"{HISTORY}/a.jsonl", f"{HISTORY}/notes.md"], [HISTORY]),
         (HAND_WRITTEN, [f"{HISTORY}/a.jsonl", f"{HISTORY}/notes.md"], [f"{HISTORY}/a.jsonl"]),
         (HAND_WRITTEN, [f"{HISTORY}/a.jsonl", f"{HISTORY}/recoveries.json"], [HISTORY]),
@@ -341,7 +347,7 @@ def test_the_journal_of_a_former_member_is_kept(tmp_path, progress):
 @pytest.mark.parametrize(("record", "volumes", "state"), [(True, False, "kept"), (False, True, "dropped")])
 def test_down_stops_records_and_removes_and_deletes_data_only_on_request(tmp_path, progress, record, volumes, state):
     project = sketch_project(tmp_path, 2, EDITED, clients=1)
-    make_files(tmp_path, FILE, f"{FIRST}/term", ".votesync/kept/spare-lab.txt", ".votesync/engine-lab=memory")
+    make_files(tmp_path, FILE, f"{FIRST}/term", ".votesync/kept/spare-lab.txt", ".votesync/engine-lab=local")
     recorder.ensure_open_run(project, "memory")
     engine = MemoryEngine(project, project.services)
     engine.kill(project, "cluster_sync_2")
@@ -454,3 +460,112 @@ def test_compose_is_asked_for_the_mounts_in_other_files(tmp_path, monkeypatch, k
     make_files(tmp_path, "db/", f"compose.yml=services: {{db: {{{key}: other}}}}", "more.yml=services: {}")
     project = sketch_project(tmp_path, overrides=(tmp_path / "more.yml",))
     assert name_paths(tmp_path, list_other_mounts(project)) == mounts
+
+
+def test_a_project_that_was_found_takes_its_variables_from_the_current_directory(tmp_path, monkeypatch):
+    make_files(tmp_path, "db/", mount_in_other_service("${PLACE}"), "work/.env=PLACE=db")
+    monkeypatch.chdir(tmp_path / "work")
+    project = change_service(sketch_project(tmp_path, is_found=True), 1, volumes=())
+    assert list_other_mounts(project) == [tmp_path / "db"]
+
+
+@pytest.mark.parametrize(
+    ("kind", "files", "fields", "notes"),
+    [
+        (HAND_WRITTEN, [f"{FILE}=", "db", mount_in_other_service("db")], {}, []),
+        (HAND_WRITTEN, [], {"inactive_services": ("db",)}, ["switched off was left as it is: db."]),
+        (WITHOUT_PEERS, [], {"inactive_services": ("db",)}, []),
+        (EDITED, ["db", f"{FIRST}/term", mount_in_other_service("db")], {}, [f"still find what is there: {FIRST}."]),
+        (EDITED, [f"{FIRST}/db", mount_in_other_service(f"{FIRST}/db")], {}, [f"another service mounts it: {FIRST}/db."]),
+    ],
+)
+def test_a_fresh_start_names_each_thing_that_stays_once(tmp_path, progress, kind, files, fields, notes):
+    make_files(tmp_path, *files)
+    project = change_service(sketch_project(tmp_path, 2, kind, **fields), 1, volumes=(Mount(tmp_path / "code", "/app"),))
+    removal.start_fresh(project, [])
+    assert all(note in line for note, line in zip(notes, progress, strict=True))
+
+
+def test_down_with_volumes_names_what_another_service_mounts(tmp_path, progress):
+    make_files(tmp_path, f"{FIRST}/db", mount_in_other_service(f"{FIRST}/db"))
+    assert removal.remove_journals(sketch_project(tmp_path)) == []
+    assert f"another service mounts it: {FIRST}/db." in progress[0]
+
+
+def test_a_terminal_gets_the_whole_path_of_a_move_to_an_unusual_place(tmp_path, progress):
+    lab = tmp_path / "lab"
+    make_files(lab, f"{FIRST}/state", FILE)
+    with redirect_steps(print):
+        removal.start_fresh(sketch_project(lab), [(lab / FIRST, lab / FIRST / OLD), (lab / FILE, tmp_path / "old")])
+    assert progress == [f"Moved the content of {FIRST} to {FIRST}/{OLD}.", f"Moved {FILE} to {tmp_path / 'old'}."]
+
+
+def test_a_fresh_start_is_undone_if_the_links_have_no_data_directory(tmp_path):
+    assert removal.undo_fresh_start(change_service(sketch_project(tmp_path, 2, LINKED), 0, volumes=()), [])
+
+
+def test_only_a_directory_of_root_that_cannot_be_written_needs_another_owner():
+    with become_ordinary_user(f"{FIRST}/", f"{SECOND}/", of_root=[FIRST], mode=0o777) as directory:
+        (directory / SECOND).chmod(0o555)
+        assert removal.list_root_owned_dirs(sketch_project(directory)) == []
+
+
+def test_a_file_of_root_can_be_moved_and_the_user_s_own_file_in_a_directory_of_root_cannot():
+    with become_ordinary_user(f"{DATA}/members", FILE, of_root=[f"{DATA}/members", "shared_data"]) as directory:
+        assert moves.can_move(directory / DATA / "members", directory / "members")
+        with pytest.raises(EnvironmentFault, match=f"Cannot move {FILE} aside"):
+            plan(sketch_project(directory))
+
+
+def test_a_link_to_a_directory_that_cannot_be_read_is_moved_itself():
+    with become_ordinary_user("disk/state", f"{FIRST}>disk", of_root=["disk"], mode=0o700) as directory:
+        assert plan(sketch_project(directory)) == {FIRST: ".votesync/old-T/cluster_sync_1"}
+
+
+def test_marker_files_of_root_stay_with_a_note(progress):
+    with become_ordinary_user(f"{MARKERS}/node_0", of_root=[MARKERS]) as directory:
+        removal.remove_markers(sketch_project(directory))
+    assert "The marker files were kept" in progress[0]
+
+
+@pytest.mark.parametrize(("before", "is_refused"), [([], True), ([client_state(0)], False)])
+def test_the_file_system_is_tried_before_a_new_cluster_starts(tmp_path, monkeypatch, before, is_refused):
+    def refuse(*_):
+        raise OSError(errno.ENOSYS, "not supported")
+
+    make_files(tmp_path, ".votesync/")
+    monkeypatch.setattr(platform, "write_at", refuse)
+    with pytest.raises(EnvironmentFault, match="pwrite") if is_refused else contextlib.nullcontext():
+        assert check_data(MemoryEngine(), sketch_project(tmp_path), before, Intent.WAIT) == []
+
+
+def test_a_start_names_the_faults_that_stopped_nodes_have_stored(tmp_path, progress):
+    make_files(tmp_path, f"{FIRST}/")
+    save_faults(f"{tmp_path / FIRST}/faults", [{"kind": "move", "from": [0]}], 0)
+    check_data(MemoryEngine(), sketch_project(tmp_path), [node_state(0, "exited")], Intent.WAIT)
+    assert "start again with their faults: move" in progress[0]
+
+
+def test_down_shows_each_step_and_leaves_a_hard_linked_backup_of_the_run_alone(tmp_path, progress):
+    project = sketch_project(tmp_path, 1, EDITED)
+    make_files(tmp_path, f"{FIRST}/term")
+    recorder.ensure_open_run(project, "memory")
+    for name in "run.json", "settings.json":
+        os.link(store.current_run(project).path / name, tmp_path / name)
+    engine = MemoryEngine(project, project.nodes)
+    engine.discard_remote_data = lambda _: ["A volume stays."]
+    steps = []
+    with redirect_steps(steps.append):
+        remove_cluster(engine, change_service(project, 0, environment={}), volumes=True)
+    assert [step.state for step in steps] == ["waiting", "stopping", "stopped", "Recording the run", "", "removing", "removed"]
+    assert (progress, (tmp_path / "settings.json").stat().st_nlink) == (["A volume stays."], 1)
+
+
+@pytest.mark.parametrize(("exited", "others", "is_asked"), [(1, ("db",), True), (1, (), False), (0, ("db",), False)])
+def test_down_asks_compose_to_stop_what_nodes_that_have_ended_depended_on(tmp_path, exited, others, is_asked):
+    graph = DependencyGraph({"cluster_sync_1": {"db": STARTED}})
+    engine = MemoryEngine()
+    engine.services = dict(enumerate([node_state(0, "exited")] * exited))
+    engine.choose_compose = lambda *_, **__: engine.calls.append("compose")
+    remove_cluster(engine, sketch_project(tmp_path, 1, WITHOUT_PEERS, dependencies=graph, other_services=others), record=False)
+    assert ("compose" in engine.calls) is is_asked

@@ -1,10 +1,12 @@
 """Copying and packing a run: limits, links, growing files, reproducible archives, malicious archives."""
 
 import contextlib
+import errno
 import gzip
 import hashlib
 import io
 import math
+import os
 import tarfile
 import tracemalloc
 from collections.abc import Callable
@@ -55,10 +57,11 @@ def test_a_growing_file_is_copied_up_to_its_initial_size(tmp_path):
             with (tmp_path / "from").open("ab") as stream:
                 stream.write(b"more")
 
-    (tmp_path / "from").write_bytes(b"0123456789")
-    budget = few(100)
+    content = bytes((1 << 20) + 10)  # more than is read at once
+    (tmp_path / "from").write_bytes(content)
+    budget = few(len(content) + 90)
     assert copy_file(tmp_path / "from", tmp_path / "to", budget, what="it", count=Growing())
-    assert (tmp_path / "to").read_bytes() == b"0123456789"
+    assert (tmp_path / "to").stat().st_size == len(content)
     assert budget.bytes == 90
 
 
@@ -121,7 +124,7 @@ def test_the_same_run_always_gives_the_same_archive(run, tmp_path):
     with tarfile.open(tmp_path / "one.tar.gz") as tar:
         entries = tar.getmembers()
     assert [entry.name for entry in entries if "/" not in entry.name or entry.uid or entry.mtime or not entry.isreg()] == []
-    assert {entry.name.split("/")[0] for entry in entries} == {run.name}
+    assert {(entry.name.split("/")[0], entry.mode) for entry in entries} == {(run.name, 0o644)}
     assert len(entries) == first.files == 5 + 5 + 3
 
 
@@ -167,6 +170,7 @@ def test_the_name_of_an_archive_is_always_safe(run):
     assert archive_name(run) == f"votesync-lab-{run.name}.tar.gz"
     strange = store.Run(run.path, "../../etc/x y", "local", 1, 1, NOON)
     assert "/" not in archive_name(strange)
+    assert archive_name(store.Run(run.path, "a" * 300, "local", 1, 1, NOON)) == f"votesync-{'a' * 60}-{run.name}.tar.gz"
 
 
 # --- archives that pack did not write ---
@@ -196,6 +200,9 @@ HARMFUL = {
     "upwards": [("run/../../votesync-escaped", b"x")],
     "symlink": [("run/votes", link_to("/tmp")), ("run/votes/votesync-escaped", b"x")],
     "hard link": [("run/x", link_to("/etc/passwd", tarfile.LNKTYPE))],
+    "link inside": [("run/x", b"1"), ("run/y", link_to("x"))],
+    "sparse": [("run/x", link_to("", tarfile.GNUTYPE_SPARSE))],
+    "two dots": [("run/a..b", b"x")],
     "device": [("run/null", link_to("", tarfile.CHRTYPE))],
     "fifo": [("run/pipe", link_to("", tarfile.FIFOTYPE))],
     "hidden": [("run/.bashrc", b"x")],
@@ -211,9 +218,9 @@ HARMFUL = {
 def test_a_malicious_archive_is_rejected_without_leftovers(tmp_path, entries, monkeypatch):
     (tmp_path / "tmp").mkdir()
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path / "tmp"))
-    with pytest.raises(UsageError, match="is not an archive of a votesync run"):
+    with pytest.raises(UsageError, match="is not an archive of a votesync run") as caught:
         unpack_archive(archive(tmp_path / "bad.tar.gz", *entries))
-    assert list((tmp_path / "tmp").iterdir()) == []
+    assert list((tmp_path / "tmp").iterdir()) == [], caught  # which keeps the garbage collector from cleaning up
     assert not Path("/tmp/votesync-escaped").exists()
 
 
@@ -249,7 +256,8 @@ def test_a_truncated_or_damaged_archive_and_any_other_file_are_rejected(run, tmp
     whole = (tmp_path / "run.tar.gz").read_bytes()
     flipped = whole[:-6] + bytes([whole[-6] ^ 1]) + whole[-5:]
     longer = gzip.compress(gzip.decompress(whole) + b"more")
-    others = b"", b"no archive", gzip.compress(b"no tar"), gzip.compress(bytes(10240))[:20]
+    padded = whole + gzip.compress(bytes(1 << 20) + b"more")
+    others = padded, b"", b"no archive", gzip.compress(b"no tar"), gzip.compress(bytes(10240))[:20]
     for data in (whole[: len(whole) // 2], whole[:-9], flipped, longer, *others):
         (tmp_path / "cut.tar.gz").write_bytes(data)
         with pytest.raises(UsageError, match="is not an archive of a votesync run"):
@@ -270,5 +278,37 @@ def test_an_archive_is_durable_has_no_time_and_leaves_out_only_single_files(run,
     is_synced = watch_syncs(monkeypatch)
     packed = pack_run(run, tmp_path / "run.tar.gz", force=False)
     assert (packed.files, is_synced(packed.path), packed.path.read_bytes()[4:8]) == (13, True, bytes(4))
-    with pytest.raises(EnvironmentFault, match="cannot be unpacked"):
-        unpack_archive(tmp_path / "missing.tar.gz")
+
+
+def test_a_failure_of_the_disk_is_named_and_leaves_nothing(run, tmp_path, monkeypatch):
+    def fail(_):
+        raise OSError(errno.ENOSPC, "full")
+
+    monkeypatch.setattr(os, "fsync", fail)
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    with pytest.raises(EnvironmentFault, match="cannot be written: full"):
+        pack_run(run, tmp_path / "run.tar.gz", force=False)
+    with pytest.raises(EnvironmentFault) as caught:
+        unpack_archive(tmp_path / "run.tar.gz")
+    assert caught.value.message.endswith("cannot be unpacked: No such file or directory.")
+    assert os.listdir(tmp_path) == ["runs"]
+
+
+def test_a_python_without_safe_extraction_unpacks_nothing(tmp_path, monkeypatch):
+    monkeypatch.delattr(tarfile, "data_filter")
+    with pytest.raises(EnvironmentFault, match="cannot unpack archives safely"):
+        unpack_archive(tmp_path / "run.tar.gz")
+
+
+@pytest.mark.parametrize(("sizes", "is_accepted"), [([40_000, 40_000], True), ([70_000], False)])
+def test_the_limit_of_the_headers_holds_for_each_entry(tmp_path, sizes, is_accepted):
+    def comment(size):
+        def change(entry):
+            entry.type = tarfile.DIRTYPE
+            entry.pax_headers = {"comment": "a" * size}
+
+        return change
+
+    path = archive(tmp_path / "run.tar.gz", ("run/a", b"1"), *(("run", comment(size)) for size in sizes))
+    with contextlib.nullcontext() if is_accepted else pytest.raises(UsageError, match="it is too large"):
+        assert (unpack_archive(path) / "a").stat().st_mtime > 0, "a cleaner of /tmp would take it for old"

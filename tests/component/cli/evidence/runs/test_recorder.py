@@ -195,7 +195,8 @@ def test_a_run_whose_cluster_disappeared_is_lost_and_continued_by_the_next(lab):
 def test_a_failing_engine_costs_only_its_log(lab, engine):
     engine.trouble["cluster_sync_1"] = EnvironmentFault("The daemon has gone.", "")
     run = recorder.record_run(engine, lab, end=True)
-    assert [what for what in run.missing if "The daemon has gone" in what] == list(run.missing)
+    (missing,) = run.missing
+    assert missing.endswith("The daemon has gone.")
     assert "votes/cluster_sync_2.log" in files(run)
     assert run.state == "kept"
 

@@ -6,18 +6,32 @@ import math
 import os
 import shutil
 import threading
+import time
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
 from node_runtime import platform
+from node_runtime.output_lock import is_locked
 from node_runtime.protocol.blocks import SEPARATOR
 from tests.support.journal_builders import chain, write
 from tests.support.memory_engine import MemoryEngine
-from tests.support.sketches import DATA, FILE, client_state, list_files, make_files, node_state, sketch_project, watch_syncs
+from tests.support.sketches import (
+    DATA,
+    FILE,
+    change_service,
+    client_state,
+    list_files,
+    make_files,
+    node_state,
+    sketch_project,
+    watch_syncs,
+)
 from tests.support.verify_builders import good_rounds
+from tests.support.waiting import until
 from votesync_cli.cluster.deploy.plan import Operation
 from votesync_cli.cluster.engines import swarm
 from votesync_cli.cluster.project.node_kinds import EDITED, HAND_WRITTEN, LINKED
@@ -83,7 +97,8 @@ def test_a_run_on_a_deleted_file_begins_where_the_journals_restore_it(lab, journ
     write(lab.paths.data, 0, rounds[:journal_rounds], 0)
     lab.output.unlink()
     store.write_run(replace(open_run(lab), size=rounds[1].end))
-    assert recorder.prepare_run_start(None, lab, [], is_new_cluster=True).size == rounds[1].end * is_restored
+    project = change_service(sketch_project(lab.directory), 1, volumes=())
+    assert recorder.prepare_run_start(None, project, [], is_new_cluster=True).size == rounds[1].end * is_restored
 
 
 @pytest.mark.parametrize(
@@ -128,7 +143,13 @@ def test_down_on_another_engine_leaves_a_run_open(lab):
 def test_a_run_gets_all_evidence_durably_and_loses_what_is_gone(tmp_path, monkeypatch):
     project = sketch_project(tmp_path, 1, HAND_WRITTEN)
     make_files(
-        tmp_path, FILE, SPARE, "shared_data/history/recoveries.json", ".votesync/chaos/1/plan", ".votesync/chaos/1/more/"
+        tmp_path,
+        FILE,
+        SPARE,
+        "shared_data/history/recoveries.json",
+        ".votesync/chaos/1/plan",
+        ".votesync/chaos/1/more/",
+        "shared_data/history/a.jsonl",
     )
     make_files(tmp_path / DATA / "cluster_sync_1", "journal/1.log", "journal/more/", "state", "promised>state")
     open_run(sketch_project(tmp_path, 1))
@@ -136,7 +157,8 @@ def test_a_run_gets_all_evidence_durably_and_loses_what_is_gone(tmp_path, monkey
     is_synced = watch_syncs(monkeypatch)
     run = recorder.record_run(make_engine(project), project)
     journal = {"journals/cluster_sync_1/state", "journals/cluster_sync_1/journal/1.log"}
-    evidence = {"output.txt", "history/recoveries.json", "chaos/1/plan", "votes/cluster_sync_1.log", "clients/printed.jsonl"}
+    evidence = {"output.txt", "chaos/1/plan", "votes/cluster_sync_1.log", "clients/printed.jsonl"}
+    evidence |= {"history/a.jsonl", "history/recoveries.json"}
     assert list_files(run.path) == {"run.json", "settings.json", ".lock", *journal, *evidence}
     assert all(is_synced(run.path / name) for name in journal | evidence)
     assert (run.node_kind, run.node_names, run.copies, run.missing) == ("hand-written", {0: "cluster_sync_1"}, {}, ())
@@ -174,7 +196,9 @@ def test_only_growing_files_and_unchanged_journals_are_shared(lab, tmp_path, mon
     earlier = open_run(lab)
     make_files(earlier.path, f"{name}=ab")
     make_files(tmp_path / "stage", f"{name}={content}", "history/new")
+    is_synced = watch_syncs(monkeypatch)
     sharing.share_files(tmp_path / "stage", earlier)
+    assert is_synced(earlier.path / name) is is_shared
     assert (earlier.path / name).samefile(tmp_path / "stage" / name) is is_shared
     assert store.read_run(earlier.path).lengths == ({name: 2} if name == "history/1" else {})
     shutil.rmtree(tmp_path / "stage")
@@ -254,6 +278,22 @@ def test_the_sizes_of_the_copies_are_recorded(tmp_path, room, copies):
     )
 
 
+def test_each_copy_is_compared_to_its_end_and_one_that_cannot_be_read_is_missing(tmp_path):
+    start = "a" * 2**20
+    make_files(tmp_path / "shared_data", f"node_0/output.txt={start}bc", f"node_1/output.txt={start}x", "node_2/output.txt=y")
+    make_files(tmp_path / "shared_data", "node_3/output.txt>node_2/output.txt")
+    project = change_service(sketch_project(tmp_path, 4, copies=True), 3, owns_data_dir=False)
+    run = recorder.record_run(MemoryEngine(), project)
+    assert (run.copies, list_files(run.path / "copies")) == ({0: 2**20 + 2, 1: 2**20 + 1, 2: 1}, {"node_1.txt", "node_2.txt"})
+    assert [what.partition(":")[0] for what in run.missing] == ["the copy of node 3"]
+
+
+def test_no_copy_is_compared_after_the_deadline(tmp_path):
+    budget = CopyBudget(9, -math.inf)
+    assert gather._record_copies(sketch_project(tmp_path, copies=True), tmp_path, budget) == {}
+    assert budget.missing == [f"the copy of node {node} (0 bytes): out of time" for node in range(2)]
+
+
 @pytest.mark.parametrize(("filled", "zeros", "size"), [(0, 9, 0), (5, 2, 7), (4096, 9000, 4096), (4097, 9000, 8192)])
 def test_a_journal_is_copied_up_to_its_last_used_page(tmp_path, filled, zeros, size):
     make_files(tmp_path, "journal/1=" + "a" * filled + "\0" * zeros)
@@ -325,7 +365,7 @@ def test_the_file_is_kept_once_and_no_other_content_is_lost(lab, capsys, before,
 @pytest.mark.parametrize("has_ended", [False, True])
 def test_the_file_of_an_ended_run_serves_as_the_copy(lab, has_ended):
     run = recorder.record_run(MemoryEngine(), lab, end=has_ended)
-    assert (file_copies.keep_for_good(lab, file_copies.keep_file(lab)).parent == run.path) is has_ended
+    assert (file_copies.keep_for_good(lab, file_copies.keep_file(lab)) == run.path / "output.txt") is has_ended
 
 
 def test_copies_of_the_same_second_get_numbers(lab, tmp_path, monkeypatch):
@@ -380,6 +420,24 @@ def test_a_run_that_sudo_has_recorded_belongs_to_the_user(lab, tmp_path, monkeyp
     assert {path.stat().st_uid for path in (archive, *run.path.rglob("[!.]*"))} == {1234}
 
 
+@pytest.mark.parametrize(
+    ("chunk", "limit", "is_stopped", "size", "problem"),
+    [
+        (b"a\n", 9, True, 2, "out of time"),
+        (b"\nabc", 2, False, 1, "over the size limit of a run"),
+        (b"a\n" * 2**20, 2**20 + 5, False, 2**20 + 4, "over the size limit of a run"),
+    ],
+    ids=["late", "short", "long"],
+)
+def test_a_log_is_not_read_beyond_a_limit(tmp_path, chunk, limit, is_stopped, size, problem):
+    chunks = iter([chunk, b"unread"])
+    copier = gather._LogCopier("node", lambda: chunks, tmp_path / "log", limit)
+    if is_stopped:
+        copier.stop.set()
+    copier.run()
+    assert (copier.target.stat().st_size, copier.problem, list(chunks)) == (size, problem, [b"unread"])
+
+
 def test_a_log_that_never_arrives_is_left_out(lab, tmp_path, monkeypatch):
     is_reading, may_end = threading.Event(), threading.Event()
 
@@ -388,10 +446,19 @@ def test_a_log_that_never_arrives_is_left_out(lab, tmp_path, monkeypatch):
         is_reading.set()
         may_end.wait()
 
-    monkeypatch.setattr(gather._LogCopier, "join", lambda *_: is_reading.wait())
-    budget = CopyBudget(9, math.inf)
-    gather.copy_logs(SimpleNamespace(raw_log=read_log), lab, [node_state(0)], tmp_path, budget)
-    may_end.set()
+    def join(thread, seconds):
+        until(lambda: is_reading.is_set() or not thread.is_alive(), "the log is being read")
+        assert thread.daemon, "it must not keep the command from ending"
+        waits.append((seconds, thread.stop.is_set()))
+
+    waits = []
+    monkeypatch.setattr(gather._LogCopier, "join", join)
+    budget = CopyBudget(9, time.monotonic())
+    try:
+        gather.copy_logs(SimpleNamespace(raw_log=read_log), lab, [node_state(0)], tmp_path, budget)
+    finally:
+        may_end.set()
+    assert waits == [(0, False), (1, True)], "at the deadline, the reader gets a second to stop"
     assert budget.missing == ["the log of cluster_sync_1 after byte 0: the engine did not deliver it in time"]
     assert list_files(tmp_path / "votes") == set()
 
@@ -403,3 +470,82 @@ def test_a_run_is_marked_while_its_evidence_is_replaced(lab, monkeypatch):
     monkeypatch.setattr(Path, "rename", lambda *paths: states.add(store.read_run(run.path).state) or rename(*paths))
     assert (recorder.record_run(MemoryEngine(), lab).state, states) == ("open", {"half"})
     assert list(run.path.glob(".new-*")) == []
+
+
+@pytest.mark.parametrize(("lengths", "name"), [({}, "run.json"), ({"output.txt": 4}, "output.txt")])
+def test_reading_a_run_rewrites_no_file_that_is_already_its_own(lab, lengths, name):
+    run = replace(open_run(lab), lengths=lengths)
+    make_files(run.path, "output.txt")
+    inode = (run.path / name).stat().st_ino
+    sharing.unshare_files(run)
+    assert (run.path / name).stat().st_ino == inode
+
+
+def test_a_copy_is_private_and_locked_while_it_is_written(lab, monkeypatch):
+    seen = []
+    monkeypatch.setattr(
+        shutil, "copyfileobj", lambda _, draft: seen.append((os.stat(draft.name).st_mode & 0o777, is_locked(draft.name)))
+    )
+    file_copies.keep_file(lab)
+    assert seen == [(0o600, True)]
+
+
+def test_a_run_begins_at_the_end_of_the_file_after_one_without_evidence(lab):
+    open_run(lab)
+    assert recorder.prepare_run_start(None, lab, [], is_new_cluster=True).size == 3
+
+
+def test_the_final_log_is_that_of_the_named_node_after_its_own_grace_period(tmp_path):
+    project = change_service(sketch_project(tmp_path), 1, stop_grace_period=30)
+    run = open_run(project)
+    make_files(run.path, "votes/")
+    engine = make_engine(project)
+    engine.stop = lambda _, *arguments: engine.calls.append(arguments)
+    recorder.save_final_log(engine, project, RunStart(NOW, ended_run=run), "cluster_sync_2")
+    assert (engine.calls, list_files(run.path / "votes")) == ([("cluster_sync_2", 30)], {"cluster_sync_2.log"})
+
+
+@pytest.mark.parametrize("record", [recorder.record_run, recorder.finish_run])
+def test_a_run_has_the_services_as_they_were_before_they_were_stopped(lab, record):
+    run = record(make_engine(lab), lab, observed=[node_state(0, "exited", exit_code=3)])
+    assert run.exit_codes == {0: 3}
+
+
+def test_a_manual_action_is_recorded_as_readable_text(lab, monkeypatch):
+    run = open_run(lab)
+    monkeypatch.setattr(time, "time", lambda: 1.2344)
+    recorder.record_manual_action(lab, "kill", "nó")
+    text = (run.path / "faults.jsonl").read_text("utf-8")
+    assert ('"what": "nó"' in text, json.loads(text)["ts"]) == (True, 1.234)
+
+
+@pytest.mark.parametrize(("is_replaced", "content"), [(False, "data"), (True, "abc")])
+def test_the_recorded_compose_file_says_where_the_file_is_and_takes_only_its_own_overrides(lab, tmp_path, is_replaced, content):
+    node = "{image: node, environment: {ID: 0, PEERS: '0=a:6000'}, volumes: ['./shared_data:/shared']}"
+    make_files(tmp_path, f"compose.yml=services: {{a: {node}}}", "more.yml=services: {a: {volumes: ['./disk:/shared']}}")
+    open_run(lab)
+    lab.file.unlink()
+    make_files(tmp_path, "disk/output.txt", *["compose.yml=services: {}"] * is_replaced)
+    run = recorder.record_run(MemoryEngine(), sketch_project(tmp_path, 0, overrides=(tmp_path / "more.yml",)))
+    assert (run.path / "output.txt").read_text() == content
+
+
+@pytest.mark.parametrize(("is_lost", "chaos"), [(False, ("1",)), (True, ())])
+def test_a_recording_keeps_what_another_command_has_added_before_it_got_the_lock(lab, monkeypatch, is_lost, chaos):
+    def wait_for_other_command(*_):
+        recorder.record_chaos(lab, Path("1"))
+        if is_lost:
+            (run.path / "run.json").unlink()
+        return contextlib.nullcontext()
+
+    run = open_run(lab)
+    monkeypatch.setattr(recorder.project_files, "hold_lock", wait_for_other_command)
+    assert recorder.record_run(MemoryEngine(), lab).chaos == chaos
+
+
+def test_a_recording_says_when_the_runs_have_grown_large(lab, monkeypatch, progress):
+    monkeypatch.setattr(recorder, "size_notice", partial(recorder.size_notice, limit=1))
+    open_run(lab)
+    open_run(lab)
+    recorder.record_run(MemoryEngine(), lab)
+    assert "runs prune" in progress[0]

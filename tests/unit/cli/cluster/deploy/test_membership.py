@@ -51,5 +51,6 @@ def test_invariant_103_a_healthy_node_is_replaced_only_while_the_others_are_soun
     healthy = {"healthy": True}
     assert risk(healthy, healthy, healthy) == ""
     assert risk(None, healthy, None) == ""
+    assert risk(healthy | {"damage": [{"part": "journal"}]}, healthy) == ""
     assert risk(healthy, healthy, None) == "node 2 is not (not running)"
     assert risk(healthy, healthy | {"damage": [{"part": "journal"}]}, healthy) == "node 1 has damage that is not repaired yet"

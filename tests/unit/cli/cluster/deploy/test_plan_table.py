@@ -1,13 +1,15 @@
 """Which of the user's services a plan removes or recreates, and in which groups."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from tests.support.sketches import client_state, node_state, sketch_project
-from votesync_cli.cluster.deploy.plan import Operation, group_operations, list_steps, plan_rollback
+from votesync_cli.cluster.deploy.plan import Operation, group_operations, list_steps, order_start, plan_rollback
 from votesync_cli.cluster.deploy.recreation import Cause, Recreation
-from votesync_cli.cluster.project.node_kinds import EDITED, HAND_WRITTEN
+from votesync_cli.cluster.project.dependencies import COMPLETED, LINKED, STARTED, DependencyGraph
+from votesync_cli.cluster.project.node_kinds import EDITED, HAND_WRITTEN, WITHOUT_PEERS
 from votesync_cli.cluster.project.services import BUILT_IN
 
 LAB = Path("/lab")
@@ -49,3 +51,26 @@ def test_removals_come_in_a_group_of_their_own_and_a_rollback_may_keep_volumes()
     steps = [Operation(kind, kind, "node") for kind in ("remove", "recreate", "nothing", "stop")]
     assert group_operations(steps) == [steps[:1], steps[1::2]]
     assert [step.activity for step in plan_rollback(steps, keeps_recreated=True)] == ["starting", "stopping"]
+
+
+def test_a_client_is_removed_before_a_node_whatever_their_names():
+    steps = list_steps(sketch_project(LAB, 0), [node_state(0), replace(client_state(0), service="writer")], {})
+    assert [step.service for step in steps] == ["writer", "cluster_sync_1"]
+
+
+@pytest.mark.parametrize(
+    ("job", "kind"), [([], "create"), ([client_state(1)], "nothing"), ([client_state(1, "exited", exit_code=0)], "start")]
+)
+def test_a_finished_job_runs_again_before_new_nodes_even_if_a_client_keeps_running(job, kind):
+    graph = DependencyGraph({"cluster_sync_1": {"client_2": COMPLETED}})
+    steps = list_steps(sketch_project(LAB, 1, WITHOUT_PEERS, clients=2, dependencies=graph), [client_state(0), *job], {})
+    assert [step.kind for step in steps] == ["create", "nothing", kind]
+
+
+@pytest.mark.parametrize(
+    ("name", "condition", "is_awaited"),
+    [("cluster_sync_1", LINKED, False), ("cluster_sync_1", STARTED, True), ("client_1", LINKED, True)],
+)
+def test_a_node_does_not_wait_for_a_client_that_it_only_links(name, condition, is_awaited):
+    project = sketch_project(LAB, 2, EDITED, clients=2, dependencies=DependencyGraph({name: {"client_2": condition}}))
+    assert order_start(project).list_needed([name]) == ["client_2"] * is_awaited

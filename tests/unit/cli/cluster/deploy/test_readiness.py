@@ -38,6 +38,14 @@ def test_catching_up_is_progress_but_new_rounds_are_not():
     assert updates == [True, True, False, True, False]
 
 
+def test_a_node_has_to_catch_up_with_the_first_round_that_any_node_reports():
+    progress = ClusterProgress()
+    assert not progress.update([])
+    rounds = [(None, None), (3, None), (3, 1), (3, 2), (4, 2)]
+    updates = [progress.update(nodes(*(status() | {"decided": decided} for decided in pair))) for pair in rounds]
+    assert updates == [True, True, True, True, False]
+
+
 def test_one_node_alone_is_a_cluster():
     assert unmet_conditions(nodes({"leader": 0, "healthy": True, "peers": {}})) == ()
 
@@ -71,7 +79,7 @@ def test_the_most_fundamental_obstacle_comes_first():
 
 
 def test_only_the_first_of_many_nodes_are_named():
-    assert str(unmet_conditions(nodes(*[None] * 5))[0]) == "n0, n1, n2 … to answer"
+    assert str(unmet_conditions(nodes(*[None] * 4))[0]) == "n0, n1, n2 … to answer"
 
 
 def test_damaged_journals_of_a_majority_are_beyond_repair_unless_there_is_a_leader():

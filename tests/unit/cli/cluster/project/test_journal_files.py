@@ -143,3 +143,9 @@ def test_a_recovery_supersedes_every_marked_journal(tmp_path):
 
 def test_a_later_name_sorts_after_an_earlier_one():
     assert journals.timestamp() < journals.timestamp(3600)
+
+
+def test_a_journal_that_has_replaced_the_last_node_s_does_not_shrink_the_cluster(tmp_path):
+    write(tmp_path / DATA, 0, [], 0, nodes=4)
+    write(tmp_path / DATA, 3, [], 0, nodes=3)
+    assert journals.initial_member_count(tmp_path / ".votesync") == 4

@@ -30,10 +30,13 @@ def record_start(directory, original):
 
 
 @pytest.mark.parametrize("evidence", ["owner", "start"])
-@pytest.mark.parametrize("part", ["shared_data", FILE, "shared_data/history", ".votesync", JOURNAL, f"{JOURNAL}/journal"])
+@pytest.mark.parametrize(
+    "part",
+    ["shared_data", FILE, "shared_data/history", "shared_data/.votesync", ".votesync", DATA, JOURNAL, f"{JOURNAL}/journal"],
+)
 def test_a_copy_with_a_link_leads_to_the_data_of_its_original(tmp_path, part, evidence):
     lab = tmp_path / "lab"
-    make_files(lab, COMPOSE, FILE, f"{JOURNAL}/journal/1.log", "shared_data/history/", "../copy-own/")
+    make_files(lab, COMPOSE, FILE, f"{JOURNAL}/journal/1.log", "shared_data/history/", "shared_data/.votesync/", "../copy-own/")
     (lab / part).symlink_to((lab / part).rename(tmp_path / "disk"))
     if evidence == "owner":
         ownership.record_owner(sketch_project(lab, 1))
@@ -125,3 +128,45 @@ def test_each_part_that_may_be_copied_alone_gets_a_record_which_is_written_once(
     assert "might not notice whose data" in capsys.readouterr().err
     moved = project.directory.rename(tmp_path / "moved")
     assert ownership.read_last_used_file(sketch_project(moved)) == moved / "compose.yml"
+
+
+@pytest.mark.parametrize("content", [b"", b"\xff", b"[]", b'{"directory": 1}', b'{"directory": "x", "files": []}'])
+def test_a_damaged_record_counts_as_none_and_is_written_again(tmp_path, content):
+    lab = tmp_path / "lab"
+    make_files(tmp_path, f"lab/{COMPOSE}", "disk/", "lab/shared_data>disk", "copy/shared_data>disk")
+    record_start(tmp_path / "copy", lab)
+    (tmp_path / "disk" / RECORD).write_bytes(content)
+    assert find_foreign(tmp_path / "copy").owner == lab
+    ownership.record_owner(sketch_project(lab, 1))
+    assert json.loads((tmp_path / "disk" / RECORD).read_text())["directory"] == str(lab)
+
+
+def test_one_journal_of_two_keeps_the_file_from_nodes_without_data_directories(tmp_path):
+    nodes = {
+        f"n{node}": NODE
+        | {
+            "environment": NODE["environment"] | {"ID": node, "PEERS": "0=n0:6000,1=n1:6000"},
+            "volumes": ["./shared_data:/shared", f"./n{node}:/data"],
+        }
+        for node in range(2)
+    }
+    make_files(
+        tmp_path,
+        f"lab/compose.yml={json.dumps({'services': nodes})}",
+        f"lab/{FILE}",
+        "lab/n1/term",
+        "other/shared_data>lab/shared_data",
+    )
+    other = change_service(sketch_project(tmp_path / "other"), 1, volumes=())
+    assert ownership.find_foreign_data(other).owner == tmp_path / "lab"
+
+
+def test_the_histories_are_beside_the_file_wherever_that_is(tmp_path):
+    project = change_service(sketch_project(tmp_path, 1), 0, volumes=(Mount(tmp_path / "disk", "/shared"),))
+    assert tmp_path / "disk/history" in ownership.list_data_paths(project)
+
+
+def test_a_directory_that_neither_project_has_yet_belongs_to_neither(tmp_path):
+    make_files(tmp_path, f"lab/{COMPOSE}", "lab/shared_data>disk", "copy/shared_data>disk")
+    record_start(tmp_path / "copy", tmp_path / "lab")
+    assert find_foreign(tmp_path / "copy") is None

@@ -9,8 +9,9 @@ from typing import Any
 import pytest
 
 from tests.support.posix import needs_symlinks
+from tests.support.sketches import make_files
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.errors import UsageError
+from votesync_cli.errors import EnvironmentFault, UsageError
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.prune import PruneCandidate, find_prune_candidates, parse_age, remove_runs
 from votesync_cli.evidence.runs.results import RunSummary, run_listing
@@ -269,6 +270,42 @@ def test_prune_removes_the_runs_but_no_targets_of_links_in_them(tmp_path):
     left = sorted(path.name for path in place.iterdir())
     assert left == ["2026-01-01T00-00-00Z", "2026-01-02T00-00-00Z", newest.name, "latest"]
     assert (precious / "deep" / "file").read_text() == "here"
+
+
+def test_prune_selects_no_run_within_its_limits_and_ages_an_open_one_from_its_start(tmp_path):
+    run = made(tmp_path, NOON, ended=None)
+    assert find_prune_candidates(tmp_path, NOON, keep=2, older_than=None, even_latest=True) == ()
+    (old,) = find_prune_candidates(tmp_path, NOON + 2 * HOUR, keep=None, older_than=HOUR, even_latest=True)
+    assert old.run == run
+
+
+@needs_symlinks
+def test_prune_goes_on_after_each_run_that_stays_and_removes_only_its_own_leftovers(tmp_path):
+    place = tmp_path / "runs"
+    still_open = made(place, NOON, ended=None)
+    linked, old = (made(place, NOON) for _ in range(2))
+    elsewhere = made(tmp_path, NOON)
+    make_files(
+        place,
+        f"{old.name}/.run.json.1",
+        ".removing-mine/a",
+        ".removing-2020-01-01T00-00-00Z/a",
+        ".removing-2020-01-02T00-00-00Z",
+    )
+    candidates = find_prune_candidates(place, NOON, keep=0, older_than=None, even_latest=True)
+    linked.path.symlink_to(linked.path.rename(tmp_path / "moved"))
+    remove_runs([PruneCandidate(elsewhere, 0), *candidates], place)
+    left = {path.name for path in place.iterdir()} - {"latest"}
+    assert left == {still_open.name, linked.name, ".removing-mine", ".removing-2020-01-02T00-00-00Z"}
+    assert elsewhere.path.is_dir()
+
+
+def test_a_run_that_cannot_be_removed_is_reported_and_stays_whole(tmp_path):
+    run = made(tmp_path, NOON)
+    make_files(tmp_path, f".removing-{run.name}")
+    with pytest.raises(EnvironmentFault, match="cannot be removed"):
+        remove_runs([PruneCandidate(run, 0)], tmp_path)
+    assert store.all_runs(tmp_path) == [run]
 
 
 def test_a_run_that_changed_since_it_was_selected_is_not_removed(tmp_path):
