@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Mapping, Sequence
-from contextlib import AbstractContextManager
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from votesync_cli.advice import format_command
@@ -17,6 +17,7 @@ from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, ServiceState
 from votesync_cli.cluster.engines.cluster_id import record_cluster_id
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.evidence.runs import store
 from votesync_cli.progress import print_note
 
 
@@ -33,6 +34,20 @@ class UpOptions:
     def to_record(self) -> Mapping[str, Any]:
         """Return what a run stores of them."""
         return {**self.settings, "fresh": True} if self.fresh else self.settings
+
+
+@contextmanager
+def record_failed_update(project: ComposeProject) -> Iterator[None]:
+    """Record in the last run whether this block, which builds the user's code, fails. The file is then that run's."""
+    has_failed = True
+    try:
+        yield
+        has_failed = False
+    finally:
+        with store.warn_on_failure("the result of the build is not recorded"):
+            runs = [] if project.node_kind.is_built_in else store.project_runs(project)
+            if runs and runs[-1].has_failed_update != has_failed:
+                store.write_run(replace(runs[-1], has_failed_update=has_failed))
 
 
 class Backend(ABC):
@@ -64,7 +79,7 @@ class Backend(ABC):
     def prepare_resources(self) -> None:
         """Let the engine create what all services need, such as images and ports. Only the first call does anything."""
         if not self._has_resources:
-            with self.monitor.pause_deadline():
+            with self.monitor.pause_deadline(), record_failed_update(self.project):
                 self.engine.prepare(self.project)
             self._has_resources = True
 

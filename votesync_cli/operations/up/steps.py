@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import tempfile
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -31,7 +31,7 @@ from votesync_cli.operations.draft import (
 )
 from votesync_cli.operations.file_watch import FileWatch
 from votesync_cli.operations.remove import describe_recorded_run, remove_cluster, sort_for_removal
-from votesync_cli.operations.up.backend import Backend, UpOptions
+from votesync_cli.operations.up.backend import Backend, UpOptions, record_failed_update
 from votesync_cli.operations.up.data_check import check_data, choose_intent
 from votesync_cli.operations.up.journal_move import move_journals
 from votesync_cli.operations.up.run import UpRun, choose_backend
@@ -97,32 +97,18 @@ def start_cluster(
         run = UpRun(backend, up_options)
         run.write_files(draft, moves)
         with move_journals(engine, draft.project):
-            with _record_failed_update(draft.project):
+            with record_failed_update(draft.project):
                 run.plan_steps()
             nodes = run.start_services(draft.old_text)
         engine.remove_replaced_images(draft.project)
         return _report_result(backend, nodes, run.file_watch, is_first=is_first)
 
 
-@contextlib.contextmanager
-def _record_failed_update(project: ComposeProject) -> Iterator[None]:
-    """Record in the open run whether this block, which builds the user's code, fails. The old code then keeps running."""
-    has_failed = True
-    try:
-        yield
-        has_failed = False
-    finally:
-        with store.warn_on_failure("the result of the build is not recorded"):
-            run = None if project.node_kind.is_built_in else store.current_run(project)
-            if run is not None and run.has_failed_update != has_failed:
-                store.write_run(replace(run, has_failed_update=has_failed))
-
-
 def _remove_old_cluster(backend: Backend) -> None:
     """Do what `down` does, once the images of the new cluster are there."""
     with contextlib.ExitStack() as stack:
         try:
-            with _record_failed_update(backend.project):
+            with record_failed_update(backend.project):
                 stack.enter_context(backend.engine.prepare_next_cluster(backend.project))
         except VotesyncError:
             print_progress("Nothing was stopped or moved. The services and the file are still those of the old code.")

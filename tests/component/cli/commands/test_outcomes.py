@@ -167,13 +167,17 @@ def test_what_a_failed_start_wrote_is_not_explained_by_the_run_before(lab):
 
 
 @pytest.mark.parametrize("command", ["up --no-wait", "up --fresh --no-wait"])
-def test_after_a_failed_build_nothing_is_tested_until_one_succeeds(lab, monkeypatch, command):
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_after_a_failed_build_nothing_is_tested_until_one_succeeds(lab, monkeypatch, command, is_removed):
     def fail(*_, **__):
         raise CommandFailed("The build has failed.", "Fix it.")
 
     lab.project.output.write_bytes(GOOD)
+    if is_removed:
+        lab.run("down")
     piped = votesync(lab.project.directory, "verify").stdout
     with monkeypatch.context() as patch:
+        patch.setattr(lab, "prepare", fail)
         patch.setattr(lab, "prepare_images", fail)
         patch.setattr(lab, "prepare_next_cluster", fail)
         assert "The build has failed." in lab.run(*command.split(), code=1)
