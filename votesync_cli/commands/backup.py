@@ -12,6 +12,7 @@ import typer
 from node_runtime import platform
 from node_runtime.protocol.layout import STATE_DIR_NAME
 from votesync_cli.advice import ProjectFlags, format_command
+from votesync_cli.chaos.run import treat_termination_as_interrupt
 from votesync_cli.cluster.engines.cluster_id import read_cluster_id
 from votesync_cli.cluster.engines.context import compose_sources, open_engine, read_project
 from votesync_cli.cluster.project.journals import timestamp
@@ -56,7 +57,7 @@ def backup(global_options: GlobalOptions, target: TargetArgument = ".") -> Comma
         path /= f"{project.name}-{timestamp()}.tar.gz"
     if not os.path.isdir(path.parent):
         raise UsageError(f"There is no directory {path.parent}.", "Create it, or name another one.")
-    with open_engine(global_options, project) as engine:
+    with treat_termination_as_interrupt(), open_engine(global_options, project) as engine:
         manifest = create_backup(engine, project, compose_sources(global_options).environment, path)
     summary = f"Saved {_describe_messages(manifest)} in {path} ({format_size(path.stat().st_size)})."
     return CommandResult((summary, _describe_files(manifest)), [_list_facts("backup", path, manifest)])
@@ -74,6 +75,9 @@ def restore(global_options: GlobalOptions, archive: ArchiveArgument, dry_run: Dr
     """
     if global_options.file is not None:
         raise UsageError("A backup has its own compose files.", "Run the command without --file, in an empty directory.")
+    if os.path.isdir(archive):
+        hint = "Name the archive of a backup. For a directory that backup.sh has made, see docs/guides/backup.md."
+        raise UsageError(f"{archive} is a directory.", hint)
     if not os.path.isfile(archive):
         raise UsageError(f"There is no file {archive}.", "Name the archive of a backup.")
     if not dry_run and not platform.IS_POSIX:

@@ -150,6 +150,7 @@ class ArchiveReader:
 
     def __init__(self, path: Path, file: IO[bytes]) -> None:
         self._path = path
+        _reject_uncompressed(path, file)
         file.seek(0)
         self._stream = gzip.GzipFile(fileobj=file)
         self._allowed = _MAX_HEADER
@@ -210,7 +211,16 @@ class ArchiveReader:
             yield
         except (ValueError, RecursionError, EOFError, OSError, zlib.error, tarfile.TarError) as error:
             reason = "it is truncated" if isinstance(error, EOFError) else error
-            raise CheckFailed(f"{self._path} is not an intact backup: {reason}.", "Use another backup.") from None
+            hint = "If it was unpacked and packed again, use the original archive. Otherwise use another backup."
+            raise CheckFailed(f"{self._path} is not an intact backup: {reason}.", hint) from None
+
+
+def _reject_uncompressed(path: Path, file: IO[bytes]) -> None:
+    """Raise CheckFailed for a backup that is a plain tar archive. That begins with the name of its first member."""
+    file.seek(0)
+    if file.read(len(MANIFEST)) == MANIFEST.encode():
+        hint = "Compress it again with gzip, and name the new file."
+        raise CheckFailed(f"{path} was decompressed, which some browsers do after a download.", hint)
 
 
 def _parse_manifest(stored: Any) -> Manifest:

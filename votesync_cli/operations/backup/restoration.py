@@ -44,7 +44,7 @@ from votesync_cli.operations.draft import ComposeDraft, draft_compose_file
 from votesync_cli.operations.recovery import phases
 from votesync_cli.operations.recovery.remains import read_remains
 from votesync_cli.operations.saving import save_draft
-from votesync_cli.progress import print_note, redirect_steps
+from votesync_cli.progress import print_note, print_warning, redirect_steps
 from votesync_cli.result import format_size
 
 _LOST_AND_FOUND = "lost+found"  # an empty disk has it
@@ -96,10 +96,11 @@ def restore_backup(global_options: GlobalOptions, path: Path, file: IO[bytes]) -
 
 def _require_empty(directory: Path, archive: Path) -> None:
     paths = StatePaths.of(directory)
-    for entry in sorted([*directory.iterdir(), *paths.root.glob("*")]):
+    for entry in [*sorted(directory.iterdir()), *sorted(paths.root.glob("*"))]:
         if entry not in {paths.root, paths.restore, directory / _LOST_AND_FOUND} and not is_same_path(entry, archive):
             raise UsageError(
-                f"{directory} is not empty: it has {entry.name}.", "Create an empty directory, and run the command there."
+                f"{directory} is not empty: it has {entry.relative_to(directory)}.",
+                "Create an empty directory, and run the command there.",
             )
 
 
@@ -214,7 +215,10 @@ def _draft_project(global_options: GlobalOptions, manifest: Manifest) -> Compose
 def _add_variable(name: str, value: str) -> None:
     with open(".env", "ab") as file:
         file.write(os.fsencode(f"\n{name}='{value}'\n"))
-    print_note(f"Set {name} to {value} in .env, so that every command in this directory uses it.")
+    if name in os.environ:
+        print_warning(f"Set {name} to {value} in .env, but your shell's {name} overrides that. Unset it before you go on.")
+    else:
+        print_note(f"Set {name} to {value} in .env, so that every command in this directory uses it.")
 
 
 def _prepare_journals(engine: Engine, project: ComposeProject, manifest: Manifest, staging: Path) -> phases.RecoveryPlan:

@@ -1,11 +1,13 @@
 """`backup` and `restore` on real journals of a stopped cluster. tests/e2e/test_backups.py has running ones."""
 
+import errno
 import gzip
 import hashlib
 import io
 import json
 import os
 import shutil
+import signal
 import subprocess
 import tarfile
 from contextlib import closing
@@ -187,6 +189,49 @@ def test_a_dry_run_and_a_directory_in_use_change_nothing(intact, saved, empty):
     assert "3 messages of lab" in empty.cli(*RESTORE, "--dry-run").stdout
     assert "is not empty" in empty.cli(*RESTORE, code=2).stderr
     assert [path.read_text() for path in empty.directory.iterdir()] == ["mine"]
+
+
+def test_a_refusal_names_its_cause(intact, saved, empty):
+    saved.write_bytes(gzip.decompress(intact))
+    assert "Compress it again with gzip" in empty.cli(*RESTORE, code=1).stderr
+    assert ".. is a directory" in empty.cli("restore", "..", code=2).stderr
+    saved.write_bytes(gzip.compress(saved.read_bytes()))
+    assert "is intact" in empty.cli(*RESTORE, "--dry-run").stdout
+    for name in ".votesync/.gitignore", "compose.yml":
+        make_files(empty.directory, name)
+        assert f"it has {name}." in empty.cli(*RESTORE, code=2).stderr
+
+
+def test_a_terminated_backup_leaves_no_file(lab, tmp_path, monkeypatch):
+    def terminate(_):
+        assert callable(signal.getsignal(signal.SIGTERM)), "the signal would end pytest"
+        signal.raise_signal(signal.SIGTERM)
+
+    monkeypatch.setattr(system, "sync_path", terminate)
+    lab.cli(*BACKUP, code=130)
+    assert os.listdir(tmp_path) == ["lab"]
+
+
+def test_a_name_in_the_shell_that_overrides_the_new_one_gets_a_warning(intact, saved, empty):
+    saved.write_bytes(intact)
+    done = votesync(empty.directory, *RESTORE, "-p", "trial", COMPOSE_PROJECT_NAME="lab")
+    assert "your shell's COMPOSE_PROJECT_NAME overrides that" in done.stderr
+
+
+def test_a_restore_that_filled_the_disk_leaves_nothing_that_looks_edited(intact, saved, empty, monkeypatch):
+    write_bytes = Path.write_bytes
+
+    def fill_disk(path, data):
+        if path.name == "daemon.py":
+            write_bytes(path, data[:10])
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+        return write_bytes(path, data)
+
+    saved.write_bytes(intact)
+    with monkeypatch.context() as patch:
+        patch.setattr(Path, "write_bytes", fill_disk)
+        empty.cli(*RESTORE, code=4)
+    assert "was edited" not in empty.cli(*RESTORE).stderr
 
 
 def repack(intact, *, listed=None, unlisted=None, header=None, **fields):

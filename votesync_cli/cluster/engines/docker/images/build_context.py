@@ -125,7 +125,11 @@ def write_context(directory: Path) -> None:
             file = directory / path
             make_directory(file.parent)
             file.unlink(missing_ok=True)  # it may be a hard link into a copy of the project
-            file.write_bytes(data)
+            try:
+                file.write_bytes(data)
+            except BaseException:
+                file.unlink(missing_ok=True)  # a part of it would later look like an edit
+                raise
             chown_to_invoking_user(file)
         for file in directory.rglob("*"):  # whatever the umask is, so that all projects share the cached layers
             with ignore_refusal():
