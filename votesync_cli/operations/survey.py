@@ -52,8 +52,8 @@ def diagnose_project(
 ) -> ProjectDiagnosis:
     """Survey a project, and return its state. What the caller has already looked up is not looked up again.
 
-    `observed` has to come from `observe_with_hashes`. With `thorough` or `remains`, every journal is read, and a node whose
-    journal has any problem counts as lost.
+    Unless `observed` comes from `observe_with_hashes`, the state `OUTDATED` means nothing. With `thorough` or `remains`, every
+    journal is read, and a node whose journal has any problem counts as lost.
 
     Raises: VotesyncError.
     """

@@ -204,8 +204,11 @@ class Engine(Protocol):
 
     # --- the project as a whole ---
 
-    def check_start(self, project: ComposeProject) -> None:
-        """Refuse a project whose services the engine could not create. Change nothing."""
+    def check_start(self, project: ComposeProject, *, needs_hashes: bool = True) -> None:
+        """Refuse a project whose services the engine could not create. Change nothing.
+
+        `needs_hashes` says that `observe_with_hashes` follows, for which the engine may already ask its tools.
+        """
         project.require_startable()
         for note in project.start_notes:
             print_note(note)

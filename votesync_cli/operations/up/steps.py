@@ -82,7 +82,7 @@ def start_cluster(
     draft = draft_compose_file(global_options, options, force=force, fresh=fresh)
     look_for_compose_early(draft.project)
     with open_engine(global_options, draft.project) as engine, selection.project_lock(draft.project):
-        engine.check_start(draft.project)
+        engine.check_start(draft.project, needs_hashes=not fresh)
         if not fresh and engine.restore_records(draft.project):
             draft = draft_compose_file(global_options, options, force=force)
         backend = _begin_start(engine, global_options, draft, up_options)
@@ -177,7 +177,8 @@ def _begin_start(engine: Engine, global_options: GlobalOptions, draft: ComposeDr
     patience = PATIENCE_SECONDS if options.timeout is None else None
     monitor = StartMonitor(engine, project, deadline, patience, wait=options.wait)
     previous = project if project.node_kind.is_hand_written else previous_project(global_options, project)
-    return choose_backend(monitor, observe_draft(engine, draft, previous), previous)
+    before = engine.observe(project) if options.fresh else observe_draft(engine, draft, previous)  # --fresh keeps no service
+    return choose_backend(monitor, before, previous)
 
 
 def previous_project(global_options: GlobalOptions, project: ComposeProject) -> ComposeProject:

@@ -150,10 +150,10 @@ class DockerEngine(Engine):
         """Return whether this image exists locally."""
         return find_image(self._api, name) is not None
 
-    def check_start(self, project: ComposeProject) -> None:
+    def check_start(self, project: ComposeProject, *, needs_hashes: bool = True) -> None:
         with ThreadPoolExecutor() as pool:  # Docker's tools need a moment to start, so those for later steps run meanwhile
             listing = pool.submit(self._containers.list_labelled, project)
-            early: list[Future[Any]] = [pool.submit(self._ask_for_hashes, project, listing.result)]
+            early: list[Future[Any]] = [pool.submit(self._ask_for_hashes, project, listing.result)] if needs_hashes else []
             if project.node_kind.is_hand_written and any(service.build for service in project.services):
                 early.append(pool.submit(has_buildkit, self._api))
             compose = self._find_compose_tool(project)

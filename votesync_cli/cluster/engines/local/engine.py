@@ -86,7 +86,7 @@ class LocalEngine(Engine):
         """Release the reserved ports; running services keep theirs."""
         self._reservations.release()
 
-    def check_start(self, project: ComposeProject) -> None:
+    def check_start(self, project: ComposeProject, *, needs_hashes: bool = True) -> None:
         services.require_declared_paths(project)
         Engine.check_start(self, project)
         if any(not service.command for service in project.services):

@@ -83,7 +83,7 @@ class SwarmEngine(Engine):
 
     # --- the project as a whole ---
 
-    def check_start(self, project: ComposeProject) -> None:
+    def check_start(self, project: ComposeProject, *, needs_hashes: bool = True) -> None:
         preflight.check_swarm_project(project)
 
     def prepare(self, project: ComposeProject) -> None:
