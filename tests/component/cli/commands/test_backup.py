@@ -413,10 +413,12 @@ def test_a_restore_continues_after_a_correction_and_keeps_what_only_the_journal_
         restore(archive, engine="local")
     assert "Correct or complete them" in caught.value.hint
     assert Path("small.yml").stat().st_mode & 0o7777 == 0o640
-    make_files(empty.directory, f"small.yml={SMALL_SEGMENTS}")
+    edited = Path("compose.yml").read_text("utf-8") + "x-mine: 1\n"
+    make_files(empty.directory, f"small.yml={SMALL_SEGMENTS}", f"compose.yml={edited}")
     Path(".votesync/restore/output.txt").unlink()
     project = restore(archive, engine="local", project="trial")
     assert (project.output.read_bytes(), find_compacted_bytes(project)) == (file_with(2), len(FIRST))
+    assert project.file.read_text("utf-8") == edited
     assert (selection.find_last_engine(project), list(project.state_dir.glob("old-*"))) == ("local", [])
 
 

@@ -34,12 +34,10 @@ from tests.support.sketches import (
 )
 from tests.support.stopped_cluster import OUTPUT, file_with, has_run
 from votesync_cli.cluster.engines import selection, swarm
-from votesync_cli.cluster.engines.base import ContainerFacts, NodeStatus, ServiceState
+from votesync_cli.cluster.engines.base import ContainerFacts, NodeStatus
 from votesync_cli.cluster.project import journals, recovery, uploads
-from votesync_cli.cluster.project.compose.file import render
-from votesync_cli.cluster.project.node_kinds import EDITED, LINKED
+from votesync_cli.cluster.project.node_kinds import EDITED
 from votesync_cli.cluster.project.services import BUILT_IN, ComposeProject
-from votesync_cli.cluster.project.spec import ClusterSpec
 from votesync_cli.errors import CheckFailed, CommandFailed, EnvironmentFault, UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations import unwritten
@@ -174,14 +172,6 @@ def test_the_state_of_four_nodes(lab, removed, added, options, state):
 def test_the_faults_of_a_stopped_node_count(lab, kinds, end, state):
     save_faults(f"{lab.directory / D}/faults", [{"kind": kind, "from": [3]} | end for kind in kinds], 0)
     assert diagnose_project(MemoryEngine(), lab, observed=[node_state(3, "exited")], statuses=HELD[:3]).state.label == state
-
-
-@pytest.mark.parametrize(("exists", "state"), [(True, "other engine"), (None, "new")])
-def test_another_engine_counts_only_if_it_has_services(tmp_path, monkeypatch, exists, state):
-    monkeypatch.setattr(selection, "exists_on_engine", lambda *_: exists)
-    assert diagnose_project(MemoryEngine(), sketch_project(tmp_path)).state.label == "new"
-    make_files(tmp_path, ".votesync/engine-lab=local")
-    assert diagnose_project(MemoryEngine(), sketch_project(tmp_path)).state.label == state
 
 
 def test_links_to_other_places_at_every_level_change_nothing(lab, tmp_path):
@@ -391,19 +381,13 @@ def test_a_state_that_needs_no_journal_is_found_even_if_none_can_be_read(tmp_pat
     assert (diagnosis.state.label, "--copies" in diagnosis.next_step) == (state, False)
 
 
-@pytest.mark.parametrize(("kind", "observed"), [(BUILT_IN, [client_state(0)]), (EDITED, [])])
-def test_no_former_swarm_is_asked_about_a_cluster_that_is_here_or_has_no_journals(tmp_path, monkeypatch, kind, observed):
-    monkeypatch.setitem(selection.ENGINES, "swarm", lambda: pytest.fail("the swarm was asked"))
-    make_files(tmp_path, FROM_SWARM)
-    assert diagnose_project(MemoryEngine(), sketch_project(tmp_path, 2, kind), observed=observed).state.label == "new"
-
-
 @pytest.mark.parametrize(
     ("name", "fields", "text", "is_serving"),
     [
         ("cluster_sync_1", {}, "node 0 is healthy", True),
         ("cluster_sync_1", {"config_hash": "old"}, "runs with older settings", True),
         ("cluster_sync_1", {"is_misplaced": True}, "uses other directories", False),
+        ("cluster_sync_1", {"config_hash": ""}, "node 0 is healthy", True),
         ("client_1", {"config_hash": "old"}, "node 0 is healthy", True),
     ],
 )
@@ -413,27 +397,6 @@ def test_a_running_node_is_asked_and_compared_with_the_compose_file(tmp_path, na
     engine.services[name] = replace(engine.services[name], **fields)
     diagnosis = diagnose_project(engine, project, statuses=None if is_serving else [answer(0)])
     assert (text in diagnosis.explanation, diagnosis.is_serving) == (True, is_serving)
-
-
-def test_up_updates_the_generation_only_in_a_compose_file_that_is_as_generated(tmp_path):
-    text = render(ClusterSpec(cluster="lab", nodes=2, clients=0))
-    for content, generation, step in (text, 0, "Start the nodes"), (text, 1, "updates it"), ("{}", 1, "Set GENERATION"):
-        make_files(tmp_path, f"compose.yml={content}", f".votesync/generation={generation}")
-        assert step in diagnose_project(MemoryEngine(), sketch_project(tmp_path)).next_step
-
-
-@pytest.mark.parametrize(
-    ("links", "state"), [([], "other implementation"), ([ServiceState("links", "links", 0, "exited")], "stopped")]
-)
-def test_nodes_with_links_may_have_written_journals_like_the_built_in_ones(tmp_path, links, state):
-    make_files(tmp_path, f"{A}/state=VSST")
-    observed = [*links, node_state(0, "exited")]
-    assert diagnose_project(MemoryEngine(), sketch_project(tmp_path, 2, LINKED), observed=observed).state.label == state
-
-
-def test_the_journals_of_another_user_are_not_judged():
-    with become_ordinary_user(*STATES[:2], of_root=[A]) as directory:
-        assert diagnose_project(MemoryEngine(), sketch_project(directory), thorough=True).state.label == "stopped"
 
 
 def test_the_newer_file_is_named_as_the_user_would_type_it(lab, monkeypatch):
@@ -604,6 +567,11 @@ def test_a_recovery_that_cannot_work_is_refused(tmp_path, step, file, reason):
     make_files(tmp_path, file)
     with pytest.raises(CheckFailed, match=reason):
         step(sketch_project(tmp_path))
+
+
+def test_a_recovery_is_refused_if_a_new_journal_cannot_be_prepared():
+    with become_ordinary_user(f"{DATA}/", of_root=[DATA]) as directory, pytest.raises(EnvironmentFault, match="Cannot move"):
+        phases.require_movable_journals(sketch_project(directory))
 
 
 def test_a_recovery_renews_each_old_key_once(lab, monkeypatch, install):

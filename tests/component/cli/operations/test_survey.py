@@ -10,10 +10,17 @@ from node_runtime.net.faults.store import save_faults
 from tests.support.cli import votesync
 from tests.support.memory_engine import MemoryEngine
 from tests.support.projects import generated
+from tests.support.sketches import DATA, become_ordinary_user, client_state, make_files, node_state, sketch_project
 from tests.support.stopped_cluster import OUTPUT, file_with, has_run
 from votesync_cli.chaos import inject
+from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.engines.context import read_project
+from votesync_cli.cluster.project.compose.file import render
+from votesync_cli.cluster.project.node_kinds import EDITED, LINKED
 from votesync_cli.cluster.project.recovery import RecoveryDir
+from votesync_cli.cluster.project.services import BUILT_IN
+from votesync_cli.cluster.project.spec import ClusterSpec
 from votesync_cli.cluster.project.state import Intent, ProjectState
 from votesync_cli.errors import CheckFailed
 from votesync_cli.global_options import GlobalOptions
@@ -21,6 +28,8 @@ from votesync_cli.operations.recovery import phases
 from votesync_cli.operations.remove import remove_cluster
 from votesync_cli.operations.restart import prepare_start
 from votesync_cli.operations.survey import diagnose_project
+
+FIRST = f"{DATA}/cluster_sync_1"
 
 
 @pytest.fixture
@@ -96,6 +105,47 @@ def test_a_stopped_node_keeps_a_fault_that_is_repeated_without_it(project, stopp
     requests = inject.add_identity("move", [{"op": "fault", "kind": "move", "from": [0]}], replaces=True)
     inject.send_to_all_nodes(stopped, project, requests)
     assert [row["kind"] for row in inject.active_faults(stopped, project).rows] == ["move"]
+
+
+@pytest.mark.smoke
+@pytest.mark.parametrize(("exists", "state"), [(True, "other engine"), (None, "new")])
+def test_another_engine_counts_only_if_it_has_services(tmp_path, monkeypatch, exists, state):
+    monkeypatch.setattr(selection, "exists_on_engine", lambda *_: exists)
+    assert diagnose_project(MemoryEngine(), sketch_project(tmp_path)).state.label == "new"
+    make_files(tmp_path, ".votesync/engine-lab=local")
+    assert diagnose_project(MemoryEngine(), sketch_project(tmp_path)).state.label == state
+
+
+@pytest.mark.smoke
+@pytest.mark.parametrize(("kind", "observed"), [(BUILT_IN, [client_state(0)]), (EDITED, [])])
+def test_no_former_swarm_is_asked_about_a_cluster_that_is_here_or_has_no_journals(tmp_path, monkeypatch, kind, observed):
+    monkeypatch.setitem(selection.ENGINES, "swarm", lambda: pytest.fail("the swarm was asked"))
+    make_files(tmp_path, ".votesync/last-engine-lab=swarm")
+    assert diagnose_project(MemoryEngine(), sketch_project(tmp_path, 2, kind), observed=observed).state.label == "new"
+
+
+@pytest.mark.smoke
+def test_up_updates_the_generation_only_in_a_compose_file_that_is_as_generated(tmp_path):
+    text = render(ClusterSpec(cluster="lab", nodes=2, clients=0))
+    for content, generation, step in (text, 0, "Start the nodes"), (text, 1, "updates it"), ("{}", 1, "Set GENERATION"):
+        make_files(tmp_path, f"compose.yml={content}", f".votesync/generation={generation}")
+        assert step in diagnose_project(MemoryEngine(), sketch_project(tmp_path)).next_step
+
+
+@pytest.mark.smoke
+@pytest.mark.parametrize(
+    ("links", "state"), [([], "other implementation"), ([ServiceState("links", "links", 0, "exited")], "stopped")]
+)
+def test_nodes_with_links_may_have_written_journals_like_the_built_in_ones(tmp_path, links, state):
+    make_files(tmp_path, f"{FIRST}/state=VSST")
+    observed = [*links, node_state(0, "exited")]
+    assert diagnose_project(MemoryEngine(), sketch_project(tmp_path, 2, LINKED), observed=observed).state.label == state
+
+
+@pytest.mark.smoke
+def test_the_journals_of_another_user_are_not_judged():
+    with become_ordinary_user(f"{FIRST}/state", f"{DATA}/cluster_sync_2/state", of_root=[FIRST]) as directory:
+        assert diagnose_project(MemoryEngine(), sketch_project(directory), thorough=True).state.label == "stopped"
 
 
 # --- start ---

@@ -54,6 +54,7 @@ def few(size: int) -> CopyBudget:
 def test_a_growing_file_is_copied_up_to_its_initial_size(tmp_path):
     class Growing:
         def feed(self, chunk):
+            assert b"more" not in chunk
             with (tmp_path / "from").open("ab") as stream:
                 stream.write(b"more")
 

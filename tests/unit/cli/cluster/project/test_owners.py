@@ -170,3 +170,9 @@ def test_a_directory_that_neither_project_has_yet_belongs_to_neither(tmp_path):
     make_files(tmp_path, f"lab/{COMPOSE}", "lab/shared_data>disk", "copy/shared_data>disk")
     record_start(tmp_path / "copy", tmp_path / "lab")
     assert find_foreign(tmp_path / "copy") is None
+
+
+def test_a_project_below_another_with_an_invalid_compose_file_keeps_its_own_directory(tmp_path):
+    make_files(tmp_path, "compose.yml=[", "disk/output.txt")
+    project = change_service(sketch_project(tmp_path / "lab", 1), 0, volumes=(Mount(tmp_path / "disk", "/shared"),))
+    assert ownership.find_foreign_data(project) is None
