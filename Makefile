@@ -161,7 +161,7 @@ mutants: $(TESTS) ## Break one invariant after the other to see what notices; QU
 	@$(BIN)/python -m tests.mutants --jobs $(JOBS) $(if $(QUICK),--quick)
 
 cli-mutants: $(TESTS) ## Measure how many generated mutants of the command line the quick tests catch: SEED=7 COUNT=200
-	@$(BIN)/python -m tests.mutants.generated --seed $(or $(SEED),3) --count $(or $(COUNT),200) --minimum 78
+	@$(BIN)/python -m tests.mutants.generated --seed $(or $(SEED),4) --count $(or $(COUNT),220) --minimum 90
 
 $(FUZZES): $(TESTS)
 	@echo "Installing Atheris (once)" >&2
