@@ -80,6 +80,8 @@ def restore(global_options: GlobalOptions, archive: ArchiveArgument, dry_run: Dr
         raise UsageError(f"{archive} is a directory.", hint)
     if not os.path.isfile(archive):
         raise UsageError(f"There is no file {archive}.", "Name the archive of a backup.")
+    if not os.access(archive, os.R_OK):
+        raise EnvironmentFault(f"You may not read {archive}.", "Only its owner can read a backup. Change that with chown.")
     if not dry_run and not platform.IS_POSIX:
         raise EnvironmentFault("Journals can only be written on Linux, macOS or WSL.", "Run the command in WSL.")
     with translate_os_errors(archive), archive.open("rb") as file:

@@ -20,7 +20,9 @@ def find_setting_files(project: ComposeProject, environment: Mapping[str, str]) 
 
     Raises: VotesyncError, OSError.
     """
-    paths = {project.directory / ".env", project.paths.cluster_id, *project.paths.tls.glob("[!.]*/[!.]*")}
+    paths = {project.directory / ".env", project.paths.cluster_id}
+    for directory in _list_visible_entries(project.paths.tls):
+        paths.update(_list_visible_entries(directory))
     for file in project.files:
         _add_compose_file(file, project.directory, environment, paths)
     for service in project.services:
@@ -48,6 +50,11 @@ def find_outside_data(project: ComposeProject) -> Path | None:
     """Return a directory of the nodes that the compose files name outside of the project. A link does not count."""
     directories = [project.shared_dir, *(path for node in project.nodes for path in (node.data_dir, node.shared_dir) if path)]
     return next((path for path in directories if not _is_own(project, path)), None)
+
+
+def _list_visible_entries(path: Path) -> list[Path]:
+    """Return the entries if this is a directory. Unlike `glob`, it raises OSError for one that cannot be read."""
+    return [entry for entry in path.iterdir() if not entry.name.startswith(".")] if path.is_dir() else []
 
 
 def _is_own(project: ComposeProject, path: Path) -> bool:

@@ -28,7 +28,7 @@ from tests.e2e.workspace import Workspace
 from tests.support.cli import votesync
 from tests.support.memory_engine import MemoryEngine
 from tests.support.projects import generated
-from tests.support.sketches import list_files, make_files, node_state
+from tests.support.sketches import become_ordinary_user, list_files, make_files, node_state, sketch_project
 from tests.support.stopped_cluster import OUTPUT, file_with, has_run
 from votesync_cli import system
 from votesync_cli.cluster.engines import selection
@@ -40,6 +40,7 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.backup.archive import ArchiveReader
 from votesync_cli.operations.backup.creation import create_backup
 from votesync_cli.operations.backup.restoration import check_archive, restore_backup
+from votesync_cli.operations.backup.settings import find_setting_files
 from votesync_cli.operations.recovery.remains import find_compacted_bytes, read_node_config
 
 BACKUP = "backup", "--engine", "local", "../saved.tar.gz"
@@ -200,6 +201,15 @@ def test_a_refusal_names_its_cause(intact, saved, empty):
     for name in ".votesync/.gitignore", "compose.yml":
         make_files(empty.directory, name)
         assert f"it has {name}." in empty.cli(*RESTORE, code=2).stderr
+
+
+def test_keys_that_cannot_be_read_are_not_silently_left_out():
+    keys = ".votesync/tls/authority"
+    with (
+        become_ordinary_user(f"{keys}/key.pem", of_root=[keys], mode=0o700) as directory,
+        pytest.raises(PermissionError, match=keys),
+    ):
+        find_setting_files(sketch_project(directory), {})
 
 
 def test_a_terminated_backup_leaves_no_file(lab, tmp_path, monkeypatch):
