@@ -168,6 +168,8 @@ def test_keep_recent_may_come_with_the_upgrade_and_ends_the_way_back(project):
 
 @long
 def test_the_first_release_refuses_upgraded_journals_and_harms_nothing(project):
+    if project.engine == "local" and not hasattr(os, "pidfd_open"):
+        pytest.skip("the first release stops processes with os.pidfd_open, which this build of Python lacks")
     first = code_of("1274c96")
     project.start_with(first)
     project.upgrade()
