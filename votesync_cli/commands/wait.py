@@ -22,23 +22,29 @@ from votesync_cli.cluster.project.services import DECLARE_CLIENT_HINT, ComposePr
 from votesync_cli.commands.options import parse_timeout
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import Inconclusive, TimedOut
+from votesync_cli.evidence.reading.file_growth import FileGrowth
 from votesync_cli.evidence.reading.missing_file import describe_rollback
 from votesync_cli.evidence.reading.watching import RunWatch
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.progress import print_note, print_progress, report_activity
+from votesync_cli.progress import is_showing_steps, print_note, print_progress, report_activity
 from votesync_cli.result import CommandResult, plural
 from votesync_cli.views.steps import show_steps
 
 REQUEST_TIMEOUT = 30.0  # seconds for starting a Python process next to a client
 _SIGNAL_OUTCOMES = {137: "was killed", 143: "was stopped"}  # by exit code
+_IDLE_FILE = "the file to stop growing"  # what is awaited if no client is known
 
 TimeoutOption = Annotated[
     float | None,
     typer.Option("--timeout", metavar="SECONDS", help="How long to wait; default: forever.", parser=parse_timeout),
 ]
+IdleOption = Annotated[
+    float | None,
+    typer.Option("--idle", metavar="SECONDS", help="Also end once the file has not grown for this long.", parser=parse_timeout),
+]
 
 
-def wait(global_options: GlobalOptions, timeout: TimeoutOption = None) -> CommandResult:
+def wait(global_options: GlobalOptions, timeout: TimeoutOption = None, idle: IdleOption = None) -> CommandResult:
     """Wait until all clients have finished. The exit code is 1 if any of them failed.
 
     Clients send one message a second by default, so that you can watch them. `wait` lets them send the rest at full speed,
@@ -46,30 +52,36 @@ def wait(global_options: GlobalOptions, timeout: TimeoutOption = None) -> Comman
 
     Examples:
       votesync wait --timeout 60 && votesync verify
+      votesync wait --idle 15     for clients that never exit; `verify` explains a hang
     """
     with open_project(global_options) as (engine, project):
         can_send = project.node_protocol == "json"  # nodes with another protocol may crash on `send`
-        if not project.clients and project.other_services:
+        if idle is None and not project.clients and project.other_services:
             raise Inconclusive(
                 f"{project.file.name} declares no service as a client. {describe_other_services(project.other_services)}",
                 f"{DECLARE_CLIENT_HINT} Or send messages with {format_command('send')}." if can_send else DECLARE_CLIENT_HINT,
             )
-        if not project.clients:
+        if idle is None and not project.clients:
             raise Inconclusive(
                 f"{project.file.name} has no clients to wait for.",
                 f"Send messages with {format_command('send')}." if can_send else DECLARE_CLIENT_HINT,
             )
         deadline = float("inf") if timeout is None else time.monotonic() + timeout
         with show_steps(global_options, has_rows=False):
-            ended = await_clients(engine, project, deadline)
-        failed = [client.service for client in ended if client.exit_code != 0]
+            clients = await_clients(engine, project, deadline, idle)
+        failed = [client.service for client in clients if _has_failed(client)]
         last_output = {name: add_project_flags("".join(last_lines(engine, project, name, 1))) for name in failed}
         if not project.node_kind.is_built_in and (resent := sum(map(_count_resent_messages, project.own_clients))):
             print_note(
                 f"The clients got no answer to {plural(resent, 'message')}, which they sent again, perhaps to another"
                 " node. If your nodes are only slow, raise ANSWER_TIMEOUT in the clients' environment (default: 3 seconds)."
             )
-        return client_summary(ended, last_output, are_ours=project.own_clients == project.clients)
+        summary = client_summary(clients, last_output, are_ours=project.own_clients == project.clients)
+        running = sum(client.state not in EXITED_STATES for client in clients)
+        if clients and not running:
+            return summary
+        rest = f", with {plural(running, 'client')} still running" if running else ""
+        return replace(summary, page=(f"{project.output.name} has not grown for {idle:g}s{rest}.", *summary.page[1:]))
 
 
 def _count_resent_messages(client: Service) -> int:
@@ -88,31 +100,29 @@ def _count_resent_messages(client: Service) -> int:
     return len(resent)
 
 
-def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> list[ServiceState]:
-    """Wait until all clients have ended, and return them.
+def await_clients(engine: Engine, project: ComposeProject, deadline: float, idle: float | None = None) -> list[ServiceState]:
+    """Wait until all clients have ended, or the file has not grown for `idle` seconds. Return the clients.
 
-    Raises: CommandFailed if one does not exist; TimedOut.
+    Raises: CommandFailed if one does not exist; TimedOut; OSError.
     """
     waiting = -1  # the number of running clients that was last reported
     reported: set[str] = set()
     has_looked_again = False
-    watch = RunWatch(engine, project)
+    watch = RunWatch(engine, project, reports_stalls=idle is None)
+    growth = FileGrowth()
     slow = {client.name for client in project.own_clients if has_default_rate(client.environment)}
     # Each poll inspects every service. Longer pauses in a large cluster leave the processors to its nodes.
     interval = POLL_INTERVAL * max(1, len(project.services) / 10)
     for _ in poll_for(deadline - time.monotonic(), interval):
         observed = engine.observe(project)
-        seen = {service.service: service for service in observed}
-        missing = [client.name for client in project.clients if client.name not in seen]
-        if missing:
-            if not observed and (rollback := describe_rollback(project)):
-                print_note(rollback)
-            raise no_such_service_error(project, missing[0])
-        clients = [seen[client.name] for client in project.clients]
+        clients = _find_clients(project, observed)
         running = [client for client in clients if client.state not in EXITED_STATES]
-        is_over = not running and (has_looked_again or all(client.exit_code is not None for client in clients))
+        has_exit_codes = has_looked_again or all(client.exit_code is not None for client in clients)
+        is_over = bool(clients) and not running and has_exit_codes
         if is_over:
             _await_late_write(watch, observed, deadline)
+        elif idle is not None:
+            is_over = growth.measure_idle_seconds(_measure_file(engine, project), time.monotonic()) > idle
         for statement in watch.take_news(observed, time.time(), is_last=is_over):
             print_progress(str(statement))
         if is_over:
@@ -120,10 +130,12 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> l
                 print_note(untested)
             return clients
         has_looked_again = not running  # the exit code of a process is known a moment after its end
-        if len(running) != waiting:
-            waiting = len(running)
-            activity = f"Waiting for {waiting} of {len(clients)} clients"
-            report_activity(activity, activity)
+        activity = f"Waiting for {len(running)} of {len(clients)} clients" if clients else f"Waiting for {_IDLE_FILE}"
+        can_count = is_showing_steps() and not engine.capabilities.has_remote_files
+        if can_count and (count := growth.count_messages(project.output)) is not None:
+            activity += f"; the file has {plural(count, 'message')}"
+        report_activity(activity, activity if len(running) != waiting else "")
+        waiting = len(running)
         ready = [client.service for client in running if client.service in slow and _is_reachable(client)]
         slow.difference_update(ready)
         request_full_speed(engine, project, ready)
@@ -136,6 +148,28 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> l
     raise _timeout_error(
         project, running, [*sorted(idle_reasons), *watch.summarize(observed, time.time())], is_stalled=watch.is_stalled
     )
+
+
+def _find_clients(project: ComposeProject, observed: Sequence[ServiceState]) -> list[ServiceState]:
+    """Return the states of the project's clients. Raises: CommandFailed if one does not exist, or if no service does."""
+    seen = {service.service: service for service in observed}
+    missing = [client for client in project.clients if client.name not in seen]
+    if not observed and (rollback := describe_rollback(project)):
+        print_note(rollback)
+    if missing or not observed:
+        raise no_such_service_error(project, (missing or project.nodes)[0].name)
+    return [seen[client.name] for client in project.clients]
+
+
+def _measure_file(engine: Engine, project: ComposeProject) -> int | None:
+    """Return the size of the longest copy of the file, or None if its hosts cannot be reached. Raises: OSError."""
+    if engine.capabilities.has_remote_files:
+        return engine.measure_remote_output(project)
+    return project.output.stat().st_size if project.output.exists() else 0
+
+
+def _has_failed(client: ServiceState) -> bool:
+    return client.state in EXITED_STATES and client.exit_code != 0
 
 
 def _await_late_write(watch: RunWatch, observed: Sequence[ServiceState], deadline: float) -> None:
@@ -156,7 +190,7 @@ def _timeout_error(
     hint = f"See {format_command(project.node_kind.progress_command)}, or wait longer with --timeout."
     if is_stalled and not project.node_kind.is_built_in:  # that command would repeat what was just printed
         hint = "See above for how the services stand. If they are only slow, wait longer with --timeout."
-    return TimedOut("\n".join([f"Timed out waiting for {names}.", *reasons]), hint)
+    return TimedOut("\n".join([f"Timed out waiting for {names or _IDLE_FILE}.", *reasons]), hint)
 
 
 def request_full_speed(engine: Engine, project: ComposeProject, names: Sequence[str]) -> None:
@@ -181,11 +215,11 @@ def client_summary(clients: Sequence[ServiceState], last_output: Mapping[str, st
 
     Only of votesync's own clients is it known that they exit with 0 when all messages are acknowledged.
     """
-    failed = [client for client in clients if client.exit_code != 0]
+    failed = list(filter(_has_failed, clients))
     done = len(clients) - len(failed)
     head = f"{done} of {len(clients)} clients finished{', all their messages acknowledged' if done and are_ours else ''}."
     failures = [_describe_failure(client, last_output.get(client.service, "")) for client in failed]
-    rows = [{"service": client.service, "exit_code": client.exit_code, "ok": client.exit_code == 0} for client in clients]
+    rows = [{"service": client.service, "exit_code": client.exit_code, "ok": not _has_failed(client)} for client in clients]
     return CommandResult((head, *failures), rows, exit_code=1 if failed else 0)
 
 

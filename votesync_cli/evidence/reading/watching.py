@@ -35,7 +35,8 @@ _Identity = tuple[str, float | None, bool]
 class RunWatch:
     """How the run of a project stands. Logs and histories are read only if a service ends, or while the file does not grow."""
 
-    def __init__(self, engine: Engine, project: ComposeProject) -> None:
+    def __init__(self, engine: Engine, project: ComposeProject, *, reports_stalls: bool = True) -> None:
+        self._reports_stalls = reports_stalls
         self._engine = engine
         self._project = project
         self._names = NodeNames.of_project(project)
@@ -89,6 +90,7 @@ class RunWatch:
         news = list(describe_failures(new_failures, self._names, is_news=True))
         if is_due:
             self._read_at = now
+        if is_due and (self._reports_stalls or is_unwritten):
             self._stall = self._describe_stall(services, now)
             news += self._stall
         return news
