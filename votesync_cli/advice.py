@@ -99,6 +99,11 @@ def advise_fresh_start(directory: Path) -> str:
     return f"To test the current code, run {format_command('up --fresh')}{place}."
 
 
+def format_fresh_chaos(options: str) -> str:
+    """Return one line that starts over and runs `chaos` with these options at once, while the clients still send."""
+    return f"{format_command_line('up --fresh')} && {format_command_line(f'chaos {options}')}"
+
+
 def format_command_list(steps: Sequence[tuple[str, str]], flags: ProjectFlags | None = None) -> list[str]:
     """Return an indented line for each pair of a command's words and its effect, with the effects aligned."""
     commands = [format_command_line(words, flags) for words, _ in steps]
