@@ -1,0 +1,6 @@
+ARG BASE_IMAGE=python:3.12-slim
+FROM ${BASE_IMAGE}
+ENV PYTHONUNBUFFERED=1
+WORKDIR /app
+COPY *.py ./
+CMD ["python3", "node.py"]
