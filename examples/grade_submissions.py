@@ -21,6 +21,7 @@ from votesync_cli.lab.classroom.grading import NOT_GRADED, grade_class
 from votesync_cli.lab.classroom.program import run_program
 from votesync_cli.lab.grade.promises import PROMISES, REPORT_ORDER
 from votesync_cli.lab.grade.scenarios import LEVELS, SCENARIOS, list_scenarios_testing, select_scenarios
+from votesync_cli.programs import end_process
 
 CLEANUP_SECONDS = 120  # for `grade` to remove its clusters and print its results after the time limit
 COLUMNS = ("student", "outcome", "runs", "runs_left", *PROMISES, "missing", "notes", "score")
@@ -71,12 +72,7 @@ def run_grade(submission: Path, result: Path, arguments: list[str], minutes: flo
     try:
         grading.wait(minutes * 60)
     except subprocess.TimeoutExpired:
-        grading.terminate()
-        try:
-            grading.wait(CLEANUP_SECONDS)
-        except subprocess.TimeoutExpired:
-            grading.kill()
-            grading.wait()
+        end_process(grading, CLEANUP_SECONDS)
         if grading.returncode < 0:
             raise NotGraded(f"`votesync grade` reported nothing within the time limit (--minutes {minutes:g}).") from None
     return read_rows(result, grading.returncode)

@@ -10,7 +10,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from votesync_cli.debug_log import TimedAction, is_debugging, log_suppressed_error, mask_unknown_words
+from votesync_cli.debug_log import TimedAction, is_debugging, log_suppressed_error, mask_unknown_words, suppress_and_log
 
 COMPOSE_COMMANDS = (("docker", "compose"), ("docker-compose",))
 _COMPOSE_LOCK = threading.Lock()  # a second thread waits for the answer of the first
@@ -45,6 +45,15 @@ def run_program(command: Sequence[str], *, check: bool = False, **options: Any) 
 def start_program(command: Sequence[str], **options: Any) -> subprocess.Popen[Any]:
     """Start a program, with the options and errors of `subprocess.Popen`."""
     return _LoggedProcess(command, **options) if is_debugging() else subprocess.Popen(command, **options)
+
+
+def end_process(process: subprocess.Popen[Any], cleanup_seconds: float) -> None:
+    """Ask a process to end, and kill it if it still runs after this time. The scripts that teachers have copied import this."""
+    process.terminate()
+    with suppress_and_log(subprocess.TimeoutExpired):
+        process.wait(cleanup_seconds)
+    process.kill()
+    process.wait()
 
 
 class _LoggedProcess(subprocess.Popen[Any]):

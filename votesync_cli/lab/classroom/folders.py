@@ -7,19 +7,22 @@ import os
 import shutil
 import stat
 import tarfile
+import time
+import unicodedata
 import zipfile
-import zlib
 from collections.abc import Callable, Iterable, Iterator
+from itertools import accumulate
 from pathlib import Path
 
 from node_runtime.protocol.layout import STATE_DIR_NAME
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.verify.findings import join_names
 
 MAX_UNPACKED_BYTES = 1 << 30
 _ARCHIVE_ENDINGS = (".zip", ".tar", ".tar.gz", ".tgz", ".tar.bz2", ".tar.xz", ".rar", ".7z")
 _CLUTTER = ("__MACOSX", ".DS_Store", "Thumbs.db", "desktop.ini", ".git", STATE_DIR_NAME, "__pycache__")
 _LISTED_NAMES = 8
+_ZIP_UTF8_FLAG = 0x800
 
 
 class NotGraded(Exception):
@@ -86,16 +89,17 @@ def prepare_copy(submission: Path, copy: Path, has_program: Callable[[Path], boo
     Raises: NotGraded if several folders have it; UnreadableArchive, after the rest of a folder is prepared; OSError.
     """
     if submission.is_dir():
-        shutil.copytree(submission, copy, symlinks=True, ignore=shutil.ignore_patterns(STATE_DIR_NAME))
+        shutil.copytree(submission, copy, symlinks=True, ignore=_list_uncopied)
+        _normalize_files(copy)
     else:
         _unpack_archive(submission, copy)
-    for folder, _, _ in os.walk(copy):
-        _add_permissions(Path(folder), stat.S_IRWXU)
     found = _find_folders(copy, has_program)
     errors = []
     if not found:
         for archive in list(filter(_name_archive, list_files(copy))):
-            target = archive.with_name(f"{archive.name}-unpacked")
+            target = archive.with_name(f"{archive.name[:50]}-unpacked")  # a name has at most 255 bytes
+            while os.path.lexists(target):
+                target = target.with_name(f"{target.name}_")
             try:
                 _unpack_archive(archive, target)
             except UnreadableArchive as error:
@@ -111,6 +115,35 @@ def prepare_copy(submission: Path, copy: Path, has_program: Callable[[Path], boo
     return found[0] if found else None
 
 
+def _list_uncopied(folder: str, names: list[str]) -> list[str]:
+    return [name for name in names if name == STATE_DIR_NAME or Path(folder, name).is_socket() or Path(folder, name).is_fifo()]
+
+
+def _normalize_files(copy: Path) -> None:
+    """Remove what the student's system and the packing have done to the permissions, times and names in a copy."""
+    times = {path: path.stat().st_mtime_ns for path in [copy, *copy.rglob("*")] if not path.is_symlink()}
+    # BuildKit reuses another student's file that has the same name, size and time. `make` needs the order of the times.
+    now = time.time_ns()
+    new_times = {old: now - age * 10**9 for age, old in enumerate(sorted(set(times.values()), reverse=True))}
+    for path, old in times.items():
+        _add_permissions(path, 0o755 if path.is_dir() else 0o644)  # a container may have any user
+        os.utime(path, ns=(now, new_times[old]))
+    for path in sorted(copy.rglob("*"), reverse=True):
+        typed = path.with_name(_normalize_name(path.name))
+        if path.name.startswith("._") and path.is_file():  # attributes from macOS, which a compiler would take for source
+            path.unlink()
+        elif not os.path.lexists(typed):
+            path.rename(typed)
+
+
+def _normalize_name(name: str, assumed_encoding: str = "utf-8") -> str:
+    """Return the name of a file as a student would type it. macOS stores an accent apart from its letter."""
+    stored = name.encode(assumed_encoding, "surrogateescape")
+    with suppress_and_log(UnicodeDecodeError):
+        return unicodedata.normalize("NFC", stored.decode())
+    return stored.decode("cp850")  # Windows does not name its code page. This one has the letters of western Europe.
+
+
 def _find_folders(folder: Path, has_program: Callable[[Path], bool]) -> list[Path]:
     if has_program(folder):
         return [folder]
@@ -122,23 +155,53 @@ def _unpack_archive(archive: Path, target: Path) -> None:
     """Unpack an archive to a new folder, outside of which nothing is written. Raises: UnreadableArchive, OSError."""
     target.mkdir()
     try:
-        if archive.suffix.lower() == ".zip":
-            with zipfile.ZipFile(archive) as zipped:
-                _check_size(member.file_size for member in zipped.infolist())
-                for member in zipped.infolist():
-                    member.filename = member.filename.replace("\\", "/")  # as Windows PowerShell writes it
-                    zipped.extract(member, target)
-        elif hasattr(tarfile, "data_filter") and tarfile.is_tarfile(archive):  # Python has had this filter since 3.11.4
-            with tarfile.open(archive) as tar:
-                _check_size(member.size for member in tar)
-                tar.extractall(target, filter=_filter_member)
+        if tarfile.is_tarfile(archive):
+            _unpack_tar(archive, target)
+        elif archive.suffix.lower() == ".zip":
+            _unpack_zip(archive, target)
         else:
-            raise ValueError("its format is not supported")
-    except (zipfile.BadZipFile, tarfile.TarError, zlib.error, EOFError, RuntimeError, ValueError) as error:
+            raise ValueError("it is damaged, or its format is not supported")
+    except Exception as error:  # each decompressor has errors of its own, and a damaged header can cause any other
         raise UnreadableArchive(f"{archive.name} cannot be unpacked: {error}. Replace it with its files.") from error
     for state in list(target.rglob(STATE_DIR_NAME)):  # it describes clusters on the student's machine
         if state.is_dir() and not state.is_symlink():
             shutil.rmtree(state)
+    _normalize_files(target)
+
+
+def _unpack_zip(archive: Path, target: Path) -> None:
+    links = {}
+    with zipfile.ZipFile(archive) as zipped:
+        _check_size(member.file_size for member in zipped.infolist())
+        for member in zipped.infolist():
+            has_second_name = member.filename != member.orig_filename.replace(os.sep, "/")  # Python 3.12 reads that field
+            if not (member.flag_bits & _ZIP_UTF8_FLAG or has_second_name):
+                member.filename = _normalize_name(member.filename, "cp437")
+            member.filename = member.filename.replace("\\", "/")  # as Windows PowerShell writes it
+            path = Path(zipped.extract(member, target))
+            os.utime(path, (time.time(), time.mktime((*member.date_time, 0, 0, -1))))
+            mode = member.external_attr >> 16
+            _add_permissions(path, mode & 0o111)
+            if stat.S_ISLNK(mode):
+                links[path] = _normalize_name(os.fsdecode(path.read_bytes()))
+    for path, destination in links.items():  # only now, so that nothing is written through a link
+        path.unlink()
+        path.symlink_to(destination)
+    for path in [link for link in links if not Path(os.path.realpath(link)).is_relative_to(target.resolve())]:
+        path.unlink()
+
+
+def _unpack_tar(archive: Path, target: Path) -> None:
+    if not hasattr(tarfile, "data_filter"):
+        raise ValueError("this Python is too old to unpack a tar file safely, which needs 3.11.4")
+    with tarfile.open(archive) as tar:
+        _check_size(member.size for member in tar)
+        # Python takes a damaged header for the end of the archive, and stops before the checksum of a compressed one.
+        tar.fileobj.seek(tar.offset)
+        if tar.fileobj.read(tarfile.BLOCKSIZE) != bytes(tarfile.BLOCKSIZE):
+            raise ValueError("it is damaged or incomplete")
+        _check_size(map(len, iter(lambda: tar.fileobj.read(tarfile.RECORDSIZE), b"")))
+        tar.extractall(target, filter=_filter_member)
 
 
 def _filter_member(member: tarfile.TarInfo, target: str) -> tarfile.TarInfo | None:
@@ -151,7 +214,7 @@ def _filter_member(member: tarfile.TarInfo, target: str) -> tarfile.TarInfo | No
 
 
 def _check_size(sizes: Iterable[int]) -> None:
-    if sum(sizes) > MAX_UNPACKED_BYTES:
+    if any(total > MAX_UNPACKED_BYTES for total in accumulate(sizes)):
         raise ValueError(f"it holds more than {MAX_UNPACKED_BYTES >> 30} GiB")
 
 

@@ -42,7 +42,8 @@ def grade_class(submissions: Path, table: Path, columns: Sequence[str], grade_st
 
 
 def _print_line(text: str) -> None:
-    sys.stdout.write(f"{text}\n")
+    encoding = sys.stdout.encoding or "utf-8"  # it may lack a letter of a student's name
+    sys.stdout.write(f"{text}\n".encode(encoding, "backslashreplace").decode(encoding))
     sys.stdout.flush()
 
 

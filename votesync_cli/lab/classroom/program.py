@@ -113,7 +113,8 @@ class _Search:
 
 def _place_copy(submission: Path, scratch: Path) -> Path:
     """Return a place in `scratch` for the copy of a submission, where a path such as `../../lib` still works."""
-    return link_surroundings(submission, scratch) if platform.IS_POSIX else scratch / "submission"
+    place = link_surroundings(submission, scratch) if platform.IS_POSIX else scratch / "submission"
+    return place.with_name(place.name.encode(errors="replace").decode())  # Docker needs UTF-8
 
 
 def _list_paths(command: str) -> list[str]:

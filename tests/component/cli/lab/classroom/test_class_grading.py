@@ -8,7 +8,7 @@ HEADER = "student,outcome,notes"
 
 
 def grade(directory, folder, **outcomes):
-    """Give these students their outcomes, where "Ctrl-C" interrupts. Return the exit code and the lines of the table."""
+    """Give these students their outcomes, where "Ctrl-C" interrupts. Their note is the `folder`. Return the exit code."""
 
     def grade_student(submission, result, stop):
         outcome = outcomes[submission.name]
@@ -19,20 +19,24 @@ def grade(directory, folder, **outcomes):
 
     for student in outcomes:
         (directory / folder / student).mkdir(parents=True)
-    table = directory / "grades.csv"
-    code = grade_class(directory / folder, table, HEADER.split(","), grade_student)
-    return code, table.read_text("utf-8-sig", errors="replace").splitlines()
+    return grade_class(directory / folder, directory / "grades.csv", HEADER.split(","), grade_student)
+
+
+def read_table(directory):
+    return (directory / "grades.csv").read_text("utf-8-sig").splitlines()
 
 
 def test_a_late_submission_changes_only_its_own_row(tmp_path):
     grade(tmp_path, "first", al="passes", cy="fails", **{"=di": "fails"})
     rows = [HEADER, "'=di,passes,late", "al,passes,first", "bo,fails,late", "cy,passes,late"]
-    assert grade(tmp_path, "late", bo="fails", cy="passes", **{"=di": "passes"}) == (0, rows)
+    assert grade(tmp_path, "late", bo="fails", cy="passes", **{"=di": "passes"}) == 0
+    assert read_table(tmp_path) == rows
 
 
 def test_an_interrupted_student_keeps_the_row_and_the_report(tmp_path):
-    _, rows = grade(tmp_path, "first", al="passes", bo="passes")
-    assert grade(tmp_path, "again", al="Ctrl-C") == (130, rows)
+    grade(tmp_path, "first", al="passes", bo="passes")
+    assert grade(tmp_path, "again", al="Ctrl-C") == 130
+    assert read_table(tmp_path) == [HEADER, "al,passes,first", "bo,passes,first"]
     assert (tmp_path / "al/report.txt").read_text("utf-8") == "passes"
 
 
@@ -40,21 +44,33 @@ def test_a_failed_attempt_adds_one_note_to_the_earlier_mark(tmp_path):
     grade(tmp_path, "first", al="passes")
     grade(tmp_path, "second", al="not graded")
     row = "al,passes,first This is an earlier result. The latest attempt was not graded: third"
-    assert grade(tmp_path, "third", al="not graded") == (1, [HEADER, row])
+    assert grade(tmp_path, "third", al="not graded") == 1
+    assert read_table(tmp_path) == [HEADER, row]
     assert (tmp_path / "al/report.txt").read_text("utf-8") == "passes"
 
 
-@pytest.mark.parametrize("delimiter", ",;\t")
+@pytest.mark.parametrize("delimiter", ",;\t", ids=["saved in English", "saved in Portuguese", "saved with tabs"])
 def test_a_table_from_a_spreadsheet_keeps_the_teachers_cells(tmp_path, delimiter):
     saved = "bonus,student,outcome\r\n=1+1,Inês Sá,fails,ask her\r\n\r\n0,bo\r\n"
     (tmp_path / "grades.csv").write_bytes(saved.replace(",", delimiter).encode())
     rows = ["bonus,student,outcome,,notes", "=1+1,Inês Sá,passes,ask her,late", "0,bo,,,"]
-    assert grade(tmp_path, "late", **{"Inês Sá": "passes"}) == (0, [row.replace(",", delimiter) for row in rows])
+    assert grade(tmp_path, "late", **{"Inês Sá": "passes"}) == 0
+    assert [line.split(delimiter) for line in read_table(tmp_path)] == [row.split(",") for row in rows]
 
 
-@pytest.mark.parametrize("content", ["student\nInês\n".encode("cp1252"), b"Lab 3\nstudent\nal\n"])
+@pytest.mark.parametrize(
+    "content",
+    ["student\nInês\n".encode("cp1252"), b"Lab 3\nstudent\nal\n"],
+    ids=["saved in the code page of Windows", "a title above the header"],
+)
 def test_a_table_that_cannot_be_read_is_left_alone_before_anybody_is_graded(tmp_path, content, capsys):
     (tmp_path / "grades.csv").write_bytes(content)
-    code, _ = grade(tmp_path, "late", bo="passes")
-    assert (code, (tmp_path / "grades.csv").read_bytes(), (tmp_path / "bo").exists()) == (2, content, False)
+    assert grade(tmp_path, "late", bo="passes") == 2
+    assert (tmp_path / "grades.csv").read_bytes() == content
+    assert not (tmp_path / "bo").exists()
     assert "Save it as CSV in UTF-8" in capsys.readouterr().err
+
+
+def test_a_name_that_is_not_utf8_is_printed_with_an_escape(tmp_path, capsys):
+    assert grade(tmp_path, "first", **{"Jo\udce3o": "passes"}) == 0
+    assert capsys.readouterr().out == "Jo\\udce3o: passes\n"

@@ -1,0 +1,127 @@
+"""The copy of a submission has the files as the student had them, or the submission is not graded."""
+
+import bz2
+import gzip
+import io
+import lzma
+import os
+import stat
+import tarfile
+import zipfile
+
+import pytest
+
+from votesync_cli.lab.classroom.folders import NotGraded, prepare_copy
+
+needs_tar = pytest.mark.skipif(not hasattr(tarfile, "data_filter"), reason="this Python cannot unpack a tar file safely")
+
+
+def make_copy(submission):
+    return prepare_copy(
+        submission, submission.with_name(f"copy-{submission.name}"), lambda folder: (folder / "node.py").is_file()
+    )
+
+
+def write_zip(path, name="rule.py", content="", mode=0o644, year=2020):
+    """Pack a node.py of the year 2020, and then this file."""
+    with zipfile.ZipFile(path, "w") as archive:
+        archive.writestr(zipfile.ZipInfo("node.py", (2020, 1, 1, 0, 0, 0)), "the node")
+        member = zipfile.ZipInfo(name, (year, 1, 1, 0, 0, 0))
+        member.external_attr = mode << 16
+        archive.writestr(member, content)
+    return path
+
+
+def pack_tar():
+    packed = io.BytesIO()
+    with tarfile.open(fileobj=packed, mode="w") as tar:
+        for name in "node.py", "rule.py":
+            member = tarfile.TarInfo(name)
+            member.size = 9
+            tar.addfile(member, io.BytesIO(b"SIGN = +1"))
+    return packed.getvalue()
+
+
+def write_folder(folder):
+    folder.mkdir()
+    (folder / "node.py").touch(0o600)
+    os.utime(folder / "node.py", (1000, 1000))
+    return folder
+
+
+@pytest.mark.parametrize(
+    "stored",
+    [
+        pytest.param("eleição.py".encode(), id="zipped on Linux"),
+        pytest.param("eleic\u0327a\u0303o.py".encode(), id="zipped on macOS"),
+        pytest.param("eleição.py".encode("cp850"), id="zipped on a Brazilian Windows"),
+    ],
+)
+def test_a_name_without_the_utf8_flag_keeps_its_accents(tmp_path, stored):
+    archive = write_zip(tmp_path / "al.zip", "X" * len(stored))
+    archive.write_bytes(archive.read_bytes().replace(b"X" * len(stored), stored))
+    assert sorted(os.listdir(make_copy(archive))) == ["eleição.py", "node.py"]
+
+
+def test_a_link_in_a_zip_leads_to_its_file(tmp_path):
+    copy = make_copy(write_zip(tmp_path / "al.zip", "client/common.py", "../node.py", stat.S_IFLNK))
+    assert (copy / "client/common.py").read_bytes() == b"the node"
+
+
+def test_a_link_out_of_a_zip_is_left_out(tmp_path):
+    copy = make_copy(write_zip(tmp_path / "al.zip", "python3", "/usr/bin/python3", stat.S_IFLNK))
+    assert os.listdir(copy) == ["node.py"]
+
+
+def test_the_attribute_files_of_macos_are_left_out(tmp_path):
+    assert os.listdir(make_copy(write_zip(tmp_path / "al.zip", "._node.py"))) == ["node.py"]
+
+
+def test_a_pipe_that_a_run_has_left_is_not_copied(tmp_path):
+    os.mkfifo(write_folder(tmp_path / "al") / "pipe")
+    assert os.listdir(make_copy(tmp_path / "al")) == ["node.py"]
+
+
+def test_a_private_file_can_be_read_by_the_user_of_a_container(tmp_path):
+    assert stat.filemode((make_copy(write_folder(tmp_path / "al")) / "node.py").stat().st_mode) == "-rw-r--r--"
+
+
+def test_two_students_files_get_different_times_so_that_buildkit_tells_them_apart(tmp_path):
+    first = make_copy(write_folder(tmp_path / "al")) / "node.py"
+    second = make_copy(write_folder(tmp_path / "bo")) / "node.py"
+    assert first.stat().st_mtime_ns != second.stat().st_mtime_ns
+
+
+def test_an_outdated_build_stays_older_than_its_source_so_that_make_repeats_it(tmp_path):
+    copy = make_copy(write_zip(tmp_path / "al.zip", "built", year=2019))
+    assert (copy / "built").stat().st_mtime < (copy / "node.py").stat().st_mtime
+
+
+@pytest.mark.parametrize("name", ["x" * 250 + ".zip", "lab.zip"], ids=["a platform's long name", "the folder's name is taken"])
+def test_an_archive_of_any_name_is_unpacked(tmp_path, name):
+    (tmp_path / "al/lab.zip-unpacked").mkdir(parents=True)
+    write_zip(tmp_path / "al" / name)
+    assert (make_copy(tmp_path / "al") / "node.py").read_bytes() == b"the node"
+
+
+@needs_tar
+def test_a_tar_file_that_was_renamed_for_the_upload_is_unpacked(tmp_path):
+    (tmp_path / "al.zip").write_bytes(gzip.compress(pack_tar()))
+    assert (make_copy(tmp_path / "al.zip") / "rule.py").read_bytes() == b"SIGN = +1"
+
+
+@needs_tar
+@pytest.mark.parametrize(
+    ("name", "content"),
+    [
+        pytest.param("al.tgz", gzip.compress(pack_tar(), 0).replace(b"+1", b"-1"), id="only the checksum shows a changed byte"),
+        pytest.param("al.tar.xz", lzma.compress(pack_tar())[:-20] + bytes(20), id="the end of the file is overwritten"),
+        pytest.param("al.tar.bz2", bz2.compress(pack_tar())[:-4], id="the last bytes are missing"),
+        pytest.param("al.tar", pack_tar()[:1024], id="the upload has ended between two files"),
+        pytest.param("al.tar", pack_tar().replace(b"rule", b"mule"), id="the header of the second file is damaged"),
+    ],
+)
+def test_a_damaged_archive_is_not_graded(tmp_path, name, content):
+    (tmp_path / name).write_bytes(content)
+    with pytest.raises(NotGraded, match=f"{name} cannot be unpacked"):
+        make_copy(tmp_path / name)
