@@ -126,6 +126,13 @@ def is_progress_on_terminal() -> bool:
     return _listener.get() is _print and sys.stderr.isatty() and os.environ.get("TERM") != "dumb" and not is_debugging()
 
 
+def show_status_line(text: str) -> None:
+    """On a terminal, show a line that the next one replaces. An empty text erases it."""
+    if is_progress_on_terminal():
+        width = (os.get_terminal_size(sys.stderr.fileno()).columns or 80) - 1
+        _write(f"\r{escape_codes(text)[:width]:<{width}}\r")
+
+
 def track_progress(items: Sequence[T], label: str, clock: Callable[[], float] = time.monotonic) -> Iterator[T]:
     """Yield items, and report the percentage that is done once the work has taken a while.
 

@@ -44,7 +44,7 @@ class Displays:
         times = [period[edge] for period in periods for edge in ("start", "end")]
         times += [row["t"] for row in report["events"]]
         times += [reason["t"] for moment in report["moments"] for reason in moment["reasons"]]
-        recorded = [row["t"] for row in report["events"] if row["text"].endswith(("manually", "by chaos"))]
+        recorded = [row["t"] for row in report["events"] if re.search(", (manually|by chaos)", row["text"])]
         end = max([self.page["end"] + self.shift, report["busy"][1], *recorded]) + COMMAND_US
         assert [t for t in times if not 0 <= t <= end] == []
         assert not re.search(r"(at|from|since) -\d", " ".join(report["story"]))
@@ -71,7 +71,7 @@ class Displays:
     def check_no_effect_precedes_its_cause(self):
         rows = self.report["events"]
         for index, row in enumerate(rows):
-            node = re.fullmatch(r"node (\d+), (manually|by chaos)", row["text"])
+            node = re.fullmatch(r"node (\d+), (manually|by chaos).*", row["text"])
             earlier = [each["text"] for each in rows[:index] if row["t"] - each["t"] < 100_000]
             if node and row["kind"] == "kill":
                 assert not [text for text in earlier if f"lost node {node[1]}" in text]

@@ -219,7 +219,9 @@ def sample_results() -> dict[str, Result]:
             (),
             _report(*PASSED_VERDICTS[:2], FAILED_VERDICT).page,
             timeline_table(
-                [TimelineRow(10.0, "chaos", "delay 2 80 ± 20 ms starts at 2"), TimelineRow(11.25, "node 0", "leads term 2")], []
+                [TimelineRow(10.0, "chaos", "delay 2 80 ± 20 ms starts at 2"), TimelineRow(11.25, "node 0", "leads term 2")],
+                9.5,
+                [],
             ),
             PurePosixPath(".votesync/chaos/run-7"),
         ),

@@ -21,6 +21,7 @@ from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.engines.polling import query_in_parallel, wait_until
 from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.evidence.reading.following import read_file_stamp
 from votesync_cli.evidence.votelog.events import ClusterEvent, Event, Leader, LogReader, Start, Timeout
 from votesync_cli.evidence.votelog.recording import clock_offset
 from votesync_cli.evidence.votelog.wording import describe_event
@@ -72,6 +73,13 @@ class ClientTraffic:
         return any(seq > last_acked.get(session, 0) for session, seq in last_sent.items())
 
 
+def has_histories(project: ComposeProject) -> bool:
+    """Return whether histories show the load. votesync's own clients write them, also `send` in a project without clients."""
+    if project.node_kind.has_admin_socket and not project.clients:
+        return True
+    return any(client.runs_votesync for client in project.clients) or bool(ClientTraffic.begin(project).offsets)
+
+
 def _clock_shift(begin: Mapping[str, Any], local_zero: int) -> int:
     """Return the microseconds to add to a client's monotonic times, to get those of a clock with this Unix zero."""
     match begin:
@@ -99,7 +107,7 @@ def wait_for_recovery(
 
     def file_size() -> int:
         engine.fetch_files(project)
-        return project.output.stat().st_size
+        return read_file_stamp(project.output)[0]
 
     def is_healthy() -> bool:
         on_poll()

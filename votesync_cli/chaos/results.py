@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from dataclasses import asdict, dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from votesync_cli.result import PagePart, Table
+
+MIN_MESSAGES = 10  # of each client, for a verdict
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,6 +80,9 @@ class ChaosResult:
     summary: str = ""
     has_vote_logs: bool = True
     advice: str = ""
+    written: int | None = None  # the new messages in the file, if no history says how many were acknowledged
+    explanation: tuple[PagePart, ...] = ()  # for the user's nodes; a terminal shows nothing else
+    outcome_fields: Mapping[str, object] = field(default_factory=dict)  # the same for JSON
 
     @property
     def verdict(self) -> str:
@@ -105,6 +110,7 @@ class ChaosResult:
         logged = (
             f", {counts.leader_changes} leader changes, {counts.turns_taken_over} turns taken over, {counts.restarts} restarts"
         )
+        load = f"{counts.acked:,} messages acknowledged" if self.written is None else f"{self.written:,} messages written"
         timeline: tuple[PagePart, ...] = ()
         if self.timeline is not None:
             timeline = ("", "Timeline:", self.timeline)
@@ -113,7 +119,7 @@ class ChaosResult:
             *timeline,
             "",
             f"Injected {self.injected} of {len(self.outcomes)} faults in {self.seconds:g} s, {counts.under_load} under load.",
-            f"{counts.acked:,} messages acknowledged{logged if self.has_vote_logs else ''}.",
+            f"{load}{logged if self.has_vote_logs else ''}.",
             *(f"FAIL: {what}" for what in self.violations),
             *(f"INCONCLUSIVE: {what}" for what in self.inconclusive_reasons),
             f"{self.verdict}: seed {self.seed}, recorded in {self.record}.",
@@ -135,6 +141,8 @@ class ChaosResult:
             "doubts": list(self.inconclusive_reasons),
             "record": str(self.record),
             "summary": self.summary,
+            **({} if self.written is None else {"written": self.written}),
+            **self.outcome_fields,
         }
 
 
@@ -150,7 +158,7 @@ def find_inconclusive_reasons(
         doubts.append("no fault could be injected")
     elif not counts.under_load:
         doubts.append(obstacle or "no client sent anything while a fault was active")
-    minimum = 10 * max(1, clients)
+    minimum = MIN_MESSAGES * max(1, clients)
     if counts.acked < minimum:
         doubts.append(f"only {counts.acked} messages were acknowledged, at least {minimum} are needed for a verdict")
     if obstacle and doubts and obstacle not in doubts:
@@ -160,12 +168,19 @@ def find_inconclusive_reasons(
     return tuple(doubts)
 
 
-def timeline_table(entries: Sequence[TimelineRow], around: Sequence[float], margin: float = 3.0, limit: int = 80) -> Table:
-    """Return a table of at most `limit` entries. If `around` has Unix times, keep only those within `margin` of them."""
+def timeline_table(
+    entries: Sequence[TimelineRow], started_at: float, around: Sequence[float], margin: float = 3.0, limit: int = 80
+) -> Table | None:
+    """Return at most `limit` entries, in seconds since `started_at`, or None if they would only repeat the schedule.
+
+    If `around` has Unix times, keep only the entries within `margin` of them.
+    """
     ordered = sorted(entries)
     if around:
         ordered = [entry for entry in ordered if min(around) - margin <= entry.ts <= max(around) + margin]
-    rows = [(f"{entry.ts - ordered[0].ts:.3f} s", entry.who, entry.what) for entry in ordered]
+    if all(entry.who == "chaos" for entry in ordered):
+        return None
+    rows = [(f"{entry.ts - started_at:.2f} s", entry.who, entry.what) for entry in ordered]
     if len(rows) > limit:
         rows[limit // 2 : -limit // 2] = [("…", "", f"({len(rows) - limit} more)")]
     return Table(("at", "", ""), tuple(rows), frozenset({"at"}))

@@ -17,6 +17,9 @@ from node_runtime.client.history import now_mono
 from node_runtime.protocol.fault_kinds import FAULT_KINDS
 from node_runtime.protocol.faults import FaultRule
 from votesync_cli.advice import format_command
+from votesync_cli.chaos.conclusion import Ending, FileLoad
+from votesync_cli.chaos.evaluation import has_histories
+from votesync_cli.chaos.file_growth import FileGrowth
 from votesync_cli.chaos.inject import add_identity, nodes_with_role, send_to_all_nodes
 from votesync_cli.chaos.news import ChaosNews
 from votesync_cli.chaos.plan import TARGET_ROLES, PlannedFault, fault_requests, select_targets, starts_and_ends
@@ -27,9 +30,10 @@ from votesync_cli.cluster.engines.polling import poll_for, query_in_parallel
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import Interrupted, VotesyncError
+from votesync_cli.evidence.reading.stall import STALL_SECONDS
 from votesync_cli.evidence.votelog.clocks import measure_zero
 from votesync_cli.evidence.votelog.stream import HOLD_BACK_SECONDS
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_progress, show_status_line
 
 _CHECK_INTERVAL_S = 3.0  # between two checks for services that have ended
 _POLL_S = 0.1  # between two looks at the effects of the faults
@@ -58,12 +62,37 @@ class ChaosRun:
     plan: Sequence[PlannedFault]
     outcome_log: Path
     news: ChaosNews | None = None  # for a terminal
+    is_brief: bool = False  # a terminal shows only the latest fault
+    started_at: float = 0.0  # the Unix time from which the schedule counts
+    have_clients_ended: bool = False
+    growth: FileGrowth = field(init=False)
     outcomes: list[Outcome] = field(default_factory=list)
     unexpected_exits: dict[str, str] = field(default_factory=dict)
     start_errors: dict[str, str] = field(default_factory=dict)
     _down: dict[str, str] = field(default_factory=dict)  # by service: "start" or "unpause", which restores it
     _active: dict[int, _ActiveFault] = field(default_factory=dict)  # by number
     clock_zero: int = field(default_factory=lambda: measure_zero(time.time(), now_mono()))
+
+    def __post_init__(self) -> None:
+        self.growth = FileGrowth(self.project.output, self.read_time())
+
+    @property
+    def only_pauses(self) -> bool:
+        """Whether every planned fault is a pause."""
+        return all(fault.kind == "pause" for fault in self.plan)
+
+    @property
+    def noun(self) -> str:
+        """The word for one of its faults."""
+        return "pause" if self.only_pauses else "fault"
+
+    @property
+    def controls_clients(self) -> bool:
+        """Whether this run starts clients again, and stops them at its end.
+
+        A client without a history counts from its first message again, and a correct node may not survive that, or a stop.
+        """
+        return self.project.node_kind.is_built_in or not self.only_pauses or has_histories(self.project)
 
     def read_time(self) -> float:
         """Return the Unix time as if nobody had set the clock since this run was created."""
@@ -83,6 +112,39 @@ class ChaosRun:
             finally:
                 self.undo()
                 self._print_last_news()
+                show_status_line("")
+
+    def wait_for_round(self, limit: float) -> Ending:
+        """After the faults, wait up to `limit` seconds until a round ends, or the clients and then the nodes have finished."""
+        healed_at = self.read_time()
+        for _ in poll_for(limit):
+            self.engine.fetch_files(self.project)
+            self.growth.measure_size(self.read_time())
+            self._check_services()
+            if self.unexpected_exits:
+                return "stalled"
+            if self.have_clients_ended:  # the nodes may still have messages, if the clients wait for no answers
+                if self.read_time() > max(healed_at, self.growth.times[-1]) + STALL_SECONDS:
+                    return "finished"
+            elif self.growth.has_ended_round(healed_at):
+                return "writing"
+        if self.growth.has_ended_round(healed_at):
+            return "writing"
+        return "finished" if self.have_clients_ended else "stalled"
+
+    def measure_load(self, messages: int, ending: Ending) -> FileLoad:
+        """Return the load of this run, after which the file has so many `messages`."""
+        written_at = self.growth.times[-1]
+        are_tested = [outcome.ended < written_at for outcome in self.outcomes if not outcome.skipped]
+        return FileLoad(
+            written=max(0, messages - self.growth.count_earlier_messages()),
+            clients=len(self.project.repeatable_clients),
+            tested=are_tested.count(True),
+            untested=are_tested.count(False),
+            last_write=max(0, written_at - self.started_at),
+            ending=ending,
+            noun=self.noun,
+        )
 
     def _print_last_news(self) -> None:
         """Print all that has happened until the faults were healed. The lines of the logs take a moment to arrive."""
@@ -92,15 +154,17 @@ class ChaosRun:
             self.print_news(is_last=True)
 
     def print_news(self, *, is_last: bool = False) -> None:
-        """On a terminal, print what the faults have done since the last call."""
+        """Look at the file. On a terminal, print what the faults have done since the last call."""
+        self.growth.measure_size(self.read_time())
         if self.news is not None:
             self.news.update({*self._down, *self.unexpected_exits}, is_last=is_last)
 
     def _inject_all(self) -> None:
         self._check_services()  # restarting the clients can take seconds, which are no part of the schedule
         start = checked_at = time.monotonic()
+        self.started_at = self.read_time()
         if self.news is not None:
-            self.news.started_at = self.read_time()
+            self.news.started_at = self.started_at
         for offset, is_start, fault in starts_and_ends(self.plan):
             while (remaining := start + offset - time.monotonic()) > 0:
                 time.sleep(min(remaining, _POLL_S))
@@ -108,6 +172,8 @@ class ChaosRun:
                 if remaining > 0.5 and time.monotonic() - checked_at > _CHECK_INTERVAL_S:
                     self._check_services()
                     checked_at = time.monotonic()
+            if self.have_clients_ended:
+                break
             if is_start:
                 self._begin(fault)
             else:
@@ -147,11 +213,18 @@ class ChaosRun:
             self._skip(fault, error.message)
             return
         self._active[fault.number] = self._active[fault.number]._replace(title=title)
-        self._print_fault(fault, self._active[fault.number].begun, f"{title}, for {fault.lasts:g} s")
+        self._print_fault(self._active[fault.number].begun, f"{title}, for {fault.lasts:g} s")
 
-    def _print_fault(self, fault: PlannedFault, begun: float, text: str) -> None:
+    def print_step(self, line: str) -> None:
+        """Print a line of progress, which a brief run shows only until the next one."""
+        if self.is_brief:
+            show_status_line(line)
+        else:
+            print_progress(line)
+
+    def _print_fault(self, begun: float, text: str) -> None:
         if self.news is None:
-            print_progress(f"{fault.at:7.2f} s  {text}")
+            self.print_step(f"{begun - self.started_at:7.2f} s  {text}")
         else:
             self.news.held.append((begun, text.replace("no holder", "no writer")))  # JSON and pipes keep the old word
 
@@ -209,7 +282,7 @@ class ChaosRun:
         except VotesyncError as error:
             if action != "unpause":
                 if self.start_errors.get(name) != error.message:
-                    print_progress(f"{name} could not be started: {error.message}")
+                    self.print_step(f"{name} could not be started: {error.message}")
                 self.start_errors[name] = error.message
                 return  # it stays on the list, for the next attempt
         self.start_errors.pop(name, None)
@@ -224,7 +297,7 @@ class ChaosRun:
     def _skip(self, fault: PlannedFault, reason: str) -> None:
         now = self.read_time()
         mono = now_mono()
-        self._print_fault(fault, now, f"{fault.label} skipped: {reason}")
+        self._print_fault(now, f"{fault.label} skipped: {reason}")
         self._record(Outcome(fault.number, fault.text, (), now, now, (mono, mono), reason))
 
     def _record(self, outcome: Outcome) -> None:
@@ -237,15 +310,23 @@ class ChaosRun:
         """Restart clients that have finished or died; record nodes that exited unexpectedly."""
         # Other services were added by an `up` during the run, and another `up` may remove them.
         planned = {service.name for service in (*self.project.nodes, *self.project.repeatable_clients)}
-        for observed in self.engine.observe(self.project):
-            if observed.state not in EXITED_STATES or observed.service in self._down or observed.service not in planned:
+        services = [observed for observed in self.engine.observe(self.project) if observed.service in planned]
+        clients = [observed for observed in services if observed.role == "client"]
+        controls_clients = self.controls_clients
+        self.have_clients_ended = (
+            bool(clients) and not controls_clients and all(each.state in EXITED_STATES for each in clients)
+        )
+        for observed in services:
+            if observed.state not in EXITED_STATES or observed.service in self._down:
                 continue
+            if not controls_clients and (observed.role == "client" or observed.exit_code == 0):
+                continue  # a node of the user's may exit after its last round
             if observed.role == "node" and observed.service not in self.unexpected_exits:
                 message = f"{observed.service} exited unexpectedly"
                 if observed.exit_code is not None:
                     message += f" with exit code {observed.exit_code}"
                 self.unexpected_exits[observed.service] = message
-                print_progress(f"{message}!")
+                self.print_step(f"{message}!")
             elif observed.role == "client":
                 self._restore(observed.service, "start")
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import secrets
 import sys
@@ -9,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import asdict, replace
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, NamedTuple
 
 import typer
 
@@ -17,6 +18,8 @@ from node_runtime.protocol.fault_kinds import FAULT_KINDS, LOCAL_KINDS
 from node_runtime.protocol.messages import MAX_NODES
 from votesync_cli.advice import format_command, format_command_line
 from votesync_cli.chaos import evaluation
+from votesync_cli.chaos.conclusion import Ending, excuse_open_round, list_doubts
+from votesync_cli.chaos.explanation import describe_findings, describe_pass, show_violation
 from votesync_cli.chaos.inject import RESPONSE_TIMEOUT_S, allows_faults
 from votesync_cli.chaos.news import ChaosNews
 from votesync_cli.chaos.plan import CHAOS_KINDS, DEFAULT_KINDS, PlannedFault, draw_chaos_plan, schedule_table, without_roles
@@ -46,10 +49,14 @@ from votesync_cli.evidence.reading.voting import logs_votes
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.up.steps import start_cluster
-from votesync_cli.operations.verification import CheckOptions, check_run, list_private_directories, record_verdict
-from votesync_cli.progress import is_progress_on_terminal, print_note, print_progress
+from votesync_cli.operations.verification import CheckedRun, CheckOptions, check_run, list_private_directories, record_verdict
+from votesync_cli.progress import is_progress_on_terminal, print_note, print_progress, show_status_line
 from votesync_cli.result import CommandResult, PagePart, plural
+from votesync_cli.verify.outcome import Outcome
+from votesync_cli.verify.promises import RULES
 from votesync_cli.views.cluster_advice import explain_missing_majority
+
+_DEFAULT_SECONDS = 60.0
 
 SeedOption = Annotated[int | None, typer.Option("--seed", metavar="N", help="Repeat the faults of an earlier run.")]
 LengthOption = Annotated[
@@ -80,7 +87,7 @@ DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Only print the sc
 def chaos(
     global_options: GlobalOptions,
     seed: SeedOption = None,
-    for_: LengthOption = 60.0,
+    for_: LengthOption = _DEFAULT_SECONDS,
     kinds: KindsOption = None,
     nodes: NodesOption = None,
     drain: DrainOption = 60.0,
@@ -92,6 +99,7 @@ def chaos(
 
     Examples:
       votesync chaos --for 30s --seed 7    the same faults every time
+      votesync chaos --kinds pause         slow nodes; right after `up --fresh`
     """
     fault_kinds = _parse_kinds(kinds)
     if seed is None:
@@ -120,17 +128,17 @@ def chaos(
             if not fault_kinds:
                 raise UsageError(f"--kinds {kinds} works only on votesync's own nodes.", "Choose others, or omit --kinds.")
         steps = draw_chaos_plan(seed, for_, len(project.nodes), len(project.repeatable_clients), fault_kinds)
-        wait_for_client_ports(engine, project)
-        statuses = query_node_statuses(engine, project, RESPONSE_TIMEOUT_S)
-        if all(node.report.role_name is None for node in statuses):
-            steps = without_roles(steps)
-        obstacle = note_earlier_problems(statuses)
-        if global_options.json or not (sys.stdout.isatty() and is_progress_on_terminal()):
-            return _run_chaos(engine, project, steps, seed, for_, drain, None, obstacle)
-        news = ChaosNews(global_options, engine, project, agreed_leader(statuses))
-        with news.follower:
-            result = _run_chaos(engine, project, steps, seed, for_, drain, news, obstacle)
-    return replace(result, advice=f"To see what each fault did: {format_command_line('report')}")
+        options = [f"--kinds {','.join(fault_kinds)}"] if kinds else []
+        options += [f"--for {for_:g}s"] if for_ != _DEFAULT_SECONDS else []
+        settings = _Settings(seed, for_, drain, " ".join([*options, f"--seed {seed}"]))
+        return _run_chaos(global_options, engine, project, steps, settings)
+
+
+class _Settings(NamedTuple):
+    seed: int
+    seconds: float
+    drain: float
+    options: str  # those that give the same schedule again
 
 
 def _parse_kinds(text: str | None) -> tuple[str, ...]:
@@ -187,77 +195,147 @@ def note_earlier_problems(nodes: Sequence[NodeStatus]) -> str:
 
 
 def _run_chaos(
-    engine: Engine,
-    project: ComposeProject,
-    steps: Sequence[PlannedFault],
-    seed: int,
-    seconds: float,
-    drain_timeout: float,
-    news: ChaosNews | None,
+    global_options: GlobalOptions, engine: Engine, project: ComposeProject, steps: Sequence[PlannedFault], settings: _Settings
+) -> ChaosResult | CommandResult:
+    """Inject the faults, wait until the healed cluster has written everything, and verify the result."""
+    engine.fetch_files(project)
+    statuses: Sequence[NodeStatus] = ()
+    if project.node_protocol or evaluation.has_histories(project):  # other nodes might write a request into the file
+        wait_for_client_ports(engine, project)
+        statuses = query_node_statuses(engine, project, RESPONSE_TIMEOUT_S)
+    if all(node.report.role_name is None for node in statuses):
+        steps = without_roles(steps)
+    obstacle = note_earlier_problems(statuses) if statuses else ""
+    recorder.ensure_open_run(project, engine.name)
+    record = _create_record_dir(project, steps, settings.seed)
+    is_terminal = sys.stdout.isatty() and not global_options.json
+    run = ChaosRun(engine, project, steps, record / "deeds.jsonl", is_brief=is_terminal and not project.node_kind.is_built_in)
+    if is_terminal and is_progress_on_terminal() and not run.is_brief:
+        run.news = ChaosNews(global_options, engine, project, agreed_leader(statuses))
+    _announce_run(run, settings, record)
+    traffic = evaluation.ClientTraffic.begin(project)
+    # Nodes with a protocol of their own never say that they are healthy.
+    only_listen = not (project.node_kind.has_admin_socket or any(node.is_healthy for node in statuses))
+    with run.news.follower if run.news else contextlib.nullcontext():
+        run.execute()
+        ending, failures = _wait_for_nodes(run, traffic, settings.drain, only_listen=only_listen)
+    checked = _check_file(run, ending)
+    result = _judge_run(run, checked, traffic, settings, ending, failures, obstacle)
+    _save_verdict(checked.run_evidence, result)
+    if run.is_brief:
+        return CommandResult(result.explanation, (), result.exit_code)
+    if run.news:
+        result = replace(result, advice=f"To see what each fault did: {format_command_line('report')}")
+    if result.explanation and not global_options.json:  # programs read stdout
+        print_progress(_render_text(result.explanation).rstrip())
+    return replace(result, report=replace(checked.report, is_brief=True).page) if is_terminal else result
+
+
+def _announce_run(run: ChaosRun, settings: _Settings, record: Path) -> None:
+    if run.is_brief:
+        print_progress(f"Testing the nodes with {run.noun}s for up to {settings.seconds:g} s (seed {settings.seed}).")
+        return
+    print_progress(f"Seed {settings.seed}: {len(run.plan)} faults in {settings.seconds:g} s, recorded in {record}.")
+    if run.news is None:
+        print_progress(_render_text([schedule_table(run.plan)]).rstrip())
+
+
+def _wait_for_nodes(
+    run: ChaosRun, traffic: evaluation.ClientTraffic, limit: float, *, only_listen: bool
+) -> tuple[Ending, list[str]]:
+    """Wait for the nodes after the faults. Return how the run has ended, and a sentence for each failure of a node."""
+    run.print_step("All faults are healed. Waiting for the nodes to write everything.")
+    ending: Ending = "writing" if evaluation.has_histories(run.project) else run.wait_for_round(limit)
+    undrained = []
+    if run.controls_clients:
+        undrained = evaluation.wait_for_recovery(
+            run.engine, run.project, traffic, limit, run.print_news, only_listen=only_listen
+        )
+        run.print_news(is_last=True)
+        run.print_step(f"The clients are stopped, the nodes keep running. {format_command('up')} restarts the clients.")
+    show_status_line("")
+    failures = list(run.unexpected_exits.values())
+    if not run.start_errors:  # a cluster with nodes missing cannot be expected to drain
+        failures += undrained
+    return "stalled" if undrained else ending, failures
+
+
+def _check_file(run: ChaosRun, ending: Ending) -> CheckedRun:
+    """Check the file as `verify` does. The user's nodes need not end a round in which the run has ended."""
+    found = find_project_evidence(run.project, run.engine, wait_seconds=ROUND_END_WAIT_SECONDS)
+    checked = check_run(found, CheckOptions(keeps_logs=True, saves="never"))
+    if ending == "writing" and not run.project.node_kind.is_built_in:
+        checked = checked._replace(report=excuse_open_round(checked.report))
+    record_verdict(checked.run_evidence, "verify", checked.report.to_json())
+    return checked
+
+
+def _judge_run(
+    run: ChaosRun,
+    checked: CheckedRun,
+    traffic: evaluation.ClientTraffic,
+    settings: _Settings,
+    ending: Ending,
+    failures: Sequence[str],
     obstacle: str,
 ) -> ChaosResult:
-    """Inject the faults, wait until the healed cluster has written everything, and verify the result."""
-    recorder.ensure_open_run(project, engine.name)
-    record = _create_record_dir(project, steps, seed)
-    _announce_run(steps, seed, seconds, record, shows_schedule=news is None)
-    engine.fetch_files(project)
-    traffic = evaluation.ClientTraffic.begin(project)
-    run = ChaosRun(engine, project, steps, record / "deeds.jsonl", news)
-    only_listen = not _reports_health(engine, project)
-    since = run.read_time()
-    run.execute()
-    print_progress("All faults are healed. Waiting for the nodes to write everything.")
-    undrained = evaluation.wait_for_recovery(engine, project, traffic, drain_timeout, run.print_news, only_listen=only_listen)
-    run.print_news(is_last=True)
-    print_progress(f"The clients are stopped, the nodes keep running. {format_command('up')} restarts the clients.")
-    found = find_project_evidence(project, engine, wait_seconds=ROUND_END_WAIT_SECONDS)
-    report, run_evidence, _, _ = check_run(found, CheckOptions(keeps_logs=True))
-    logs = evaluation.vote_events(run_evidence.logs.lines_by_node(), since, run.clock_zero)
-    violations = list(run.unexpected_exits.values())
-    if not run.start_errors:  # a cluster with nodes missing cannot be expected to drain
-        violations += undrained
-    if report.exit_code == 1:
-        violations.append(report.sentence)
+    project = run.project
+    record = run.outcome_log.parent
+    report, run_evidence, _, _ = checked
+    logs = evaluation.vote_events(run_evidence.logs.lines_by_node(), run.started_at, run.clock_zero)
+    violations = (*failures, report.sentence) if report.failed else tuple(failures)
     events = [event for event, _ in logs]
     outcomes = tuple(sorted(run.outcomes, key=lambda outcome: outcome.number))
     timeline = None
     if violations:
         votes = evaluation.counterexample_votes(report)
         vote_times = [float(vote["ts"]) for vote in votes if isinstance(vote.get("ts"), int | float)]
-        timeline = timeline_table(list(evaluation.timeline_rows(outcomes, events, votes)), vote_times)
+        timeline = timeline_table(list(evaluation.timeline_rows(outcomes, events, votes)), run.started_at, vote_times)
         project_files.write_file(record / "votes.jsonl", "".join(f"{line}\n" for _, line in logs))
     counts = evaluation.count_activity(traffic, outcomes, events)
-    stuck = [f"{name} could not be restarted: {reason}" for name, reason in run.start_errors.items()]
-    unchecked = evaluation.rules_without_evidence(report) if project.node_kind.is_built_in else []
-    doubts = (*stuck, *find_inconclusive_reasons(outcomes, counts, len(project.repeatable_clients), unchecked, obstacle))
+    doubts = [(Outcome.NOT_TESTED, f"{name} could not be restarted: {reason}") for name, reason in run.start_errors.items()]
+    written = None
+    if evaluation.has_histories(project):
+        unchecked = evaluation.rules_without_evidence(report) if project.node_kind.is_built_in else []
+        reasons = find_inconclusive_reasons(outcomes, counts, len(project.repeatable_clients), unchecked, obstacle)
+        doubts += [(Outcome.NOT_TESTED, reason) for reason in reasons]
+    else:
+        load = run.measure_load(report.blocks, ending)
+        written = load.written
+        counts = replace(counts, under_load=load.tested)
+        doubts += list_doubts(report, load, has_stopped_clients=run.controls_clients)
     result = ChaosResult(
-        seed,
-        seconds,
+        settings.seed,
+        settings.seconds,
         outcomes,
         counts,
-        tuple(violations),
-        doubts,
+        violations,
+        tuple(reason for _, reason in doubts),
         report.page,
         timeline,
         record,
         report.summary.text,
         logs_votes(run_evidence.node_kind, run_evidence.logs.lines_by_node()),
+        written=written,
     )
-    _save_verdict(run_evidence, result)
-    return replace(result, report=replace(report, is_brief=True).page) if sys.stdout.isatty() else result
+    if project.node_kind.is_built_in:
+        return result
+    mistakes = [*failures, *(RULES[verdict.rule].failure for verdict in report.failed)]
+    return _add_explanation(result, run, checked, [(Outcome.MISTAKE, each) for each in mistakes] or doubts, settings.options)
 
 
-def _announce_run(steps: Sequence[PlannedFault], seed: int, seconds: float, record: Path, *, shows_schedule: bool) -> None:
-    print_progress(f"Seed {seed}: {len(steps)} faults in {seconds:g} s, recorded in {record}.")
-    if shows_schedule:
-        print_progress(_render_text([schedule_table(steps)]).rstrip())
-
-
-def _reports_health(engine: Engine, project: ComposeProject) -> bool:
-    """Return whether any node says that it is healthy. Those with a protocol of their own never do."""
-    if project.node_kind.has_admin_socket:
-        return True
-    return any(node.is_healthy for node in query_node_statuses(engine, project, RESPONSE_TIMEOUT_S))
+def _add_explanation(
+    result: ChaosResult, run: ChaosRun, checked: CheckedRun, findings: Sequence[tuple[Outcome, str]], options: str
+) -> ChaosResult:
+    report = checked.report
+    if findings:
+        outcome = findings[0][0]
+        explanation = (*show_violation(run, report, checked.evidence), *describe_findings(run, findings, options))
+    else:
+        outcome = Outcome.NO_MISTAKE
+        explanation = tuple(describe_pass(run, report, result.counts.under_load))
+    fields = {"outcome": outcome.value, "explanation": _render_text(explanation).splitlines(), "messages": report.blocks}
+    return replace(result, explanation=explanation, outcome_fields=fields)
 
 
 def _create_record_dir(project: ComposeProject, steps: Sequence[PlannedFault], seed: int) -> Path:

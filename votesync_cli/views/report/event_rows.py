@@ -28,8 +28,10 @@ def manual_action_rows(
     actions: Iterable[ManualAction], base: int | None, downtimes: Sequence[Downtime], names: NodeNames
 ) -> Iterator[EventRow]:
     """Yield a row for each command that stopped or started a process, such as `votesync kill`, and for `chaos`."""
+    chaos_start = None
     for action in actions:
         if action.command == "chaos":
+            chaos_start = action.ts
             yield EventRow(
                 action.time_on_axis(base), "chaos", "event", "chaos began; the times that it printed count from here"
             )
@@ -37,6 +39,8 @@ def manual_action_rows(
             what = action.target if action.node is None else names.name(action.node)
             severity = "bad" if action.command in DISRUPTIVE_COMMANDS else "good"
             text = f"{what}, {'by chaos' if action.fault else 'manually'}"
+            if action.fault and chaos_start is not None:
+                text += f" at {action.ts - chaos_start:.2f} s of its schedule"
             yield EventRow(date_action(action, base, downtimes), action.command, severity, text)
 
 

@@ -72,7 +72,7 @@ def test_a_fault_is_printed_as_the_displays_name_it_and_recorded_as_it_was_plann
     lines = []
     with redirect_progress(lines.append):
         chaos.execute()
-    assert [line.strip() for line in lines] == [f"0.00 s  {title}, for 0.01 s"]
+    assert [line.strip() for line in lines] == [f"{chaos.outcomes[0].begun - chaos.started_at:.2f} s  {title}, for 0.01 s"]
     assert [row.what for row in timeline_rows(chaos.outcomes, [], [])] == [f"{title} starts", f"{title} ends"]
     assert json.loads(chaos.outcome_log.read_text())["fault"] == in_json
 

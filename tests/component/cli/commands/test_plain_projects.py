@@ -130,15 +130,13 @@ def test_an_overlap_fails_only_nodes_with_peers_also_after_down(tmp_path, monkey
 @pytest.mark.parametrize(("held", "code", "status"), [(1.5, 1, "FAIL"), (0.5, 3, "PASS")])
 def test_chaos_fails_only_if_critical_sections_overlap(tmp_path, monkeypatch, held, code, status):
     """Nodes in memory have no client port and no load. So without a violation, the run as a whole is INCONCLUSIVE."""
-    for name in "wait_for_client_ports", "query_node_statuses", "evaluation.wait_for_recovery":
-        monkeypatch.setattr(f"votesync_cli.commands.chaos.{name}", lambda *_, **__: [])
     (tmp_path / "compose.yml").write_text(COMPOSE, "utf-8")
     (tmp_path / "shared_data").mkdir()
     lab = open_nodes(tmp_path, monkeypatch)
     write(lab, 1, 2)
     start = time.time() - 100
     lab.printed = {f"node{n}": [f"ENTER {start + n:.6f}", f"LEAVE {start + n + held:.6f}"] for n in range(2)}
-    said = lab.run("chaos", "--kinds", "pause", "--for", "1s", "--seed", "1", code=code)
+    said = lab.run("chaos", "--kinds", "pause", "--for", "1s", "--seed", "1", "--drain", "0.1s", code=code)
     assert f"one-writer {status}" in said
 
 
@@ -149,7 +147,7 @@ def test_chaos_does_not_wait_for_a_status_that_the_nodes_never_gave(tmp_path, mo
     (tmp_path / "compose.yml").write_text(COMPOSE, "utf-8")
     (tmp_path / "shared_data").mkdir()
     lab = open_nodes(tmp_path, monkeypatch)
-    write(lab, 1, 2)
+    lab.write(ROUNDS)  # only nodes whose clients have histories are asked
     monkeypatch.setattr(node_status, "_ask_for_status", refuse)
     monkeypatch.setattr(node_status, "_UNSEEN_START_SECONDS", 0)
     assert "did not recover" not in lab.run("chaos", "--kinds", "pause", "--for", "1s", "--drain", "5s", code=3)

@@ -233,4 +233,4 @@ def test_the_kills_and_pauses_of_chaos_are_in_the_report(tmp_path):
     (began,) = (row["t"] for row in report["events"] if row["kind"] == "chaos")
     assert report["stretches"][0]["start"] - began == pytest.approx(3_000_000, abs=1000)  # only the first fault was on time
     assert [outage["cause"] for outage in report["outages"]] == ["Nodes 0 and 1 were paused at 4 s, which left no majority."]
-    assert "node 2, by chaos" in [row["text"] for row in report["events"]]
+    assert "node 0, by chaos at 3.00 s of its schedule" in [row["text"] for row in report["events"]]

@@ -138,13 +138,16 @@ def test_the_verdict(wrong, doubts, verdict, code):
 
 def test_the_timeline_shows_nearby_entries_and_counts_the_omitted_ones():
     entries = [TimelineRow(float(at), "node 1", f"event {at}") for at in reversed(range(200))]
-    near = timeline_table(entries, [100.0], margin=2.0).rows
-    assert near[0] == ("0.000 s", "node 1", "event 98")
+    near = timeline_table(entries, 90.0, [100.0], margin=2.0).rows
+    assert near[0] == ("8.00 s", "node 1", "event 98")
     assert [what for _, _, what in near] == [f"event {at}" for at in range(98, 103)]
-    whole = timeline_table(entries, [], limit=10).rows
+    whole = timeline_table(entries, 90.0, [], limit=10).rows
     assert len(whole) == 11
     assert whole[5] == ("…", "", "(190 more)")
-    assert timeline_table([], []).rows == ()
+
+
+def test_a_timeline_that_would_only_repeat_the_schedule_is_left_out():
+    assert timeline_table([TimelineRow(1.0, "chaos", "pause node 0 starts")], 0.5, []) is None
 
 
 def test_a_leader_that_joined_after_the_plan_was_drawn_is_no_target():

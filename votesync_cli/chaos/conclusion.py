@@ -1,0 +1,105 @@
+"""Says what a run of `chaos` has shown about the user's nodes, in the assignment's terms. Does no I/O."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import Literal, NamedTuple
+
+from votesync_cli.chaos.results import MIN_MESSAGES, Outcome
+from votesync_cli.notes import FILE_HAS_STOPPED
+from votesync_cli.result import plural
+from votesync_cli.verify.outcome import Outcome as RunOutcome
+from votesync_cli.verify.verdict import Report, Status
+
+Ending = Literal["writing", "finished", "stalled"]  # what the nodes and their clients did after the last fault
+HEADINGS = {
+    RunOutcome.MISTAKE: "Mistake found",
+    RunOutcome.POSSIBLE_MISTAKE: "Possible mistake",
+    RunOutcome.ORDER_NOT_TESTED: "The order was not tested",
+    RunOutcome.NOT_TESTED: "Not tested",
+    RunOutcome.NOT_FINISHED: "Not finished",
+    RunOutcome.NO_MISTAKE: "No mistake found",
+}
+
+
+class FileLoad(NamedTuple):
+    """The load as the file shows it. A fault is `tested` if the file grew after its end."""
+
+    written: int  # messages since the run began
+    clients: int
+    tested: int
+    untested: int
+    last_write: float  # seconds into the run
+    ending: Ending
+    noun: str = "pause"  # or "fault"
+
+
+def list_doubts(report: Report, load: FileLoad, *, has_stopped_clients: bool) -> Iterator[tuple[RunOutcome, str]]:
+    """Yield the reasons why a run without histories is no pass, the most serious first."""
+    for note in report.findings:
+        if note.problem not in ("", FILE_HAS_STOPPED) and not (note.is_about_run and has_stopped_clients):
+            yield RunOutcome.POSSIBLE_MISTAKE, f"{note.problem}. {note.sentence.removesuffix('.')}"
+    if report.blocks and not has_compared_anything(report):
+        yield (
+            RunOutcome.ORDER_NOT_TESTED,
+            "no round has two times to compare, and no ENTER and LEAVE lines show who could write",
+        )
+    if shortage := _describe_shortage(load):
+        yield RunOutcome.NOT_TESTED, shortage
+    if load.ending == "stalled":
+        yield RunOutcome.NOT_FINISHED, _describe_stall(report, load)
+
+
+def has_compared_anything(report: Report) -> bool:
+    """Return whether the check has compared the times within a round, or the critical sections."""
+    verdicts = [each for each in report.verdicts if each.rule in ("order", "one-writer") and not each.has_compared_nothing]
+    return any(each.status is not Status.NOT_CHECKED or each.is_partly_checked for each in verdicts)
+
+
+def _describe_shortage(load: FileLoad) -> str:
+    """Return how much more the clients have to send for a verdict; "" if they have sent enough."""
+    if load.ending == "finished" and not load.tested:
+        return (
+            f"the clients had finished before the first {load.noun} ended. Each has to send at least {MIN_MESSAGES} messages"
+            " while chaos runs, for example 50 that are 0.2 s apart"
+        )
+    clients = max(1, load.clients)
+    minimum = MIN_MESSAGES * clients
+    if load.written >= minimum:
+        return "" if load.tested or load.untested else f"no {load.noun} could be injected"
+    remedy = f"Let each client send at least {math.ceil((minimum - load.written) / clients)} more"
+    if load.ending == "writing":
+        remedy += " in that time, or raise --for"
+    return f"the file got {plural(load.written, 'message')} during this test, and a verdict needs {minimum}. {remedy}"
+
+
+def _describe_stall(report: Report, load: FileLoad) -> str:
+    clients = ", although clients still ran" if load.clients else ""
+    return (
+        f"the file stopped at {load.last_write:.2f} s with {plural(report.blocks, 'message')}{clients}."
+        f" It grew after {plural(load.tested, load.noun)}, but not after the last {load.untested}."
+        " If the clients have sent everything, let them exit. Otherwise the nodes are stuck"
+    )
+
+
+def excuse_open_round(report: Report) -> Report:
+    """Return the report without the failure of a last round that is open because the run was ended within it."""
+    verdicts = list(report.verdicts)
+    for index, verdict in enumerate(verdicts):
+        if verdict.rule == "complete" and report.rounds and verdict.counterexample and verdict.counterexample.places:
+            needs = "a run that chaos has not ended within a round"
+            verdicts[index] = replace(
+                verdict, status=Status.NOT_CHECKED, needs=needs, violations=0, counterexample=None, coverage=None
+            )
+    return replace(report, verdicts=tuple(verdicts))
+
+
+def describe_nearest_fault(outcomes: Sequence[Outcome], moment: float, started_at: float) -> str:
+    """Name the fault whose end is nearest to a violation, because a slow node catches up right after its pause."""
+    earlier = [outcome for outcome in outcomes if not outcome.skipped and outcome.begun < moment]
+    if not earlier:
+        return "That happened before the first fault."
+    fault = min(earlier, key=lambda outcome: abs(outcome.ended - moment))
+    return f"Just before, at {fault.begun - started_at:.2f} s: {fault.title}, for {fault.ended - fault.begun:.1f} s."
