@@ -18,16 +18,15 @@ def test_a_majority_is_more_than_half(voters, needed, may_fail):
 @pytest.mark.parametrize(
     ("voters", "learners", "running", "expected"),
     [
-        ((0,), (1,), [0], True),
-        ((0,), (1,), [1], False),
-        ((0, 1), (2,), [0, 2], False),
-        ((0, 1, 2), (3,), [0, 1], True),
-        ((0, 1, 2), (3, 4), [0, 3, 4], False),
-        ((0, 1, 2, 3), (), [0, 1], False),
-        ((0, 1, 2, 3), (4,), [0, 1, 4], False),
-        ((0, 1, 2, 3), (4, 5), [1, 2, 3], True),
+        pytest.param((0,), (1,), [0], True, id="the only voter without its learner"),
+        pytest.param((0,), (1,), [1], False, id="only the learner"),
+        pytest.param((0, 1), (2,), [0, 2], False, id="one of two voters and a learner"),
+        pytest.param((0, 1, 2), (3,), [0, 1], True, id="two of three voters without the learner"),
+        pytest.param((0, 1, 2), (3, 4), [0, 3, 4], False, id="one of three voters and two learners"),
+        pytest.param((0, 1, 2, 3), (), [0, 1], False, id="two of four voters"),
+        pytest.param((0, 1, 2, 3), (4,), [0, 1, 4], False, id="two of four voters and a learner"),
+        pytest.param((0, 1, 2, 3), (4, 5), [1, 2, 3], True, id="three of four voters without the learners"),
     ],
-    ids=str,
 )
 def test_a_learner_neither_helps_nor_is_needed(voters, learners, running, expected):
     assert includes_majority(running, voters) is expected

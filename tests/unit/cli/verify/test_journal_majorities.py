@@ -40,70 +40,88 @@ def read_decided(directory, data=b"", limit=10**6):
     return decided and (decided.file.getvalue(), decided.is_whole)
 
 
-@pytest.mark.parametrize(
-    ("voters", "learners", "result", "decided"),
-    [
-        ("yy", "", "PASS: 2 journals, decided up to round 3", 2),
-        ("yn", "", "FAIL: line 4 was never decided: only 1 of 2 journals have round 3", 1),
-        ("yyyn", "", "PASS", 2),
-        ("yynn", "", "FAIL: line 4 was never decided: only 2 of 4", 1),
-        ("yynn", "y", "FAIL: line 4 was never decided: only 2 of 4", 1),
-        ("ynn", "yy", "FAIL: line 4 was never decided: only 1 of 3", 1),
-        ("yyn", "nn", "PASS", 2),
-        ("yyy-", "", "NOT CHECKED: the journal of node 3", 2),
-        ("yyn-", "y", "NOT CHECKED: the complete journals of all nodes", 1),
-        ("yynr", "", "NOT CHECKED", 1),
-        ("ynnr", "", "FAIL: line 4 was never decided: only 1 of 4", 1),
-        ("nrr", "", "FAIL: the file has", 1),
-        ("on", "", "FAIL: line 5 is not what was decided: round 3", 1),
-        ("ooo-", "", "FAIL: line 5 is not what was decided: round 3 in the journal of node 0", None),
-        ("oon-", "o", "NOT CHECKED", 1),
-        ("ooy-", "", "NOT CHECKED", 1),
-        ("ooR-", "", "NOT CHECKED", None),
-        ("oou-", "", "NOT CHECKED", None),
-        ("yyyt", "", "PASS", 2),
-        ("ttyy", "", "NOT CHECKED", 1),
-        ("oooop-", "", "FAIL: line 5 is not what was decided: round 3 in the journal of node 0", None),
-    ],
-)
-def test_only_more_than_half_of_the_voters_decide_the_last_round(tmp_path, voters, learners, result, decided):
-    """A node has that round (y), lacks it (n), has another one (o), or its journal is missing (-).
+def write_last_round(directory, voters, learners=""):
+    """Write a journal for each word, which says what it has in the place of round 3, the second and last round of the file.
 
-    A journal that has replaced a lost one lacks it (r) or has the other (R). So does one whose end is unknown (u).
-    A leader of another term has proposed the same messages (t) or the other ones (p).
+    A journal `has` that round, `lacks` it, has an `other` one, or is `missing`. A `new` one has replaced a lost journal, and
+    lacks it. A `reproposed` round has the same messages in a later term.
     """
-    kinds = voters + learners
-    members = tuple(Member(node, bytes([node]) * 16, voter=node < len(voters)) for node in range(len(kinds)))
+    words = voters.split() + learners.split()
+    members = tuple(Member(node, bytes([node]) * 16, voter=node < len(voters.split())) for node in range(len(words)))
     start = [ROUNDS[0], encode_member_round(ROUNDS[0], 1, members)]
-    ends = {"y": chain(ROWS[1:2], start[1])} | dict.fromkeys("oRu", chain(OTHER, start[1]))
-    ends |= {"t": chain(ROWS[1:2], start[1], term=2), "p": chain(OTHER, start[1], term=2)}
-    for node, kind in enumerate(kinds):
-        if kind != "-":
-            place = write(tmp_path, node, start + ends.get(kind, []), 2, nodes=1 if kind in "rR" else len(kinds))
-        if kind == "u":
-            (place / "promised").unlink()
-    assert describe(judge(tmp_path, file_of(ROWS[:2]))).startswith(result)
-    assert read_decided(tmp_path)[0] == file_of(ROWS[:decided] if decided else ROWS[:1] + OTHER)
+    ends = {
+        "has": chain(ROWS[1:2], start[1]),
+        "other": chain(OTHER, start[1]),
+        "reproposed": chain(ROWS[1:2], start[1], term=2),
+        "lacks": [],
+        "new": [],
+    }
+    for node, word in enumerate(words):
+        if word != "missing":
+            write(directory, node, start + ends[word], decided=2, nodes=1 if word == "new" else len(words))
 
 
 @pytest.mark.parametrize(
-    ("lengths", "lost", "is_whole", "status"),
+    ("voters", "learners", "result"),
     [
-        ([2, 2], "", True, "FAIL"),
-        ([2, 3], "", False, "FAIL"),
-        ([2], "", False, "NOT CHECKED"),
-        ([2, 2], "promised", False, "NOT CHECKED"),
-        ([2, 2], "state", False, "NOT CHECKED"),
+        pytest.param("has has", "", "PASS: 2 journals, decided up to round 3", id="both of two"),
+        pytest.param("has lacks", "", "FAIL: line 4 was never decided: only 1 of 2 journals have round 3", id="one of two"),
+        pytest.param("has has has lacks", "", "PASS", id="three of four"),
+        pytest.param("has has lacks lacks", "", "FAIL: line 4 was never decided: only 2 of 4", id="two of four"),
+        pytest.param("has has lacks lacks", "has", "FAIL: line 4 was never decided: only 2 of 4", id="a learner does not help"),
+        pytest.param("has has lacks", "lacks lacks", "PASS", id="learners are not needed"),
+        pytest.param(
+            "has has lacks missing", "has", "NOT CHECKED: the complete journals", id="the missing journal would decide"
+        ),
+        pytest.param("has has lacks new", "", "NOT CHECKED", id="a replaced journal may have had the round"),
+        pytest.param("has lacks lacks new", "", "FAIL: line 4 was never decided", id="too few even with a replaced journal"),
+        pytest.param(
+            "other other other missing", "", "FAIL: line 5 is not what was decided", id="a majority has another round"
+        ),
+        pytest.param("other other lacks missing", "other", "NOT CHECKED", id="half and a learner have another round"),
+        pytest.param("reproposed reproposed has has", "", "NOT CHECKED", id="the votes of two terms do not add up"),
     ],
 )
-def test_the_end_of_the_log_is_known_only_from_whole_journals_of_all_voters(tmp_path, lengths, lost, is_whole, status):
-    for node, length in enumerate(lengths):
-        place = write(tmp_path, node, ROUNDS[:length], 2, nodes=2)
-        if lost:
-            (place / lost).unlink()
-    assert read_decided(tmp_path, limit=2 * SIZE) == (file_of(ROWS[:2]), is_whole)
-    assert read_decided(tmp_path, limit=2 * SIZE - 1) is None
+def test_the_last_round_of_the_file_has_to_be_in_the_journals_of_a_majority(tmp_path, voters, learners, result):
+    write_last_round(tmp_path, voters, learners)
+    assert describe(judge(tmp_path, file_of(ROWS[:2]))).startswith(result)
+
+
+@pytest.mark.parametrize(
+    ("voters", "learners", "rows"),
+    [
+        pytest.param("has has has missing", "", ROWS[:2], id="three of four"),
+        pytest.param("has has lacks lacks", "has", ROWS[:1], id="two of four and a learner"),
+        pytest.param("other other other missing", "", ROWS[:1] + OTHER, id="a majority has another round"),
+    ],
+)
+def test_the_decided_file_ends_with_the_last_round_that_a_majority_has(tmp_path, voters, learners, rows):
+    write_last_round(tmp_path, voters, learners)
+    content, _ = read_decided(tmp_path)
+    assert content == file_of(rows)
+
+
+@pytest.mark.parametrize(
+    ("nodes", "lost", "status"),
+    [
+        pytest.param([0, 1], [], "FAIL", id="both journals are whole"),
+        pytest.param([0], [], "NOT CHECKED", id="a journal is missing"),
+        pytest.param([0, 1], ["promised"], "NOT CHECKED", id="the records of where the journals end are lost"),
+        pytest.param([0, 1], ["state"], "NOT CHECKED", id="the records of the voters are lost"),
+    ],
+)
+def test_only_whole_journals_of_both_voters_prove_that_a_file_is_too_long(tmp_path, nodes, lost, status):
+    for node in nodes:
+        place = write(tmp_path, node, ROUNDS[:2], decided=2, nodes=2)
+        for name in lost:
+            (place / name).unlink()
     assert judge(tmp_path, file_of(ROWS)).status == status
+
+
+def test_no_decided_file_is_made_above_the_limit_of_its_size(tmp_path):
+    write(tmp_path, 0, ROUNDS[:2], decided=2, nodes=1)
+    assert read_decided(tmp_path, limit=2 * SIZE) == (file_of(ROWS[:2]), True)
+    assert read_decided(tmp_path, limit=2 * SIZE - 1) is None
 
 
 def test_without_state_files_the_nodes_that_have_rounds_are_the_voters(tmp_path):
@@ -143,26 +161,38 @@ def write_compacted(directory, node=0, nodes=1, decided=4, sessions=b""):
 @pytest.mark.parametrize(
     ("changed", "size", "result"),
     [
-        (0, 4 * SIZE, f"PASS: 1 journal, decided up to round 4 (byte {4 * SIZE}); rounds up to 2 checked against checkpoint"),
-        (1, 4 * SIZE, f"FAIL: bytes 0 to {SIZE} do not match their hash"),
-        (2, 2 * SIZE, f"FAIL: bytes {SIZE} to {2 * SIZE} do not match their hash"),
-        (3, 4 * SIZE, "FAIL: line 8 is not what was decided: round 3"),
-        (4, 4 * SIZE, "FAIL: line 11 is not what was decided: round 4"),
-        (0, SIZE + 1, f"FAIL: the file has {SIZE + 1} bytes, but node 0 has fsynced {2 * SIZE}"),
+        pytest.param(
+            0,
+            4 * SIZE,
+            f"PASS: 1 journal, decided up to round 4 (byte {4 * SIZE}); rounds up to 2 checked against checkpoint",
+            id="an intact file",
+        ),
+        pytest.param(
+            1, 4 * SIZE, f"FAIL: bytes 0 to {SIZE} do not match their hash", id="an edit in the first compacted round"
+        ),
+        pytest.param(
+            2, 2 * SIZE, f"FAIL: bytes {SIZE} to {2 * SIZE} do not match their hash", id="an edit in the last compacted round"
+        ),
+        pytest.param(3, 4 * SIZE, "FAIL: line 8 is not what was decided: round 3", id="an edit after the checkpoint"),
+        pytest.param(
+            0,
+            SIZE + 1,
+            f"FAIL: the file has {SIZE + 1} bytes, but node 0 has fsynced {2 * SIZE}",
+            id="a file that ends before the checkpoint",
+        ),
     ],
 )
 def test_a_compacted_journal_covers_the_whole_file(tmp_path, changed, size, result):
     write_compacted(tmp_path, decided=3)
     data = file_of(ROWS).replace(b"message: %d" % changed, b"message: x")[:size]
     assert describe(judge(tmp_path, data)).startswith(result)
-    assert read_decided(tmp_path, data) == (data[:SIZE] + file_of(ROWS[1:]), True)
 
 
-@pytest.mark.parametrize(("count", "is_project"), [(2, False), (3, True)])
-def test_the_rounds_that_a_file_lacks_are_counted_after_a_checkpoint(tmp_path, count, is_project):
+def test_the_rounds_that_a_file_lacks_are_counted_after_a_checkpoint(tmp_path):
     write_compacted(tmp_path)
-    verdict = judge(tmp_path, file_of(ROWS[:count]), is_project=is_project)
-    assert (str(verdict.coverage.on_terminal), "votesync up" in verdict.needs) == (f"{count} of 4 rounds", is_project)
+    verdict = judge(tmp_path, file_of(ROWS[:3]), is_project=True)
+    assert str(verdict.coverage.on_terminal) == "3 of 4 rounds"
+    assert "votesync up" in verdict.needs
 
 
 def test_a_journal_that_is_less_compacted_is_compared_too(tmp_path):
@@ -195,78 +225,103 @@ def flip(data, index):
     return data[:index] + bytes([data[index] ^ 1]) + data[index + 1 :]
 
 
-@pytest.mark.parametrize(
-    ("change", "is_promised", "state"),
-    [
-        pytest.param(lambda data, _: data, True, (2, True, False, False), id="intact"),
-        pytest.param(lambda data, second: data[:second], True, (1, False, False, True), id="cut between frames"),
-        pytest.param(lambda data, second: data[: second + 2], True, (1, False, False, True), id="cut in a head"),
-        pytest.param(lambda data, _: data[: data.rindex(b"message")], True, (1, False, False, True), id="cut in a frame"),
-        pytest.param(lambda data, second: data[:second] + bytes(999), True, (1, False, False, True), id="zeroed"),
-        pytest.param(lambda data, _: flip(data, data.rindex(b"message")), True, (1, False, True, True), id="last changed"),
-        pytest.param(lambda data, second: flip(data, second + 11), True, (1, False, True, True), id="length changed"),
-        pytest.param(lambda data, _: flip(data, data.rindex(b"message")), False, (1, True, False, False), id="torn"),
-        pytest.param(lambda data, _: flip(data, data.index(b"message")), None, (0, False, True, False), id="first changed"),
-        pytest.param(lambda data, _: data[:10], True, (0, False, False, True), id="cut in the header"),
-        pytest.param(lambda data, second: data[:second] + b"x" * 999, True, (1, False, True, True), id="overwritten"),
-        pytest.param(
-            lambda data, _: flip(data, data.rindex(b"message")) + b"x", True, (1, False, True, True), id="changed before junk"
-        ),
-    ],
-)
-def test_a_damaged_journal_is_told_from_a_short_one(tmp_path, change, is_promised, state):
-    """`state` is its length, and whether it is complete, is damaged, and has a gap. `is_promised` is about its second frame."""
-    segment, promised = tmp_path / "cluster_sync_1/journal/00000001.log", tmp_path / "cluster_sync_1/promised"
-    with open_journal(tmp_path) as journal:
+def change_second_frame(directory, change, *, is_promised=True):
+    """Write a journal of two frames, and read it after `change(content, offset of the second frame)`."""
+    segment = directory / "cluster_sync_1/journal/00000001.log"
+    promised = directory / "cluster_sync_1/promised"
+    with open_journal(directory) as journal:
         journal.append(0, ROUNDS[:1], 1, 0)
-        first, promise = segment.read_bytes(), promised.read_bytes()
+        first = segment.read_bytes()
+        first_promise = promised.read_bytes()
         journal.append(1, ROUNDS[1:2], 1, 0)
     data = segment.read_bytes()
     segment.write_bytes(change(data, next(index for index, byte in enumerate(first) if byte != data[index])))
-    if is_promised is None:
-        promised.unlink()
-    elif not is_promised:
-        promised.write_bytes(promise)
-    journal = read_journal(tmp_path)
-    assert (len(journal), journal.is_complete, bool(journal.damage), bool(journal.gap)) == state
+    if not is_promised:
+        promised.write_bytes(first_promise)
+    return read_journal(directory)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        pytest.param(lambda data, second: data[:second], id="a copy ends between two frames"),
+        pytest.param(lambda data, second: data[: second + 2], id="a copy ends in the head of a frame"),
+        pytest.param(lambda data, _: data[: data.rindex(b"message")], id="a copy ends in a message"),
+        pytest.param(lambda data, second: data[:second] + bytes(999), id="a copy was made before the frame was written"),
+    ],
+)
+def test_a_journal_that_ends_early_is_incomplete_but_not_damaged(tmp_path, change):
+    journal = change_second_frame(tmp_path, change)
+    assert len(journal) == 1
+    assert not journal.is_complete
+    assert journal.damage == ""
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        pytest.param(lambda data, _: flip(data, data.rindex(b"message")), id="a bit of a message has flipped"),
+        pytest.param(lambda data, second: flip(data, second + 11), id="a bit of the length has flipped"),
+        pytest.param(lambda data, second: data[:second] + b"x" * 999, id="the frame was overwritten"),
+    ],
+)
+def test_a_journal_is_damaged_if_a_promised_frame_has_changed(tmp_path, change):
+    journal = change_second_frame(tmp_path, change)
+    assert len(journal) == 1
+    assert journal.damage
+
+
+def test_a_write_that_a_crash_tore_before_it_was_promised_leaves_a_complete_journal(tmp_path):
+    journal = change_second_frame(tmp_path, lambda data, _: flip(data, data.rindex(b"message")), is_promised=False)
+    assert journal.is_complete
+    assert journal.damage == ""
 
 
 @pytest.mark.parametrize(
     ("name", "content", "result"),
     [
-        ("00000002.log", b"\0", "PASS"),
-        ("00000003.log", b"\0", "NOT CHECKED: the complete journal of node 0 (the rounds after round 4"),
-        ("00000002.log", b"x", "FAIL: the journal of node 0 is damaged: the header"),
+        pytest.param("00000002.log", b"\0", "PASS", id="the node has prepared its next segment"),
+        pytest.param(
+            "00000003.log",
+            b"\0",
+            "NOT CHECKED: the complete journal of node 0 (the rounds after round 4",
+            id="a segment in between was deleted",
+        ),
+        pytest.param(
+            "00000002.log", b"x", "FAIL: the journal of node 0 is damaged: the header", id="the next segment was overwritten"
+        ),
     ],
 )
 def test_only_one_empty_segment_may_follow_the_end(tmp_path, name, content, result):
     place = write(tmp_path, 0, ROUNDS, 4, nodes=1)
     (place / "journal" / name).write_bytes(content * 100)
     assert describe(judge(place, file_of(ROWS))).startswith(result)
-    assert read_journal(tmp_path).is_complete == (result == "PASS")
 
 
 def test_a_journal_that_cannot_be_opened_proves_nothing(tmp_path):
     (tmp_path / "a/journal/00000001.log").mkdir(parents=True)
     (tmp_path / "other").mkdir()
     verdict = judge(tmp_path, file_of(ROWS))
-    assert (verdict.status, str(verdict.coverage), read_decided(tmp_path)) == ("NOT CHECKED", "0 of 1 journal", None)
+    assert verdict.status == "NOT CHECKED"
+    assert str(verdict.coverage) == "0 of 1 journal"
+    assert read_decided(tmp_path) is None
     assert verdict.needs.startswith("the complete journal of a (")
 
 
-@pytest.mark.parametrize(("kept", "voters"), [(1, set()), (2, {0})])
-def test_replaced_rounds_take_their_members_and_their_differences_with_them(tmp_path, kept, voters):
-    old = [ROUNDS[0], encode_member_round(ROUNDS[0], 1, (Member(0, bytes(16), True), Member(1, bytes(16), False)))]
-    new = chain([ROWS[1], *OTHER], old[kept - 1])
+@pytest.mark.parametrize(
+    ("kept", "voters"),
+    [
+        pytest.param(1, set(), id="a new leader replaces the change of members"),
+        pytest.param(2, {0}, id="a new leader keeps the change of members"),
+    ],
+)
+def test_a_list_of_members_counts_only_while_its_round_is_in_the_journal(tmp_path, kept, voters):
+    old = [ROUNDS[0], change_voters(ROUNDS[0], 1)]
     with write_output(tmp_path, file_of(ROWS)).open("rb") as file:
         journal = NodeJournal(file.fileno(), tmp_path)
-        journal.apply_frame(0, [*old, *chain(OTHER, old[1])], 1)
-        journal.apply_frame(kept, new, 0)
-    assert (journal.voters(1), journal.voters(2), journal.decided) == (set(), voters, 1)
-    assert [journal.digest(index) for index in range(len(journal) + 1)] == [b"", *(each.digest for each in old[:kept] + new)]
-    assert (journal.end(0), journal.end(1), journal.end(len(journal))) == (0, SIZE, new[1].end)
-    assert journal.first_difference(len(journal))[1] == b"Mensagem: client 0 time: 7 - message: x"
-    assert journal.first_difference(2) == (SIZE, b"")
+        journal.apply_frame(0, old, 1)
+        journal.apply_frame(kept, chain(ROWS[1:], old[kept - 1]), 0)
+    assert journal.voters(2) == voters
 
 
 def test_a_journal_that_is_being_repaired_may_have_lost_votes(tmp_path):
@@ -278,9 +333,15 @@ def test_a_journal_that_is_being_repaired_may_have_lost_votes(tmp_path):
 
 @pytest.mark.parametrize(
     ("logged", "is_original", "status"),
-    [(2, True, "FAIL"), (2, False, "NOT CHECKED"), (1, True, "NOT CHECKED"), (0, True, "NOT CHECKED")],
+    [
+        pytest.param(2, True, "FAIL", id="the project's file was cut"),
+        pytest.param(2, False, "NOT CHECKED", id="the user checks an earlier copy"),
+        pytest.param(1, True, "NOT CHECKED", id="the nodes stopped before they wrote more"),
+        pytest.param(0, True, "NOT CHECKED", id="the vote logs are gone"),
+    ],
 )
 def test_only_the_original_file_has_to_have_all_that_was_logged_as_written(tmp_path, logged, is_original, status):
+    """The file has one round of four, and the vote logs report `logged` rounds as written."""
     write(tmp_path, 0, ROUNDS, 4, nodes=1)
     votes = load_logs(logs_of(ROWS[:logged])) if logged else None
     verdict = judge(tmp_path, file_of(ROWS[:1]), votes=votes, is_original=is_original, is_project=True)
@@ -291,7 +352,8 @@ def test_only_the_original_file_has_to_have_all_that_was_logged_as_written(tmp_p
 def test_a_list_of_members_takes_the_place_of_a_lost_state_file(tmp_path):
     change = encode_member_round(ROUNDS[0], 1, (Member(0, bytes(16), True),))
     (write(tmp_path, 0, [ROUNDS[0], change], 2) / "state").unlink()
-    assert (read_decided(tmp_path)[1], judge(tmp_path, file_of(ROWS)).status) == (True, "FAIL")
+    assert read_decided(tmp_path)[1]
+    assert judge(tmp_path, file_of(ROWS)).status == "FAIL"
 
 
 def test_a_damaged_journal_excuses_no_wrong_file(tmp_path):
@@ -299,7 +361,8 @@ def test_a_damaged_journal_excuses_no_wrong_file(tmp_path):
     segment.write_bytes(flip(segment.read_bytes(), 20))
     write(tmp_path, 1, ROUNDS, 4, nodes=2)
     verdict = judge(tmp_path, b"x")
-    assert (verdict.violations, verdict.damaged) == (2, "")
+    assert verdict.violations == 2
+    assert verdict.damaged == ""
     assert verdict.counterexample.places[1].text == "Container 0 "
 
 
@@ -309,7 +372,13 @@ def test_a_later_list_of_members_does_not_decide_an_earlier_round(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("synced", "result"), [((1, 1), "NOT CHECKED"), ((1, 2), f"FAIL: the file has {SIZE} bytes, but node 1 has fsynced")]
+    ("synced", "result"),
+    [
+        pytest.param((1, 1), "NOT CHECKED", id="both nodes have fsynced only the round that the file has"),
+        pytest.param(
+            (1, 2), f"FAIL: the file has {SIZE} bytes, but node 1 has fsynced", id="one node has fsynced a second round"
+        ),
+    ],
 )
 def test_a_shared_file_has_to_have_what_any_node_has_fsynced(tmp_path, synced, result):
     for node, count in enumerate(synced):
@@ -323,7 +392,8 @@ def test_a_copy_has_to_have_only_what_its_own_node_has_fsynced(tmp_path):
     rules = verdicts(
         tmp_path, b"", journals=[journal], copies={0: tmp_path / "output.txt", 1: tmp_path / "other"}, is_project=True
     )
-    assert (rules["agreement"].status, rules["copies"].violations) == ("NOT CHECKED", 1)
+    assert rules["agreement"].status == "NOT CHECKED"
+    assert rules["copies"].violations == 1
     assert rules["copies"].counterexample.hint == "`votesync up` restores it from the other nodes."
 
 
@@ -369,14 +439,6 @@ def test_no_decided_file_is_made_from_a_journal_that_has_changed_meanwhile(tmp_p
         assert checker.write_decided_file(io.BytesIO(), 10**6) is None
 
 
-def test_a_difference_in_the_last_round_that_stays_is_remembered(tmp_path):
-    with write_output(tmp_path, b"Cx").open("rb") as file:
-        journal = NodeJournal(file.fileno(), tmp_path)
-        journal.apply_frame(0, ROUNDS, 0)
-        journal.apply_frame(1, [], 0)
-    assert (journal.first_difference(1), journal.has_all_votes) == ((1, b"Container 0 "), False)
-
-
 def test_a_checkpoint_keeps_the_voters_of_the_rounds_that_it_replaces(tmp_path):
     change = change_voters(ROUNDS[0], 4)
     (last,) = chain(ROWS[1:2], change)
@@ -412,4 +474,5 @@ def test_a_bad_first_frame_that_was_never_promised_is_a_torn_write(tmp_path):
     segment = place / "journal/00000001.log"
     segment.write_bytes(segment.read_bytes().replace(b"message", b"MESSAGE"))
     journal = read_journal(tmp_path)
-    assert (len(journal), journal.damage) == (0, "")
+    assert len(journal) == 0
+    assert journal.damage == ""

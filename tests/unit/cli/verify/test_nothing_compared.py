@@ -19,9 +19,14 @@ def test_order_has_compared_something_if_a_round_has_two_times(tmp_path_factory,
 
 @pytest.mark.parametrize(
     ("count", "lines", "rules"),
-    [(2, None, []), (1, None, ["session-order", "real-time"]), (1, 2, ["session-order", "no-loss", "real-time"])],
+    [
+        pytest.param(2, None, [], id="two answered messages each"),
+        pytest.param(1, None, ["session-order", "real-time"], id="one answered message each"),
+        pytest.param(1, 2, ["session-order", "no-loss", "real-time"], id="no answer yet"),
+    ],
 )
 def test_the_rules_on_messages_need_a_second_message_or_an_answer(tmp_path, count, lines, rules):
+    """Two clients send `count` messages each, and their histories end after `lines`. The `rules` have compared nothing."""
     rounds = good_rounds(count, sessions=2)
     histories = [write_history(tmp_path / f"{name}.jsonl", history_lines(rounds, name)[:lines]) for name in "01"]
     assert [each.rule for each in report(tmp_path, file_of(rounds), histories).verdicts if each.has_compared_nothing] == rules

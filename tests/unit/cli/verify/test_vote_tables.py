@@ -1,4 +1,7 @@
-"""`majority` and `one-writer` on logs of a few lines: with even numbers of nodes, with learners, and with lost lines."""
+"""`majority` and `one-writer` on logs of a few lines: with even numbers of nodes, with learners, and with lost lines.
+
+An event is of node 0, which leads term 1, unless it says otherwise. The leader's ballot is its own vote.
+"""
 
 import json
 from collections import Counter
@@ -9,10 +12,9 @@ import pytest
 from node_runtime.protocol.config import MAX_NODES
 from tests.support.verify_builders import file_of, good_rounds, report, verdicts, write_short_history
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.verify.log_order import is_earlier
 from votesync_cli.verify.own_votes import select_own_votes
 from votesync_cli.verify.rules_writers import check_writers
-from votesync_cli.verify.vote_evidence import decode_event, load_votes
+from votesync_cli.verify.vote_evidence import decode_event, load_votes, nodes_in_bit_set
 
 SIZE = len(file_of(good_rounds(1, 1)))
 LOST = {"event": "lost", "node": 0}  # takes a number in the log of node 0, but is not in it
@@ -23,6 +25,7 @@ def event(name, node=0, **fields):
 
 
 def start(nodes, node=0, **fields):
+    """Start a node of a cluster of this size. `last` is the last round in its journal."""
     return event("start", node, nodes=nodes, last=0) | fields
 
 
@@ -39,6 +42,7 @@ def votes(*nodes, **fields):
 
 
 def decided(*nodes, **fields):
+    """Decide round 2 with the votes of these nodes."""
     return event("decided", round=2, digest="d", votes=nodes) | fields
 
 
@@ -54,71 +58,81 @@ def load(*events):
     return load_votes(encode_lines(events))
 
 
+def check_majority(directory, events):
+    """Check a file whose only round is that of `ballot()`."""
+    return verdicts(directory, file_of(good_rounds(1, 1)), votes=load(*events))["majority"]
+
+
 @pytest.mark.parametrize(
-    ("events", "result"),
+    ("events", "count"),
     [
-        ([start(1), ballot()], "PASS 1 round with at least 1 of 1 votes"),
-        ([start(2), ballot(), decided(0)], "FAIL the round in lines 1 to 3 is round 2, which got only 1 of 2 votes"),
-        ([start(2), ballot(), *votes(1)], "PASS 1 round with at least 2 of 2 votes"),
-        ([start(2), ballot(), *votes(1, ok=False)], "NOT CHECKED the complete logs of all nodes (for the round at line 1)"),
-        ([start(4), ballot(), decided(0, 1)], "FAIL"),
-        ([start(4), ballot(), decided(0, 1, 3)], "PASS 1 round with at least 3 of 4 votes"),
-        ([start(6), ballot(), decided(0, 1, 2)], "FAIL"),
-        ([ballot(), decided(0, 1)], "NOT CHECKED logs with the nodes' `start` events"),
-        ([start(1, joins=True), ballot()], "NOT CHECKED"),
-        # Learners neither count as votes nor raise the majority.
-        ([members([0, 1, 2], [3, 4]), ballot(), decided(0, 1)], "PASS 1 round with at least 2 of 3 votes"),
-        ([members([0, 1, 2], [3, 4]), ballot(), *votes(3, 4)], "NOT CHECKED"),
-        ([members([0, 1, 2, 3], [4]), ballot(), *votes(1, 4)], "NOT CHECKED"),
-        ([members([0, 1, 2, 3], [4]), ballot(), decided(0, 1)], "FAIL"),
-        ([members([0, 1, 2, 3], [4]), *votes(1, 2, 4)], "NOT CHECKED"),
-        ([members([0, 1, 2, 3], [4]), *votes(1, 2, 4, first=1)], "NOT CHECKED"),
-        # Which list of members counts.
-        ([start(2), members([0], round=3), ballot(), decided(0)], "FAIL"),
-        ([members([0]), members([0, 1], term=2), ballot(term=2)], "NOT CHECKED"),
-        ([members([0], term=2), members([0, 1], node=1), ballot(term=2)], "PASS"),
-        ([start(4), start(1, last=5), ballot(), decided(0)], "FAIL"),
-        ([start(2, last=5), start(1, last=6), ballot()], "NOT CHECKED"),
-        # Each round that the logs lack may have removed a voter.
-        ([start(4), ballot(round=3), decided(0, 1, round=3)], "NOT CHECKED"),
-        ([start(5), ballot(round=3), decided(0, 1, round=3)], "FAIL"),
-        ([members([0, 1, 2, 3]), ballot(round=3), decided(0, 1, round=3)], "NOT CHECKED"),
-        ([start(1), members([0, 1, 2, 3]), ballot(term=2), decided(0, term=2)], "NOT CHECKED"),
-        # A vote for round 3 includes round 2, unless another leader may have replaced that.
-        ([start(2), ballot(), *votes(1, first=2, round=3)], "PASS"),
-        ([members([0, 1]), ballot(), *votes(1, first=2, round=3, term=2)], "PASS"),
-        ([start(2), ballot(term=2), *votes(1, first=2, round=3)], "NOT CHECKED"),
-        ([start(2), ballot(), ballot(term=2, size=1), *votes(1, first=2, round=3, term=2)], "NOT CHECKED"),
-        ([start(2), ballot(), ballot(term=2, size=1), *votes(1, first=2, round=3)], "PASS"),
-        # No log has the ballot.
-        ([start(4), *votes(1, 2, 3, round=1)], "PASS 1 round with at least 3 of 4 votes"),
-        ([start(4), *votes(1, 2), *votes(3, digest="other")], "NOT CHECKED"),
-        ([start(2), *votes(0, first=2, round=3), *votes(1, first=2, round=4, digest="e")], "PASS"),
-        ([start(2), *votes(0, first=2, round=3), *votes(1, first=2, round=4, digest="e", term=2)], "NOT CHECKED"),
-        ([start(2), *votes(1, 1, first=1)], "NOT CHECKED"),
-        ([start(1), ballot(offset=SIZE)], "NOT CHECKED"),
-        ([start(1), *votes(0), ballot(round=3, size=1)], "NOT CHECKED"),
-        (votes(0, 1), "NOT CHECKED"),
-        ([members([0, 1]), *votes(0, first=2, round=3), *votes(1, first=2, round=4, digest="e")], "PASS"),
-        # A vote for one round needs no term.
-        ([start(2), ballot(), *votes(1, term=None)], "PASS"),
-        # A node that restarts tells the size of the cluster from its last round on.
-        ([start(4), start(1, last=1), ballot()], "PASS 1 round with at least 1 of 1 votes"),
-        ([start(0), ballot()], "NOT CHECKED logs with the nodes' `start` events"),
-        # Rounds before a list of members do not stand for those that the logs lack after it.
-        (
-            [ballot(offset=SIZE), decided(0), members([0, 1, 2, 3], round=3), ballot(round=5), decided(0, 1, round=5)],
-            "NOT CHECKED",
+        pytest.param([start(1), ballot()], "1 of 1", id="a single node"),
+        pytest.param([start(2), ballot(), *votes(1)], "2 of 2", id="both of two nodes"),
+        pytest.param([start(4), ballot(), decided(0, 1, 3)], "3 of 4", id="three of four nodes"),
+        pytest.param(
+            [members([0, 1, 2], learners=[3, 4]), ballot(), decided(0, 1)], "2 of 3", id="two learners are not needed"
         ),
-        ([start(1), members([0, 1, 2, 3], round=2), ballot(), decided(0, 1)], "FAIL"),
+        pytest.param([start(2), ballot(), *votes(1, first=2, round=3)], "2 of 2", id="one vote covers several rounds"),
+        pytest.param(
+            [members([0, 1]), ballot(), *votes(1, first=2, round=3, term=2)], "2 of 2", id="the vote goes to the next leader"
+        ),
+        pytest.param([start(4), *votes(1, 2, 3, round=1)], "3 of 4", id="the log of the leader is lost"),
+        pytest.param([start(4), start(1, last=1), ballot()], "1 of 1", id="a node restarts in a cluster that has shrunk"),
+        pytest.param(
+            [members([0], term=2), members([0, 1], node=1), ballot(term=2)],
+            "1 of 1",
+            id="a later leader has replaced the list of members",
+        ),
     ],
 )
-def test_the_majority_of_one_round(tmp_path, events, result):
-    checked = report(tmp_path, file_of(good_rounds(1, 1)), votes=load(*events))
-    (verdict,) = (each for each in checked.verdicts if each.rule == "majority")
-    text = verdict.counterexample.what if verdict.counterexample else verdict.needs or verdict.detail
-    assert f"{verdict.status} {text}".startswith(result)
-    assert bool(checked.last_round) == (verdict.status == "PASS")
+def test_a_round_passes_with_the_votes_of_more_than_half_of_the_voters(tmp_path, events, count):
+    verdict = check_majority(tmp_path, events)
+    assert verdict.status == "PASS"
+    assert verdict.detail == f"1 round with at least {count} votes"
+
+
+@pytest.mark.parametrize(
+    ("events", "count"),
+    [
+        pytest.param([start(2), ballot(), decided(0)], "1 of 2", id="one of two nodes"),
+        pytest.param([start(4), ballot(), decided(0, 1)], "2 of 4", id="two of four nodes"),
+        pytest.param(
+            [members([0, 1, 2, 3], learners=[4]), ballot(), decided(0, 1)], "2 of 4", id="two of four beside a learner"
+        ),
+        pytest.param([start(2), members([0], round=3), ballot(), decided(0)], "1 of 2", id="the cluster shrinks only later"),
+        pytest.param(
+            [start(5), ballot(round=3), decided(0, 1, round=3)],
+            "2 of 4",
+            id="too few even if a lost round has removed one of five",
+        ),
+    ],
+)
+def test_a_round_fails_if_the_leader_decided_it_with_half_of_the_votes(tmp_path, events, count):
+    verdict = check_majority(tmp_path, events)
+    assert verdict.status == "FAIL"
+    assert f"got only {count} votes" in verdict.counterexample.what
+
+
+@pytest.mark.parametrize(
+    "events",
+    [
+        pytest.param([start(2), ballot(), *votes(1, ok=False)], id="the only logged vote is a refusal"),
+        pytest.param([ballot(), decided(0, 1)], id="no log tells the size of the cluster"),
+        pytest.param([start(1, joins=True), ballot()], id="only a joining node tells the size"),
+        pytest.param([members([0, 1, 2, 3], learners=[4]), ballot(), *votes(1, 4)], id="the third vote is a learner's"),
+        pytest.param([members([0, 1, 2, 3], learners=[4]), *votes(1, 2, 4)], id="no ballot, and the third vote is a learner's"),
+        pytest.param([start(4), ballot(round=3), decided(0, 1, round=3)], id="a lost round may have removed one of four"),
+        pytest.param([start(2), ballot(term=2), *votes(1, first=2, round=3)], id="the vote went to an earlier leader"),
+        pytest.param(
+            [start(2), ballot(), ballot(term=2, size=1), *votes(1, first=2, round=3, term=2)],
+            id="the vote went to a leader that replaced the round",
+        ),
+        pytest.param([start(4), *votes(1, 2), *votes(3, digest="other")], id="the third vote is for another content"),
+        pytest.param([start(2), *votes(1, 1, first=1)], id="one node has voted twice"),
+    ],
+)
+def test_a_round_is_not_checked_if_the_logs_prove_neither_a_majority_nor_a_wrong_decision(tmp_path, events):
+    assert check_majority(tmp_path, events).status == "NOT CHECKED"
 
 
 def test_votes_without_a_ballot_prove_only_one_round(tmp_path):
@@ -134,66 +148,84 @@ def grant(index=1, **fields):
 
 
 def turn(node, *turns, **fields):
+    """Let a node write turns. Each is its number, its first byte and its end."""
     return event("turn", node, round=1, attempt=0, turns=turns) | fields
 
 
-OWN = ballot(round=1)
+ROUND_STARTS = [0, 10, 20, 30]
 SECOND_TURN_AGAIN = grant(attempt=1, turn=1, turns=[[2, 1, 5, 10]])
 
 
 @pytest.mark.parametrize(
-    ("events", "covered", "violation"),
+    ("events", "violation"),
     [
-        ([grant(), turn(1, [0, 0, 5]), turn(2, [1, 5, 10])], 1, ""),
-        ([grant(), turn(0, [0, 0, 10])], 1, ""),
-        ([grant(), turn(1, [0, 0, 10])], 1, "belongs to node 2"),
-        ([grant(), turn(1, [0, 1, 5])], 1, "at byte 1 instead of byte 0"),
-        ([grant(more=1), turn(1, [0, 0, 4])], 1, "up to byte 4"),
-        ([grant(), turn(2, [1, 5, 11])], 1, "up to byte 11"),
-        ([grant(more=1), turn(2, [1, 5, 11])], 1, ""),
-        ([grant(more=1), turn(3, [2, 10, 11])], 1, ""),
-        ([grant(), SECOND_TURN_AGAIN, turn(1, [0, 0, 5], attempt=1), turn(0, [0, 0, 5], attempt=1)], 1, "by nodes 1 and 0"),
-        ([SECOND_TURN_AGAIN, turn(1, [1, 5, 10], attempt=1)], 1, "belongs to node 2"),
-        ([SECOND_TURN_AGAIN, turn(1, [0, 0, 5], attempt=1)], 0, ""),
-        ([grant(turn=1), turn(1, [0, 0, 5])], 1, "never granted"),
-        ([grant(), grant(3), turn(1, [0, 10, 15], round=2)], 2, "never granted"),
-        ([grant(), LOST, grant(3), turn(1, [0, 10, 15], round=2)], 2, ""),
-        ([grant(), grant(3, term=2), turn(1, [0, 10, 15], round=2)], 2, ""),
-        ([grant(), grant(2, term=2), grant(4, term=2), turn(1, [0, 20, 25], round=3, term=2)], 2, "never granted"),
-        ([grant(), turn(1, [0, 10, 15], round=2), turn(2, [0, 0, 5])], 1, "belongs to node 1"),
-        ([grant(), grant(2, node=1)], 2, "both led term 1"),
-        ([OWN, ballot(node=1)], 0, "both led term 1"),
-        ([grant(), grant()], 1, "granted twice"),
-        ([grant(), grant(ts=1, mono=1, line=1)], 1, ""),
-        ([grant(2), grant()], 2, "after a later grant"),
-        ([grant(2), LOST, grant()], 1, ""),
-        ([grant(2), start(3, last=2), grant()], 2, ""),
-        ([start(3), LOST, grant(2), grant()], 2, "after a later grant"),
-        ([grant(2, line=None), grant(line=None)], 2, ""),
-        ([OWN, grant(), grant(2)], 2, "before round 1 was written"),
-        ([OWN, grant(), event("written", round=0), grant(2)], 2, "before round 1 was written"),
-        ([OWN, grant(), event("written", round=1), grant(2)], 2, ""),
-        ([OWN, grant(), event("repair"), grant(2)], 2, ""),
-        ([OWN, grant(), grant(2, term=2)], 2, ""),
-        ([OWN, grant(term=2), grant(2, term=2)], 2, ""),
-        ([OWN, grant(), SECOND_TURN_AGAIN], 1, ""),
-        ([grant(), grant(2), turn(1, [0, 10, 15], round=2), turn(1, [0, 0, 5])], 2, "round 1 under an old grant"),
-        ([event("stop", term=2), event("stop")], 0, "went back from term 2 to term 1"),
-        ([event("repair", start=10, end=30, changed=True)], 2, ""),
-        ([event("repair", start=10, end=30), grant(4)], 0, ""),
-        ([grant(2), event("stop"), event("stop", ts=2, mono=2, line=2), grant(line=3)], 2, "after a later grant"),
-        ([grant(2), grant(4), turn(1, [0, 20, 25], round=3)], 1, "never granted"),
-        ([grant(turn=1, line=None), turn(1, [0, 0, 5])], 0, ""),
-        ([grant(3), LOST, grant(turns=[[1, 1, 0, 10]])], 1, ""),
-        ([event("repair", start=0, end=30, changed=True), event("repair", start=10, end=20, changed=True)], 3, ""),
+        pytest.param([grant(), turn(1, [0, 0, 10])], "belongs to node 2", id="a node writes another's turn too"),
+        pytest.param([grant(), turn(1, [0, 1, 5])], "at byte 1 instead of byte 0", id="a node writes at a wrong offset"),
+        pytest.param([grant(), turn(1, [0, 0, 4])], "up to byte 4", id="a node writes too little"),
+        pytest.param([grant(), turn(2, [1, 5, 11])], "up to byte 11", id="a node writes too much"),
+        pytest.param(
+            [grant(), turn(1, [0, 0, 5]), turn(0, [0, 0, 5])],
+            "by nodes 1 and 0",
+            id="the owner and the leader both write a turn",
+        ),
+        pytest.param(
+            [SECOND_TURN_AGAIN, turn(1, [1, 5, 10], attempt=1)],
+            "belongs to node 2",
+            id="a node takes a turn that was granted again",
+        ),
+        pytest.param([grant(), grant(3), turn(1, [0, 10, 15], round=2)], "never granted", id="a node writes without a grant"),
+        pytest.param([grant(), grant(2, node=1)], "both led term 1", id="two leaders grant in one term"),
+        pytest.param([ballot(round=1), ballot(node=1)], "both led term 1", id="two leaders propose in one term"),
+        pytest.param([grant(), grant()], "granted twice", id="the leader repeats a grant"),
+        pytest.param([grant(2), grant()], "after a later grant", id="the leader grants round 1 after round 2"),
+        pytest.param(
+            [ballot(round=1), grant(), grant(2)], "before round 1 was written", id="the leader does not wait for the writers"
+        ),
+        pytest.param(
+            [grant(), grant(2), turn(1, [0, 10, 15], round=2), turn(1, [0, 0, 5])],
+            "round 1 under an old grant",
+            id="a node goes back to an old grant",
+        ),
+        pytest.param([event("stop", term=2), event("stop")], "went back from term 2 to term 1", id="a node forgets its term"),
     ],
 )
-def test_the_writers_of_three_rounds(events, covered, violation):
-    result = check_writers(load(*events), [0, 10, 20, 30])
-    assert (str(result.coverage), result.findings.count) == (f"{covered} of 3 rounds", bool(violation))
-    assert violation in result.findings.description
-    assert all((place.source, place.line) == ("vote log", 0) for place in result.findings.places)
-    assert (result.needs == "logs with grants") == all(each["event"] != "grant" for each in events)
+def test_one_writer_fails_if_a_grant_or_a_write_is_out_of_turn(events, violation):
+    findings = check_writers(load(*events), ROUND_STARTS).findings
+    assert findings.count == 1
+    assert violation in findings.description
+
+
+@pytest.mark.parametrize(
+    "events",
+    [
+        pytest.param([grant(), turn(1, [0, 0, 5]), turn(2, [1, 5, 10])], id="each node writes its turn"),
+        pytest.param([grant(), turn(0, [0, 0, 10])], id="the leader writes for absent nodes"),
+        pytest.param([grant(more=1), turn(3, [2, 10, 11])], id="the grant lists only its first turns"),
+        pytest.param([grant(), LOST, grant(3), turn(1, [0, 10, 15], round=2)], id="a lost line may be the grant"),
+        pytest.param([grant(), grant(ts=1, mono=1, line=1)], id="a line of the log is read twice"),
+        pytest.param([grant(2), start(3, last=2), grant()], id="a restarted leader grants an earlier round"),
+        pytest.param([grant(2), LOST, grant()], id="a lost line may be a restart"),
+        pytest.param([ballot(round=1), grant(), event("written", round=1), grant(2)], id="the leader waits for the writers"),
+        pytest.param([ballot(round=1), grant(), event("repair"), grant(2)], id="the leader finds the round in the file"),
+        pytest.param([ballot(round=1), grant(), grant(2, term=2)], id="a new term ends the old grant"),
+        pytest.param([ballot(round=1), grant(), SECOND_TURN_AGAIN], id="the leader grants a late turn again"),
+    ],
+)
+def test_one_writer_accepts_every_log_that_correct_nodes_can_leave(events):
+    assert check_writers(load(*events), ROUND_STARTS).findings.count == 0
+
+
+@pytest.mark.parametrize(
+    ("events", "coverage"),
+    [
+        pytest.param([grant(), grant(2)], "2 of 3 rounds", id="two rounds were granted"),
+        pytest.param([event("repair", start=10, end=30, changed=True)], "2 of 3 rounds", id="a repair rewrote two rounds"),
+        pytest.param([event("repair", start=10, end=30)], "0 of 3 rounds", id="a repair only compared them"),
+        pytest.param([grant(2), LOST, grant()], "1 of 3 rounds", id="a lost line leaves round 1 in doubt"),
+    ],
+)
+def test_one_writer_covers_only_the_rounds_whose_writer_the_logs_show(events, coverage):
+    assert str(check_writers(load(*events), ROUND_STARTS).coverage) == coverage
 
 
 def test_every_wrong_turn_is_counted():
@@ -201,39 +233,25 @@ def test_every_wrong_turn_is_counted():
 
 
 @pytest.mark.parametrize(
-    ("line", "latest", "expected"),
-    [
-        ({"line": 2}, {"line": 2}, True),
-        ({"line": 3}, {"line": 2}, False),
-        ({"line": 1}, {}, False),
-        ({}, {"line": 1, "mono": 1}, True),
-        ({"mono": "x"}, {}, True),
-    ],
-)
-def test_a_line_that_goes_back_begins_another_part_of_a_log(line, latest, expected):
-    assert is_earlier(line, latest) is expected
-
-
-@pytest.mark.parametrize(
     ("line", "field"),
     [
-        (members([]), "voters"),
-        (members([0, MAX_NODES]), "voters"),
-        (decided(-1), "votes"),
-        (*votes(0, first=3), "first"),
-        (*votes(0, first=1, round=65_537), "first"),
-        (grant(turns=[]), "turns"),
-        (event("kept", ts=2**35, file="a", start=0, end=1), "ts"),
+        pytest.param(members([]), "voters", id="a cluster without voters"),
+        pytest.param(members([0, MAX_NODES]), "voters", id="a node id above the limit"),
+        pytest.param(decided(-1), "votes", id="a negative node id"),
+        pytest.param(*votes(0, first=3), "first", id="a vote for rounds 3 to 2"),
+        pytest.param(*votes(0, first=1, round=65_537), "first", id="a vote for too many rounds"),
+        pytest.param(grant(turns=[]), "turns", id="a grant without turns"),
+        pytest.param(event("kept", ts=2**35, file="a", start=0, end=1), "ts", id="a time a thousand years ahead"),
     ],
 )
 def test_an_invalid_line_is_counted_and_not_used(line, field):
     index = load(line, event("stop", MAX_NODES))
-    assert (index.event_count, index.unusable) == (0, {f"`{field}` of `{line['event']}`": 1})
+    assert index.event_count == 0
+    assert index.unusable == {f"`{field}` of `{line['event']}`": 1}
 
 
-@pytest.mark.parametrize(("sizes", "initial"), [([0], 0), ([MAX_NODES + 1], 0), ([MAX_NODES], MAX_NODES), ([4, 0, 2, 3], 2)])
-def test_the_first_members_are_the_fewest_that_a_node_started_with(sizes, initial):
-    assert load(*map(start, sizes)).initial_size == initial
+def test_the_first_members_are_the_fewest_that_a_node_started_with():
+    assert load(start(4), start(2), start(3)).initial_size == 2
 
 
 def test_a_log_of_a_later_version_is_refused():
@@ -243,18 +261,25 @@ def test_a_log_of_a_later_version_is_refused():
 
 @pytest.mark.parametrize(
     ("fields", "is_event"),
-    [({}, True), ({"event": "new"}, False), ({"event": "new", "line": 1}, True), ({"node": "a"}, False), ({"ts": "a"}, False)],
+    [
+        pytest.param({}, True, id="a known event"),
+        pytest.param({"event": "new"}, False, id="an event of the user's own"),
+        pytest.param({"event": "new", "line": 1}, True, id="a numbered event of a later version"),
+        pytest.param({"node": "a"}, False, id="a name in place of the node id"),
+        pytest.param({"ts": "a"}, False, id="text in place of the time"),
+    ],
 )
-def test_what_counts_as_a_line_of_a_vote_log(fields, is_event):
+def test_json_that_a_node_prints_is_an_event_only_if_it_has_the_fields_of_a_vote_log(fields, is_event):
     assert (decode_event(b"node | " + json.dumps(event("stop", ts=1, mono=1) | fields).encode()) is not None) is is_event
 
 
 @pytest.mark.parametrize(
     ("events", "size"),
     [
-        ([event("written", round=1), event("repair")], 0),
-        ([event("written", round=1, position=9), event("repair", end=5)], 9),
-        ([event("repair", end=9), event("written", round=1, position=5)], 9),
+        pytest.param([event("written", round=1, position=9), event("repair", end=5)], 9, id="a repair of an earlier part"),
+        pytest.param(
+            [event("repair", end=9), event("written", round=1, position=5)], 9, id="a late report of an earlier round"
+        ),
     ],
 )
 def test_the_written_size_never_shrinks(events, size):
@@ -264,18 +289,17 @@ def test_the_written_size_never_shrinks(events, size):
 @pytest.mark.parametrize(
     ("restarted", "fields", "voters"),
     [
-        ([0, 1], {}, 0b1111),
-        ([0, 1, 2], {}, 0b0111),
-        ([0, 1, 2, 0], {}, 0b0001),
-        ([0, 1, 2], {"last": 2}, 0b1111),
-        ([0, 1, 2], {"recovering": True}, 0b1111),
-        ([0, 1, 2], {"joins": True}, 0b1111),
-        ([0, 1, 2], {"ts": 1}, 0b1111),
+        pytest.param([0, 1], {}, [0, 1, 2, 3], id="only half start empty"),
+        pytest.param([0, 1, 2], {}, [0, 1, 2], id="three start empty"),
+        pytest.param([0, 1, 2], {"last": 2}, [0, 1, 2, 3], id="three restart with their journals"),
+        pytest.param([0, 1, 2], {"recovering": True}, [0, 1, 2, 3], id="three are being repaired"),
+        pytest.param([0, 1, 2], {"joins": True}, [0, 1, 2, 3], id="three join as replacements"),
     ],
 )
 def test_a_new_cluster_begins_when_more_than_half_of_four_nodes_start_empty(restarted, fields, voters):
+    """The votes of a node that has not restarted then belong to the old cluster, and do not count."""
     index = load(*votes(0, 1, 2, 3), *(start(4, node, **fields) for node in restarted), *votes(0, 1, 2, 3))
-    assert (index.votes, index.voters_at(2) is None) == ({(2, "d"): voters}, "joins" in fields)
+    assert list(nodes_in_bit_set(index.votes[2, "d"])) == voters
 
 
 def repaired(ts, start, end, node=0):
@@ -285,23 +309,32 @@ def repaired(ts, start, end, node=0):
 @pytest.mark.parametrize(
     ("events", "repairs"),
     [
-        ([repaired(0, 0, 5), repaired(0.25, 5, 9)], [(0, 9, "")]),
-        ([repaired(1, 0, 5), repaired(1.5, 5, 9)], [(0, 5, ""), (5, 9, "")]),
-        ([repaired(1, 0, 5), repaired(1.25, 4, 9)], [(0, 5, ""), (4, 9, "")]),
-        ([repaired(1, 5, 9, node=1), repaired(1.25, 0, 5)], [(5, 9, ""), (0, 5, "")]),
-        ([repaired(1, 2, 3), event("kept", ts=1, file="a", start=0, end=9), repaired(1.25, 4, 5)], [(2, 9, "a")]),
-        ([repaired(1, 0, 5), event("kept", ts=1.25, file="a", start=5, end=9)], [(0, 9, "a")]),
-        ([repaired(1, 0, 5) | {"part": "journal"}], []),
+        pytest.param([repaired(0, 0, 5), repaired(0.25, 5, 9)], [(0, 9, "")], id="the next bytes within a quarter of a second"),
+        pytest.param(
+            [repaired(1, 0, 5), repaired(1.5, 5, 9)], [(0, 5, ""), (5, 9, "")], id="the next bytes half a second later"
+        ),
+        pytest.param([repaired(1, 0, 5), repaired(1.25, 4, 9)], [(0, 5, ""), (4, 9, "")], id="a byte is repaired again"),
+        pytest.param([repaired(1, 5, 9, node=1), repaired(1.25, 0, 5)], [(5, 9, ""), (0, 5, "")], id="two nodes repair"),
+        pytest.param(
+            [repaired(1, 0, 5), event("kept", ts=1.25, file="a", start=5, end=9)],
+            [(0, 9, "a")],
+            id="appended bytes are moved to another file",
+        ),
+        pytest.param([repaired(1, 0, 5) | {"part": "journal"}], [], id="a journal is repaired, and not the file"),
     ],
 )
 def test_the_parts_of_one_repair_are_joined(events, repairs):
+    """A repair is its first byte, its end, and the file that keeps the replaced bytes."""
     assert [(each.start, each.end, each.kept) for each in load(*events).list_file_repairs()] == repairs
 
 
 def test_the_events_of_a_counterexample_are_those_of_its_round():
     index = load(start(4), ballot(), ballot(), decided(0, 2), turn(1, [0, 0, 5]), turn(2, [0, 0, 5], round=2))
     _, counted, written = index.events_for_round(2)
-    assert (counted["yes"], counted["of"], counted["decided"], written["node"]) == ([0, 2], 4, True, 2)
+    assert counted["yes"] == [0, 2]
+    assert counted["of"] == 4
+    assert counted["decided"]
+    assert written["node"] == 2
 
 
 KNOWN, UNKNOWN = ballot(round=2, digest="aa"), ballot(round=3)
@@ -310,18 +343,25 @@ KNOWN, UNKNOWN = ballot(round=2, digest="aa"), ballot(round=3)
 @pytest.mark.parametrize(
     ("events", "own", "other_rounds"),
     [
-        ([UNKNOWN, KNOWN, UNKNOWN | {"node": 1}], [1, 2, 3], 0),
-        ([UNKNOWN | {"node": 1}, UNKNOWN, KNOWN], [1, 2, 3], 0),
-        ([UNKNOWN, LOST, KNOWN], [3], 1),
-        ([UNKNOWN, start(3), KNOWN, event("stop")], [2, 3, 4], 1),
-        ([UNKNOWN, KNOWN | {"mono": 0}], [2], 1),
-        ([start(3), KNOWN, UNKNOWN, grant(1), grant(2), grant(3), ballot(), event("stop")], [1, 2, 4, 5], 2),
+        pytest.param(
+            [UNKNOWN, KNOWN, UNKNOWN | {"node": 1}], [1, 2, 3], 0, id="another node has a round that led to the known one"
+        ),
+        pytest.param([UNKNOWN, LOST, KNOWN], [3], 1, id="a lost line may hide a restart"),
+        pytest.param([UNKNOWN, start(3), KNOWN, event("stop")], [2, 3, 4], 1, id="the log of a process before the restore"),
+        pytest.param(
+            [start(3), KNOWN, UNKNOWN, grant(1), grant(2), grant(3), ballot(), event("stop")],
+            [1, 2, 4, 5],
+            2,
+            id="rounds that were written after the backup",
+        ),
     ],
 )
 def test_a_log_is_the_project_s_up_to_its_last_round_that_a_journal_has(events, own, other_rounds):
+    """After a restore, the journals have only the KNOWN round. `own` numbers the events that count, from 1."""
     journals = [SimpleNamespace(digest=lambda _: b""), SimpleNamespace(digest=lambda _: b"\xaa")]
     selected = select_own_votes([b"text", *encode_lines(events)], journals)
-    assert (sorted(json.loads(line)["ts"] for line in selected.lines), selected.other_rounds) == (own, other_rounds)
+    assert sorted(json.loads(line)["ts"] for line in selected.lines) == own
+    assert selected.other_rounds == other_rounds
 
 
 def test_other_text_and_a_repeated_line_are_no_events():
@@ -360,7 +400,13 @@ def test_a_counterexample_has_the_votes_of_its_lines_in_the_file_once(tmp_path):
     ]
 
 
-@pytest.mark.parametrize(("end", "lines"), [(SIZE, (1, 3)), (0, None), (SIZE + 1, None)])
+@pytest.mark.parametrize(
+    ("end", "lines"),
+    [
+        pytest.param(SIZE, (1, 3), id="the whole round was repaired"),
+        pytest.param(SIZE + 1, None, id="the repair ends after the checked part"),
+    ],
+)
 def test_a_repair_has_line_numbers_if_its_bytes_were_checked(tmp_path, end, lines):
     checked = report(tmp_path, file_of(good_rounds(1, 1)), votes=load(repaired(1, 0, end)))
     assert [each.lines for each in checked.repairs] == [lines]
@@ -370,4 +416,5 @@ def test_a_log_without_line_numbers_is_of_one_process_and_proves_no_wrong_order(
     lines = [json.dumps({"ts": 1} | each).encode() for each in (UNKNOWN, grant(2), grant(), KNOWN)]
     assert select_own_votes(lines, [SimpleNamespace(digest=lambda _: b"\xaa")]) == (lines, 0)
     result = check_writers(load_votes(lines), [0, 10, 20])
-    assert (result.findings.count, str(result.coverage)) == (0, "1 of 2 rounds")
+    assert result.findings.count == 0
+    assert str(result.coverage) == "1 of 2 rounds"

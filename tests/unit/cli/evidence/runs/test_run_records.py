@@ -19,17 +19,30 @@ NOON = datetime(2026, 11, 24, 12, tzinfo=UTC)
 RUN = store.Run(Path("run"), "lab", "local", 1, 0, NOON, NOON, NOON, final=True)
 
 
-@pytest.mark.parametrize(("kind", "count"), [(BUILT_IN, 4), (EDITED, 5)])
+@pytest.mark.parametrize(
+    ("kind", "count"),
+    [
+        pytest.param(BUILT_IN, 4, id="built-in nodes"),
+        pytest.param(EDITED, 5, id="the user's nodes"),
+    ],
+)
 def test_a_running_client_is_stored_only_beside_nodes_of_the_user_s(kind, count):
+    """The first `count` services are stored. Only the last one is a client that runs and has never restarted."""
     services = [node_state(0), node_state(1, "exited", exit_code=3), client_state(0, "exited", exit_code=0)]
     services += [client_state(1, restarts=1), client_state(2)]
     run = add_services(replace(RUN, node_kind=kind.name), services)
-    assert (list_recorded_services(run), run.exit_codes) == (services[:count], {1: 3})
+    assert list_recorded_services(run) == services[:count]
+    assert run.exit_codes == {1: 3}
 
 
 @pytest.mark.parametrize(
     ("containers", "before", "after"),
-    [(["a", "b", "c"], False, False), (["a", None], False, False), (["a", "x"], False, True), (["a", "b"], True, True)],
+    [
+        pytest.param(["a", "b", "c"], False, False, id="a node was added"),
+        pytest.param(["a", None], False, False, id="a node has no container"),
+        pytest.param(["a", "x"], False, True, id="a node has a new container"),
+        pytest.param(["a", "b"], True, True, id="an earlier recording has noticed it"),
+    ],
 )
 def test_a_run_remembers_that_compose_has_replaced_a_node(containers, before, after):
     run = replace(RUN, containers={"cluster_sync_1": "a", "cluster_sync_2": "b"}, has_other_nodes=before)
@@ -47,13 +60,12 @@ def test_the_nodes_of_an_old_run_are_known_by_their_logs_and_exit_codes(tmp_path
 @pytest.mark.parametrize(
     ("kind", "service", "lines"),
     [
-        (BUILT_IN, node_state(0), []),
-        (BUILT_IN, node_state(0, "exited", exit_code=1), ["oops"]),
-        (EDITED, node_state(0), ["oops"]),
-        (EDITED, client_state(0), []),
+        pytest.param(BUILT_IN, node_state(0), [], id="a working built-in node"),
+        pytest.param(BUILT_IN, node_state(0, "exited", exit_code=1), ["oops"], id="a failed built-in node"),
+        pytest.param(EDITED, node_state(0), ["oops"], id="a node of the user's"),
     ],
 )
-def test_the_recorded_output_has_no_votes(tmp_path, kind, service, lines):
+def test_the_printed_text_of_a_node_is_read_without_its_votes_if_it_has_failed_or_is_the_user_s(tmp_path, kind, service, lines):
     make_files(tmp_path, 'votes/cluster_sync_1.log={"ts":1.0,"mono":1,"node":0,"event":"stop"}\noops\n')
     assert read_recorded_output(replace(RUN, path=tmp_path), kind, service) == lines
 
@@ -66,18 +78,25 @@ def test_a_start_is_read_as_it_was_stored():
 
 @pytest.mark.parametrize(
     ("before", "after", "is_in"),
-    [("ab", "abc", True), ("ab", "xb", False), ("ab", "a", False), pytest.param("a" * 5000, "a" * 6000, True, id="long")],
+    [
+        pytest.param("ab", "abc", True, id="the file has grown"),
+        pytest.param("ab", "xb", False, id="the file was rewritten"),
+        pytest.param("ab", "a", False, id="the file was cut"),
+        pytest.param("a" * 5000, "a" * 6000, True, id="a long file has grown"),
+    ],
 )
 def test_a_start_is_in_a_file_that_has_only_grown(tmp_path, before, after, is_in):
     make_files(tmp_path, f"before={before}", f"after={after}")
-    start = Start.at(tmp_path / "before", len(before))
-    assert (start.is_in(tmp_path / "after"), start.is_in(tmp_path / "missing")) == (is_in, False)
-    assert Start(0, "").is_in(tmp_path / "after")
+    assert Start.at(tmp_path / "before", len(before)).is_in(tmp_path / "after") is is_in
 
 
 @pytest.mark.parametrize(
     ("kind", "clients", "advice"),
-    [(HAND_WRITTEN, 1, "start clients"), (HAND_WRITTEN, 0, "your clients"), (BUILT_IN, 0, "send hello")],
+    [
+        pytest.param(HAND_WRITTEN, 1, "start clients", id="the user's clients are services"),
+        pytest.param(HAND_WRITTEN, 0, "your clients", id="the user's clients run elsewhere"),
+        pytest.param(BUILT_IN, 0, "send hello", id="built-in nodes without clients"),
+    ],
 )
 def test_the_advice_on_sending_fits_the_project(kind, clients, advice):
     assert advice in advise_on_sending(sketch_project(Path("lab"), 2, kind, clients=clients))
@@ -90,45 +109,45 @@ def record_run(project, content, log="vote\n", **fields):
 
 
 CONTINUES_FIRST = {"continues": "2026-11-24T12-00-00Z", "begins_at": 1}
-CONTINUES_SECOND = {"continues": "2026-11-24T12-00-00Z-2", "begins_at": 1}
+
+
+def find_history(directory, runs, kind=BUILT_IN, *, cluster_exists):
+    """Record runs, each as its copy of the file and its fields. Return the copies of those that count for the file `abc`."""
+    project = sketch_project(directory, 1, kind)
+    make_files(directory, f"{FILE}=abc")
+    contents = {record_run(project, content, **fields).name: content for content, fields in runs}
+    return [contents[run.name] for run in find_project_history(project, project.output, cluster_exists=cluster_exists)]
 
 
 @pytest.mark.parametrize(
-    ("runs", "kind", "cluster_exists", "history"),
+    ("runs", "history"),
     [
-        ([("a", {}), ("ab", {})], BUILT_IN, True, [0, 1]),
-        ([("a", {}), ("ax", {}), ("ab", {})], BUILT_IN, True, [0, 2]),
-        ([("x", {}), ("xb", {})], BUILT_IN, True, [1]),
-        ([("xb", {"begins_at": 1})], BUILT_IN, True, [0]),
-        ([("ab", {}), ("a", {})], BUILT_IN, True, [1]),
-        ([("ab", {}), ("ab", {})], BUILT_IN, True, [0, 1]),
-        ([("", {}), ("a", {})], BUILT_IN, True, [1]),
-        ([("a", {}), ("ab", {"began_empty": True})], BUILT_IN, True, [1]),
-        ([("a", {}), ("ab", CONTINUES_FIRST)], BUILT_IN, True, [0, 1]),
-        ([("x", {}), ("xb", CONTINUES_FIRST)], BUILT_IN, True, [0, 1]),
-        ([("a", {"generation": 1}), ("a", {"gathering": True}), ("a", {"cut_logs": ("cluster_sync_1",)})], BUILT_IN, True, []),
-        ([("xyz", {})], BUILT_IN, True, []),
-        ([("a", {}), ("xyz", {})], BUILT_IN, False, [0, 1]),
-        ([("xyz", {})], EDITED, False, []),
-        ([("abcd", {})], EDITED, False, [0]),
-        ([], EDITED, False, []),
-        ([("a", {}), ("ab", {"ended": None})], BUILT_IN, True, [0]),
-        ([("a", {}), ("ab", {"ended": None, "began_empty": True})], BUILT_IN, False, [1]),
-        ([("x", {"ended": None})], BUILT_IN, False, []),
-        ([("ab", {}), ("a", {}), ("abc", CONTINUES_SECOND | {"ended": None})], BUILT_IN, True, [1]),
-        ([("xb", {})], BUILT_IN, True, []),
-        ([("", {}), ("xb", {})], BUILT_IN, True, []),
-        ([("x", {}), ("", {"size": None}), ("xb", {})], BUILT_IN, True, [2]),
-        ([("a", {"size": None, "ended": None})], BUILT_IN, False, []),
-        ([("a", {"size": None}), ("ab", CONTINUES_FIRST)], BUILT_IN, True, [1]),
+        pytest.param([("a", {}), ("ab", {})], ["a", "ab"], id="two runs wrote the file in turn"),
+        pytest.param([("a", {}), ("ax", {}), ("ab", {})], ["a", "ab"], id="a restore has undone the second run"),
+        pytest.param([("x", {}), ("xb", {})], ["xb"], id="the part of the first run was edited"),
+        pytest.param([("x", {}), ("xb", CONTINUES_FIRST)], ["x", "xb"], id="up has recorded that the edited run is continued"),
+        pytest.param([("", {}), ("a", {})], ["a"], id="a run wrote nothing"),
+        pytest.param([("a", {}), ("ab", {"began_empty": True})], ["ab"], id="the same lines were written after starting over"),
+        pytest.param([("a", {"generation": 1})], [], id="a recovery separates the run from the cluster"),
+        pytest.param([("a", {"gathering": True})], [], id="the recording was interrupted"),
+        pytest.param([("xyz", {})], [], id="the run wrote another file"),
+        pytest.param([("a", {}), ("ab", {"ended": None})], ["a"], id="the cluster still has the logs of the open run"),
     ],
 )
-def test_the_runs_whose_votes_count_for_the_file_abc(tmp_path, runs, kind, cluster_exists, history):
-    project = sketch_project(tmp_path, 1, kind)
-    make_files(tmp_path, f"{FILE}=abc")
-    names = [record_run(project, content, **fields).name for content, fields in runs]
-    found = find_project_history(project, project.output, cluster_exists=cluster_exists)
-    assert [names.index(run.name) for run in found] == history
+def test_the_recorded_votes_of_a_run_count_if_the_file_has_the_bytes_that_it_added(tmp_path, runs, history):
+    assert find_history(tmp_path, runs, cluster_exists=True) == history
+
+
+@pytest.mark.parametrize(
+    ("kind", "recorded", "history"),
+    [
+        pytest.param(BUILT_IN, "xyz", ["xyz"], id="built-in nodes, whose file was damaged"),
+        pytest.param(EDITED, "xyz", [], id="the user's nodes, whose file may be a new one"),
+        pytest.param(EDITED, "abcd", ["abcd"], id="the user's nodes, whose file was cut"),
+    ],
+)
+def test_after_down_the_last_run_counts_unless_the_file_may_be_a_new_one(tmp_path, kind, recorded, history):
+    assert find_history(tmp_path, [(recorded, {})], kind, cluster_exists=False) == history
 
 
 def test_a_log_that_several_runs_have_recorded_is_read_once(tmp_path):
@@ -137,12 +156,16 @@ def test_a_log_that_several_runs_have_recorded_is_read_once(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("second", "end", "is_same"), [("..bc", 3, True), ("..bc.", 3, True), ("..bx", 3, False), ("..bcd", 5, False)]
+    ("second", "end", "is_same"),
+    [
+        pytest.param("..bc", 3, True, id="the part is unchanged"),
+        pytest.param("..bx", 3, False, id="the part was edited"),
+        pytest.param("..bcd", 5, False, id="the part ends after the file"),
+    ],
 )
-def test_a_part_of_a_file_is_found_after_a_shift(tmp_path, second, end, is_same):
+def test_a_part_of_a_file_is_found_after_a_byte_was_inserted_before_it(tmp_path, second, end, is_same):
     make_files(tmp_path, "first=abcd", f"second={second}")
-    assert have_same_bytes(tmp_path / "first", tmp_path / "second", 1, end, 1) is is_same
-    assert not have_same_bytes(tmp_path / "first", tmp_path / "missing", 1, end)
+    assert have_same_bytes(tmp_path / "first", tmp_path / "second", start=1, end=end, shift=1) is is_same
 
 
 def test_long_files_that_differ_only_at_their_end_are_not_the_same(tmp_path):

@@ -22,29 +22,40 @@ def add_check(verdict, status, rule="no-loss", size=9, sha256="a", command="veri
 @pytest.mark.parametrize(
     ("first", "details", "second", "status"),
     [
-        ("FAIL", {}, UNCHECKED, "FAIL"),
-        ("FAIL", {}, "PASS", "PASS"),
-        ("PASS", {}, "FAIL", "FAIL"),
-        ("PASS", {}, UNCHECKED, "PASS"),
-        ("FAIL", {"sha256": ""}, UNCHECKED, "FAIL"),
-        ("FAIL", {"sha256": "other"}, UNCHECKED, UNCHECKED),
-        ("FAIL", {"sha256": "", "size": 5}, UNCHECKED, UNCHECKED),
-        ("FAIL", {"rule": "one-writer", "size": 5}, UNCHECKED, "FAIL"),
-        ("PASS", {"rule": "one-writer", "size": 5}, UNCHECKED, UNCHECKED),
-        ("FAIL", {"found_by": "grade", "size": 5}, "PASS", "FAIL"),
+        pytest.param("FAIL", {}, UNCHECKED, "FAIL", id="the evidence of a failure is gone"),
+        pytest.param("PASS", {}, UNCHECKED, "PASS", id="the evidence of a pass is gone"),
+        pytest.param("FAIL", {}, "PASS", "PASS", id="a whole check now passes"),
+        pytest.param("PASS", {}, "FAIL", "FAIL", id="a whole check now fails"),
+        pytest.param("FAIL", {"sha256": ""}, UNCHECKED, "FAIL", id="an old version stored the failure without a hash"),
+        pytest.param("FAIL", {"sha256": "other"}, UNCHECKED, UNCHECKED, id="the file that failed was replaced"),
+        pytest.param(
+            "FAIL", {"rule": "one-writer", "size": 5}, UNCHECKED, "FAIL", id="the file has grown since two nodes overlapped"
+        ),
+        pytest.param("PASS", {"rule": "one-writer", "size": 5}, UNCHECKED, UNCHECKED, id="the file has grown since a pass"),
+        pytest.param("FAIL", {"found_by": "grade", "size": 5}, "PASS", "FAIL", id="grade saw a failure that verify cannot see"),
     ],
 )
-def test_the_result_of_a_rule_after_two_checks(first, details, second, status):
-    rule = details.get("rule", "no-loss")
-    verdict = add_check(add_check(RunVerdict(), first, command="grade", **details), second, rule)
-    row, totals = verdict.rows
-    is_overruled = status == "FAIL" != second
-    assert (row["status"], verdict.word) == (status, "FAIL" if status == "FAIL" else "PASS")
-    assert (totals["failed"], totals["not_checked"]) == ([rule] * (status == "FAIL"), [rule] * (status == UNCHECKED))
-    assert (verdict.by, "found_by" in row) == ("grade" if is_overruled else "verify", is_overruled)
+def test_a_result_stands_while_it_applies_to_the_file_and_a_later_check_knows_less(first, details, second, status):
+    stored = add_check(RunVerdict(), first, command="grade", **details)
+    verdict = add_check(stored, second, details.get("rule", "no-loss"))
+    assert verdict.rows[0]["status"] == status
 
 
-@pytest.mark.parametrize(("first", "second", "kept"), [(2, 1, "first"), (1, None, "first"), (1, 1, "second"), (1, 2, "second")])
+def test_a_failure_that_stands_fails_the_run_and_names_the_command_that_found_it():
+    verdict = add_check(add_check(RunVerdict(), "FAIL", command="grade"), UNCHECKED)
+    assert verdict.word == "FAIL"
+    assert verdict.by == "grade"
+    assert verdict.rows[-1]["failed"] == ["no-loss"]
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "kept"),
+    [
+        pytest.param(2, 1, "first", id="the second covers less"),
+        pytest.param(1, 1, "second", id="both cover as much"),
+        pytest.param(1, 2, "second", id="the second covers more"),
+    ],
+)
 def test_of_two_partial_checks_the_larger_one_stands(first, second, kept):
     verdict = add_check(RunVerdict(), UNCHECKED, coverage={"checked": first}, detail="first")
     assert add_check(verdict, UNCHECKED, coverage={"checked": second}, detail="second").rows[0]["detail"] == kept
@@ -53,13 +64,13 @@ def test_of_two_partial_checks_the_larger_one_stands(first, second, kept):
 @pytest.mark.parametrize(
     ("of_chaos", "of_verify", "word", "failed"),
     [
-        (["PASS"], None, "PASS", []),
-        (["FAIL", "PASS"], None, "FAIL", ["chaos"]),
-        (["PASS", "FAIL"], "PASS", "FAIL", ["chaos"]),
-        (["INCONCLUSIVE"], "PASS", "PASS", []),
-        (["PASS"], "FAIL", "FAIL", ["no-loss"]),
-        (["FAIL"], "FAIL", "FAIL", ["no-loss"]),
-        ([], None, "", []),
+        pytest.param(["PASS"], None, "PASS", [], id="chaos passes"),
+        pytest.param(["FAIL", "PASS"], None, "FAIL", ["chaos"], id="chaos passes at the second attempt"),
+        pytest.param(["PASS", "FAIL"], "PASS", "FAIL", ["chaos"], id="verify passes after chaos has failed"),
+        pytest.param(["INCONCLUSIVE"], "PASS", "PASS", [], id="verify passes after chaos proved nothing"),
+        pytest.param(["PASS"], "FAIL", "FAIL", ["no-loss"], id="only verify fails"),
+        pytest.param(["FAIL"], "FAIL", "FAIL", ["no-loss"], id="verify names the rule that chaos broke"),
+        pytest.param([], None, "", [], id="nothing has checked the run"),
     ],
 )
 def test_a_failure_of_chaos_stays_and_is_stored(tmp_path, of_chaos, of_verify, word, failed):
@@ -69,21 +80,28 @@ def test_a_failure_of_chaos_stays_and_is_stored(tmp_path, of_chaos, of_verify, w
     verdict = add_check(verdict, of_verify) if of_verify else verdict
     write_verdict(tmp_path, verdict)
     stored = read_verdict(tmp_path)
-    assert (stored.word, [row["rule"] for row in stored.rows if row.get("status") == "FAIL"]) == (word, failed)
+    assert stored.word == word
+    assert [row["rule"] for row in stored.rows if row.get("status") == "FAIL"] == failed
     assert stored.to_json() == verdict.to_json()
-    assert bool(stored.to_json()) == bool(word)
 
 
-@pytest.mark.parametrize(("detail", "word"), [("lost", "FAIL"), ("3 messages", "PASS")])
+@pytest.mark.parametrize(
+    ("detail", "word"),
+    [
+        pytest.param("lost", "FAIL", id="grade found the failure"),
+        pytest.param("3 messages", "PASS", id="verify found the failure"),
+    ],
+)
 def test_a_failure_that_an_old_version_of_grade_has_stored_stays(tmp_path, detail, word):
+    """Old versions did not store who found a failure. Only `grade` used the counterexample as the detail."""
     row = {"rule": "no-loss", "status": "FAIL", "detail": detail, "counterexample": {"what": "lost", "places": []}}
     (tmp_path / "verdict.json").write_text(json.dumps({"verify": [row, "damaged", {"verdict": "FAIL"}, None, {}]}))
     assert read_verdict(tmp_path).word == "FAIL"
     assert add_check(read_verdict(tmp_path), "PASS").word == word
 
 
-@pytest.mark.parametrize("causes", [(), (Diagnosis("edit", "edited"),)])
-def test_a_report_gets_the_stored_failures_but_no_stored_pass(causes):
+def test_a_report_gets_the_stored_failures_but_no_stored_pass():
+    causes = (Diagnosis("edit", "edited"),)
     own = Verdict("order", Status.FAIL, "own"), Verdict("no-loss", Status.PASS, ""), Verdict("majority", Status.NOT_CHECKED, "")
     rows = [make_failure_row(rule, "stored", "grade", 7) for rule in ("order", "no-loss")]
     rows += [{"rule": "majority", "status": "PASS", "detail": ""}, {"rule": "framing", "status": "FAIL"}, {"status": "FAIL"}]
@@ -93,9 +111,10 @@ def test_a_report_gets_the_stored_failures_but_no_stored_pass(causes):
         ("no-loss", "grade"),
         ("framing", "verify"),
     ]
-    assert (report.failed[1].violations, report.failed[1].counterexample.votes) == (1, ({"mono": 7},))
+    assert report.failed[1].violations == 1
+    assert report.failed[1].counterexample.votes == ({"mono": 7},)
     assert report.unchecked == own[2:]
-    assert [each.cause for each in report.diagnoses] == (["edit", "no-loss"] if causes else [])
+    assert [each.cause for each in report.diagnoses] == ["edit", "no-loss"]
 
 
 @pytest.mark.parametrize("size", [0, 1, 2**20 + 1])

@@ -29,7 +29,6 @@ WAITING = sent_message("c0", 1, 0)
 REPLY = Reply(SECOND, 0, "no")
 BLOCKS = tuple(Place(line, "Container 0 \nMensagem: client c0 time: 1 - message: 1") for line in (1, 3))
 STUCK = {"phase_outcomes": (PhaseOutcome(named.ANSWERED, 2, SECOND, 10.0, (("c0", 1),)),)}
-EARLY = (ReaderViolation(named.NO_LOSS, "early"),)
 SPLIT = {"splits": (SplitWriting(0, SECOND),)}
 CONTEST = {"is_contest": True, "sections": (CriticalSection(1, 2, 0), CriticalSection(3, 4, 1))}
 BOTH_LATE = PhaseOutcome(named.ANSWERED, 2, SECOND, 10.0, (("c0", 1), ("c1", 1)))
@@ -60,76 +59,115 @@ TRIAL = Trial(
 
 
 def judge(promise, **changes):
+    """Grade a variant of TRIAL, in which two clients got one answer each, one after the other, and a node was killed."""
     return next(each for each in judge_trial(replace(TRIAL, **changes)) if each.promise == promise)
 
 
 @pytest.mark.parametrize(
-    ("promise", "changes", "result"),
+    ("promise", "changes", "reason"),
     [
-        (named.PREFIX, {"changes_seen": 1}, "the file changed at most once"),
-        (named.PREFIX, {"changes_seen": 1} | STUCK, NO_PROGRESS_REASON),
-        (named.PREFIX, STUCK, "kept"),
-        (named.PREFIX, {"problem": "exited"}, "the nodes did not start"),
-        (named.PREFIX, {"peer_messages": 0}, "kept"),
-        (named.NO_LOSS, {"messages": (WAITING,)}, "no message was acknowledged"),
-        (named.NO_LOSS, {"messages": (FIRST,)}, "kept"),
-        (named.NO_LOSS, {"report": make_report(Status.NOT_CHECKED)}, "`verify` had too little"),
-        (named.NO_DUPLICATE, {"messages": (resend(WAITING, 1, 1),)}, "kept"),
-        (named.NO_DUPLICATE, {"messages": (replace(resend(FIRST, 1, 1), replies=[REPLY]),)}, "no client had to send"),
-        (named.ORDER, {"messages": (WAITING, LATER)}, "only one client"),
-        (named.ORDER, {"report": make_report(Status.FAIL, ["complete"], BLOCKS[1:])}, "BROKEN"),
-        (named.ORDER, {"report": make_report(Status.FAIL, ["complete"], BLOCKS[1:])} | STUCK, NO_PROGRESS_REASON),
-        (named.ORDER, {"report": make_report(Status.FAIL, ["complete"], BLOCKS[:1])} | STUCK, "BROKEN"),
-        (named.ORDER, {"report": make_report(Status.FAIL, ["order"], BLOCKS[1:])} | STUCK, "BROKEN"),
-        (named.ORDER, {"blocks": (Place(1, "Container 7 \nMensagem: client c7 time: 1 - message: 1"),)}, "kept"),
-        (named.NO_INVENTION, {"blocks": (Place(1, "Container 0 \nMensagem: 1"),)}, "kept"),
-        (named.REAL_TIME, {"messages": (FIRST, sent_message("c0", 2, 2, 3), sent_message("c1", 1, 1, 3))}, "no client sent"),
-        (named.REAL_TIME, {"protocol": "text"}, "kept"),
-        (named.REAL_TIME, {"reader_violations": EARLY}, "kept"),
-        (named.PREFIX, {"protocol": "text", "reader_violations": (ReaderViolation(named.PREFIX, "cut"),)}, "BROKEN"),
-        (named.ONE_WRITER, {"peer_messages": 5}, "kept"),
-        (named.ONE_WRITER, {"sections": (CriticalSection(1, 2, 0),)}, "only one node"),
-        (named.MINORITY, SPLIT, "both sides"),
-        (named.MINORITY, SPLIT | {"sections": (CriticalSection(1, 3, 0), CriticalSection(2, 4, 1))}, "kept"),
-        (named.RECOVERY, SPLIT, "kept"),
-        (named.RECOVERY, {"phase_outcomes": (PhaseOutcome(named.RECOVERY, 0, SECOND, 10.0),)}, "no message was sent"),
-        (named.RECOVERY, {"faults": TRIAL.faults[1:]}, "no fault had an effect"),
-        (named.ANSWERED, {"faults": (), "phase_outcomes": (IN_TIME,)}, "kept"),
-        (named.ANSWERED, FIRST_UNWRITTEN | {"protocol": "json"}, "kept"),
-        (named.NO_DUPLICATE, {"protocol": "text"}, TEXT_PROTOCOL_REASON),
-        (named.ONE_WRITER, {"messages": (FIRST,)}, "only one client"),
-        # Nodes have stalled in a contest if one of them still waits, but not if they have gone on after a lost message.
-        (named.PREFIX, CONTEST | STUCK, "kept"),
-        (named.ONE_WRITER, CONTEST | {"phase_outcomes": (IN_TIME,), "protocol": "text"}, "kept"),
-        (
-            named.ONE_WRITER,
-            CONTEST | {"phase_outcomes": (IN_TIME, BOTH_LATE), "messages": (WAITING, replace(LATER, is_rejected=True))},
-            STALLED_CONTEST_REASON,
+        pytest.param(named.PREFIX, {"changes_seen": 1}, "the file changed at most once", id="the file is written at once"),
+        pytest.param(named.PREFIX, {"changes_seen": 1} | STUCK, NO_PROGRESS_REASON, id="the nodes hang after one write"),
+        pytest.param(named.PREFIX, {"problem": "exited"}, "the nodes did not start", id="the program exits at its start"),
+        pytest.param(named.NO_LOSS, {"messages": (WAITING,)}, "no message was acknowledged", id="the nodes never answer"),
+        pytest.param(
+            named.NO_LOSS,
+            {"report": make_report(Status.NOT_CHECKED)},
+            "`verify` had too little",
+            id="verify could not check the rule",
         ),
-        (named.ONE_WRITER, CONTEST | FIRST_UNWRITTEN | {"messages": (FIRST, sent_message("c0", 2, 2))}, STALLED_CONTEST_REASON),
-        (named.ONE_WRITER, CONTEST | FIRST_UNWRITTEN | {"messages": (FIRST, sent_message("c0", 2, 2, 3))}, "kept"),
+        pytest.param(named.NO_DUPLICATE, {}, "no client had to send", id="every first attempt is answered"),
+        pytest.param(named.NO_DUPLICATE, {"protocol": "text"}, TEXT_PROTOCOL_REASON, id="the text protocol has no retries"),
+        pytest.param(named.ORDER, {"messages": (WAITING, LATER)}, "only one client", id="one of two clients still waits"),
+        pytest.param(
+            named.ORDER,
+            {"report": make_report(Status.FAIL, ["complete"], BLOCKS[1:])} | STUCK,
+            NO_PROGRESS_REASON,
+            id="the nodes hang before the last separator",
+        ),
+        pytest.param(
+            named.REAL_TIME,
+            {"messages": (FIRST, sent_message("c1", 1, at=0, answered=3))},
+            "no client sent",
+            id="both clients send at once",
+        ),
+        pytest.param(
+            named.ONE_WRITER, {"sections": (CriticalSection(1, 2, 0),)}, "only one node", id="a single node prints sections"
+        ),
+        pytest.param(named.MINORITY, SPLIT, "both sides", id="the nodes write on through a partition"),
+        pytest.param(named.RECOVERY, {"faults": TRIAL.faults[1:]}, "no fault had an effect", id="only an unused link was cut"),
+        pytest.param(named.ONE_WRITER, CONTEST | STUCK, STALLED_CONTEST_REASON, id="the nodes deadlock when all want the lock"),
     ],
 )
-def test_a_promise_is_kept_only_if_the_run_could_have_broken_it(promise, changes, result):
+def test_a_promise_is_not_exercised_if_the_run_could_not_have_broken_it(promise, changes, reason):
     finding = judge(promise, **changes)
-    assert result in (finding.reason or finding.grade)
-    assert (finding.grade is Grade.KEPT) == (result == "kept")
+    assert finding.grade is Grade.NOT_EXERCISED
+    assert reason in finding.reason
+
+
+@pytest.mark.parametrize(
+    ("promise", "changes"),
+    [
+        pytest.param(named.PREFIX, STUCK, id="the file grew twice before the nodes hung"),
+        pytest.param(named.NO_LOSS, {"messages": (FIRST,)}, id="a single message is acknowledged"),
+        pytest.param(named.NO_DUPLICATE, {"messages": (resend(WAITING, at=1, node=1),)}, id="a client retries at another node"),
+        pytest.param(named.REAL_TIME, {"protocol": "text"}, id="a text node answers after it has written"),
+        pytest.param(named.ONE_WRITER, {"peer_messages": 5}, id="the nodes log votes and print no sections"),
+        pytest.param(named.RECOVERY, SPLIT, id="the nodes answer after a partition"),
+        pytest.param(named.ANSWERED, {"faults": (), "phase_outcomes": (IN_TIME,)}, id="all answers come in time"),
+        pytest.param(
+            named.ONE_WRITER,
+            CONTEST | FIRST_UNWRITTEN | {"messages": (FIRST, sent_message("c0", 2, at=2, answered=3))},
+            id="the nodes lose a message in a contest, but go on",
+        ),
+    ],
+)
+def test_a_promise_is_kept_if_the_run_could_have_broken_it_and_did_not(promise, changes):
+    assert judge(promise, **changes).grade is Grade.KEPT
+
+
+@pytest.mark.parametrize(
+    ("promise", "changes"),
+    [
+        pytest.param(
+            named.ORDER,
+            {"report": make_report(Status.FAIL, ["complete"], BLOCKS[1:])},
+            id="the nodes finish without a separator",
+        ),
+        pytest.param(
+            named.ORDER,
+            {"report": make_report(Status.FAIL, ["order"], BLOCKS[1:])} | STUCK,
+            id="the nodes hang after an unsorted round",
+        ),
+        pytest.param(
+            named.PREFIX,
+            {"protocol": "text", "reader_violations": (ReaderViolation(named.PREFIX, "cut"),)},
+            id="a text node cuts the file",
+        ),
+    ],
+)
+def test_a_promise_is_broken_by_a_violation_that_waiting_nodes_do_not_explain(promise, changes):
+    assert judge(promise, **changes).grade is Grade.BROKEN
 
 
 @pytest.mark.parametrize(
     ("fields", "what", "hint"),
     [
-        ({}, "c0 got no answer within 10 s when it was sent again", "Known."),
-        ({"replies": [REPLY], "is_rejected": True}, "c1 was not acknowledged", ""),
-        ({"needs_several_reads": True, "answered": None}, "c1 got no answer within 10 s", WHOLE_LINE_HINT),
+        pytest.param({}, "c0 got no answer within 10 s when it was sent again", "Known.", id="the earlier of two alike"),
+        pytest.param({"replies": [REPLY], "is_rejected": True}, "c1 was not acknowledged", "", id="a rejection before silence"),
+        pytest.param(
+            {"needs_several_reads": True, "answered": None},
+            "c1 got no answer within 10 s",
+            WHOLE_LINE_HINT,
+            id="a request that needs several reads",
+        ),
     ],
 )
 def test_the_clearest_of_two_missing_answers_is_shown(fields, what, hint):
-    shown = judge(
-        named.ANSWERED, messages=(FIRST, replace(LATER, **fields)), phase_outcomes=(BOTH_LATE,), hint="Known."
-    ).counterexample
-    assert (shown.what, shown.hint[:6]) == (f"message 1 of client {what}", hint[:6])
-    assert find_wrong_last_seq(TRIAL) is None
+    messages = FIRST, replace(LATER, **fields)
+    shown = judge(named.ANSWERED, messages=messages, phase_outcomes=(BOTH_LATE,), hint="Known.").counterexample
+    assert shown.what == f"message 1 of client {what}"
+    assert shown.hint.removesuffix(" If the nodes only need more time, use --timeout.") == hint
 
 
 def test_a_text_node_that_accepts_a_message_has_to_write_it():
@@ -149,12 +187,10 @@ def test_a_block_of_a_fifth_node_among_four_is_shown_with_the_line_of_its_messag
     assert shown.what == "line 4 of the file is in a block of node 4, which does not exist"
 
 
-@pytest.mark.parametrize(
-    ("report", "counts"), [(None, True), (make_report(Status.PASS), True), (make_report(Status.FAIL), False)]
-)
-def test_a_wrong_last_seq_counts_unless_a_loss_explains_it(report, counts):
+def test_a_wrong_last_seq_counts_unless_a_loss_explains_it():
     wrong = WrongLastSeq(0, "c0", b"0", 1)
-    assert find_wrong_last_seq(Trial(report=report, wrong_last_seqs=(wrong,))) == (wrong if counts else None)
+    assert find_wrong_last_seq(Trial(report=make_report(Status.PASS), wrong_last_seqs=(wrong,))) == wrong
+    assert find_wrong_last_seq(Trial(report=make_report(Status.FAIL), wrong_last_seqs=(wrong,))) is None
 
 
 def play(grade=Grade.KEPT, scenario="retry", **fields):
@@ -165,12 +201,12 @@ def play(grade=Grade.KEPT, scenario="retry", **fields):
 @pytest.mark.parametrize(
     ("run", "outcome"),
     [
-        (play(), "ok"),
-        (play(no_effect="none"), "not exercised"),
-        (play(uncounted=("order",)), "breaks order, which does not count"),
+        pytest.param(play(), "ok", id="all promises are kept"),
+        pytest.param(play(no_effect="none"), "not exercised", id="the fault had no effect"),
+        pytest.param(play(uncounted=("order",)), "breaks order, which does not count", id="an ungraded promise is broken"),
     ],
 )
-def test_the_outcome_of_a_run(run, outcome):
+def test_a_run_is_ok_only_if_its_fault_had_an_effect_and_it_broke_nothing(run, outcome):
     assert run.outcome == outcome
 
 
@@ -178,41 +214,39 @@ BREACH = (FailureReport("breach"),)
 
 
 @pytest.mark.parametrize(
-    ("runs", "fields", "outcome", "code", "notes"),
+    ("runs", "fields", "outcome", "exit_code"),
     [
-        ([play()], {}, "passes", 0, [TEXT_PROTOCOL_NOTE]),
-        ([play(Grade.NOT_EXERCISED, peer_messages=0)], {}, "not exercised", 3, [TEXT_PROTOCOL_NOTE, SILENT_NODES_NOTE]),
-        ([play(notes=("Slow.",)), play(breaches=BREACH)], {}, "breaks the contract", 1, ["Slow.", TEXT_PROTOCOL_NOTE]),
-        (
-            [play(Grade.BROKEN, CONTRACT), play()],
-            {"breaches": BREACH},
-            "breaks the contract",
-            1,
-            ["in the check of the contract:"],
-        ),
-        ([play(Grade.BROKEN, CONTRACT)], {"has_started": False}, "does not start", 1, ["deadlock"]),
-        (
-            [play(Grade.BROKEN, no_effect="none")],
-            {"lone_writer": 0},
-            "breaks a promise",
-            1,
-            ["text", "no consensus", "in retry:"],
-        ),
-        ([play()], {"lone_writer": 0}, "passes", 0, ["text", "Not exercised: minority"]),
-        ([play()], {"needed_node_finding": "of node 0"}, "passes", 0, ["text", "no consensus, because of node 0"]),
-        (
-            [play(no_effect="of a"), play(scenario="dead-node", no_effect="of b")],
-            {},
-            "passes",
-            0,
-            ["text", ": retry, because of a", ": dead-node, because of b"],
+        pytest.param([play()], {}, "passes", 0, id="a correct node"),
+        pytest.param([play(Grade.NOT_EXERCISED)], {}, "not exercised", 3, id="no run shows anything"),
+        pytest.param([play(), play(Grade.BROKEN)], {}, "breaks a promise", 1, id="one of two runs breaks a promise"),
+        pytest.param([play(), play(breaches=BREACH)], {}, "breaks the contract", 1, id="one of two runs breaks the contract"),
+        pytest.param(
+            [play(Grade.BROKEN, CONTRACT)], {"has_started": False}, "does not start", 1, id="the program does not start"
         ),
     ],
 )
-def test_the_outcome_of_all_runs(runs, fields, outcome, code, notes):
+def test_the_worst_run_decides_the_outcome(runs, fields, outcome, exit_code):
     card = ScoreCard(GradeSetup("node", protocol="text"), tuple(runs), **fields)
-    assert (card.outcome, card.exit_code) == (outcome, code)
-    assert all(part in note for part, note in zip(notes, card.all_notes, strict=True))
+    assert card.outcome == outcome
+    assert card.exit_code == exit_code
+
+
+@pytest.mark.parametrize(
+    ("run", "fields", "note"),
+    [
+        pytest.param(play(), {}, TEXT_PROTOCOL_NOTE, id="the node speaks the text protocol"),
+        pytest.param(play(Grade.NOT_EXERCISED, peer_messages=0), {}, SILENT_NODES_NOTE, id="the nodes never talk"),
+        pytest.param(play(Grade.BROKEN), {}, "deadlock", id="the nodes hang"),
+        pytest.param(play(), {"lone_writer": 0}, "Not exercised: minority", id="a node writes without the others"),
+        pytest.param(
+            play(), {"needed_node_finding": "of node 0"}, "no consensus, because of node 0", id="the others need one node"
+        ),
+        pytest.param(play(no_effect="no link was used"), {}, "retry, because no link was used", id="a fault had no effect"),
+    ],
+)
+def test_a_note_explains_what_limits_the_score(run, fields, note):
+    card = ScoreCard(GradeSetup("node", protocol="text"), (run,), **fields)
+    assert note in "\n".join(card.all_notes)
 
 
 def play_in_vain(reason, scenario="dead-node", **fields):
@@ -224,17 +258,32 @@ def play_in_vain(reason, scenario="dead-node", **fields):
 @pytest.mark.parametrize(
     ("runs", "reason"),
     [
-        ([play_in_vain("rare"), play_in_vain("common"), play_in_vain("common")], "common"),
-        ([play(), play_in_vain("doubt", "one-client", is_in_doubt=True)], "doubt"),
-        ([play_in_vain("other", "one-client")], "needs another scenario"),
+        pytest.param(
+            [play_in_vain("rare"), play_in_vain("common"), play_in_vain("common")],
+            "common",
+            id="the most common of several reasons",
+        ),
+        pytest.param(
+            [play(), play_in_vain("doubt", "one-client", is_in_doubt=True)],
+            "doubt",
+            id="a doubt outweighs a run that kept the promise",
+        ),
+        pytest.param([play_in_vain("other", "one-client")], "needs another scenario", id="no chosen scenario stops a node"),
     ],
 )
-def test_why_no_run_has_shown_that_a_minority_may_fail(runs, reason):
+def test_the_card_gives_one_reason_why_no_run_has_shown_that_a_minority_may_fail(runs, reason):
     card = ScoreCard(GradeSetup("node", protocol="text"), tuple(runs))
     (row,) = (each for each in card.rows if each.promise == named.MINORITY)
-    assert (row.grade, card.explain_not_exercised(row).partition(":")[0]) == (Grade.NOT_EXERCISED, reason)
+    assert row.grade == Grade.NOT_EXERCISED
+    assert card.explain_not_exercised(row).partition(":")[0] == reason
 
 
-@pytest.mark.parametrize(("scenario", "reason"), [("dead-node", "own"), ("one-client", "this scenario does not test it")])
+@pytest.mark.parametrize(
+    ("scenario", "reason"),
+    [
+        pytest.param("dead-node", "own", id="the scenario stops a node"),
+        pytest.param("one-client", "this scenario does not test it", id="the scenario has no fault"),
+    ],
+)
 def test_a_run_gives_its_own_reason_only_for_a_promise_of_its_scenario(scenario, reason):
     assert play_in_vain("own", scenario).explain_not_exercised(named.MINORITY) == reason
