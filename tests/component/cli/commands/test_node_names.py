@@ -132,16 +132,16 @@ def open_named_nodes(tmp_path, monkeypatch, keys, variables=""):
 @pytest.mark.parametrize(
     ("keys", "word", "killed"),
     [
-        ("container_name: node#", "node1", "a"),
-        ("container_name: node#", "node3", "c"),
-        ("container_name: node#", "1", "b"),
-        ("container_name: node#", "node 1", "b"),
-        ("container_name: leader#", "leader2", "b"),
-        ("container_name: server#", "node1", "b"),
-        ("hostname: node#", "node1", "a"),
-        ("hostname: c", "c", "c"),
-        ("hostname: '#'", "1", "b"),
-        ("networks: {default: {aliases: [node#]}}", "node1", "a"),
+        pytest.param("container_name: node#", "node1", "a", id="the name of the first container"),
+        pytest.param("container_name: node#", "node3", "c", id="the name of a container, whose number is no id"),
+        pytest.param("container_name: node#", "1", "b", id="a bare number is an id"),
+        pytest.param("container_name: node#", "node 1", "b", id="node and a number with a space is an id"),
+        pytest.param("container_name: leader#", "leader2", "b", id="a container whose name begins like a role"),
+        pytest.param("container_name: server#", "node1", "b", id="no container has the name, so it is an id"),
+        pytest.param("hostname: node#", "node1", "a", id="a host name"),
+        pytest.param("hostname: c", "c", "c", id="the name of a service before a host name"),
+        pytest.param("hostname: '#'", "1", "b", id="an id before a host name that is a number"),
+        pytest.param("networks: {default: {aliases: [node#]}}", "node1", "a", id="an alias in the network"),
     ],
 )
 def test_a_name_from_the_file_counts_more_than_an_id(tmp_path, monkeypatch, keys, word, killed):
@@ -153,10 +153,10 @@ def test_a_name_from_the_file_counts_more_than_an_id(tmp_path, monkeypatch, keys
 @pytest.mark.parametrize(
     ("keys", "variables", "meanings"),
     [
-        ("container_name: Node-0#", "", "a or b"),
-        ("container_name: raft_node_#", "", "a or b"),
-        ("", "NAME: node#", "a or b"),
-        ("hostname: node1", "", "a or b or c"),
+        pytest.param("container_name: Node-0#", "", "a or b", id="container Node-01 or id 1"),
+        pytest.param("container_name: raft_node_#", "", "a or b", id="container raft_node_1 or id 1"),
+        pytest.param("", "NAME: node#", "a or b", id="the name in a variable or id 1"),
+        pytest.param("hostname: node1", "", "a or b or c", id="all nodes have the same host name"),
     ],
 )
 def test_a_word_that_could_mean_two_services_is_refused(tmp_path, monkeypatch, keys, variables, meanings):

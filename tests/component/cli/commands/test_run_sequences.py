@@ -133,10 +133,10 @@ def set_free_space(monkeypatch, free):
 @pytest.mark.parametrize(
     ("free", "older", "note", "is_kept"),
     [
-        (3, 0, "no copy of output.txt is kept: It has", False),
-        (1000, 250, "may take only 0 more", False),
-        (50, 0, "is not kept after this command", False),
-        (1000, 0, "Restarted", True),
+        pytest.param(3, 0, "no copy of output.txt is kept: It has", False, id="no room for a copy"),
+        pytest.param(1000, 250, "may take only 0 more", False, id="older copies have used up the limit"),
+        pytest.param(50, 0, "is not kept after this command", False, id="room for a copy only during the command"),
+        pytest.param(1000, 0, "Restarted", True, id="plenty of room"),
     ],
 )
 def test_the_copy_leaves_room_on_the_disk(sequence, monkeypatch, free, older, note, is_kept):

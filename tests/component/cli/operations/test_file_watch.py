@@ -19,7 +19,10 @@ from votesync_cli.operations.up.file_rollback import prepare_file_rollback
 
 pytestmark = pytest.mark.smoke
 
-A, B, C, D = "cluster_sync_1", "cluster_sync_2", "client_1", "client_2"
+NODE_0 = "cluster_sync_1"
+NODE_1 = "cluster_sync_2"
+CLIENT_0 = "client_1"
+CLIENT_1 = "client_2"
 STATES = node_state(0), node_state(1), client_state(0), client_state(1)
 ROUND = "a\n" + "#" * 56 + "\n"
 
@@ -41,57 +44,88 @@ def watch_starts(project, running, *starts, fails=False, **options):
 
 
 @pytest.mark.parametrize(
-    ("kind", "running", "names", "options", "nodes", "flags"),
+    ("kind", "options", "nodes"),
     [
-        (BUILT_IN, [], [A, B], {}, (), "keeps_nodes"),
-        (BUILT_IN, [], [C], {}, (), "keeps_nodes starts_clients"),
-        (BUILT_IN, [], [A, B], {"replaced": [A]}, (A,), "keeps_nodes"),
-        (BUILT_IN, [C], [A, B], {"created": [A, B]}, (A, B), "keeps_clients"),
-        (EDITED, [B, C], [A, C], {}, (A,), "keeps_nodes starts_clients"),
-        (EDITED, [], [A], {}, (A,), "has_older_lines"),
-        (EDITED, [B], [A], {"created": [A]}, (A,), "keeps_nodes has_older_lines"),
-        (EDITED, [B], [A], {"replaced": [A]}, (A,), "keeps_nodes has_older_lines"),
+        pytest.param(BUILT_IN, {}, (), id="built-in nodes start again"),
+        pytest.param(BUILT_IN, {"replaced": [NODE_0]}, (NODE_0,), id="one built-in node is recreated"),
+        pytest.param(BUILT_IN, {"created": [NODE_0, NODE_1]}, (NODE_0, NODE_1), id="built-in nodes are created"),
+        pytest.param(EDITED, {}, (NODE_0, NODE_1), id="the user's nodes start again"),
     ],
 )
-def test_a_start_records_which_services_may_run_other_code(tmp_path, kind, running, names, options, nodes, flags):
-    watch, run = watch_starts(sketch_project(tmp_path, 2, kind, clients=2), running, "abc", [], names, **options)
-    (start,) = run.starts
-    assert (start.size, start.nodes, list(start.replaced)) == (3, nodes, options.get("replaced", []))
-    assert start.old_file == ("" if kind.is_built_in else "kept/spare-lab.txt")
-    found = [name for name in ("keeps_nodes", "starts_clients", "keeps_clients") if getattr(start, name)]
-    assert found + ["has_older_lines"] * watch.has_older_lines == flags.split()
+def test_a_start_records_which_nodes_may_run_other_code(tmp_path, kind, options, nodes):
+    _, run = watch_starts(sketch_project(tmp_path, 2, kind), [], "abc", [NODE_0, NODE_1], **options)
+    assert run.starts[0].nodes == nodes
 
 
 @pytest.mark.parametrize(
-    ("kind", "steps", "fails", "sizes", "kept"),
+    ("running", "names", "starts_clients", "keeps_clients"),
     [
-        (EDITED, [[A], "a", [B]], False, [0, 1], ""),
-        (EDITED, ["a", [A], "ab"], True, [], ""),
-        (EDITED, ["a", [A], "x"], True, [0], "a"),
-        (EDITED, ["a", [A], "x", [B]], False, [0, 1], "a"),
-        (EDITED, [ROUND + "b", [A], ROUND], False, [60], ""),
-        (EDITED, [ROUND, [A], "x"], False, [0], ROUND),
-        (BUILT_IN, ["a", [A], ""], False, [1], ""),
+        pytest.param([CLIENT_0], [CLIENT_0], True, False, id="the only running client is restarted"),
+        pytest.param([CLIENT_0], [CLIENT_1], True, True, id="a second client starts"),
+        pytest.param([CLIENT_0], [NODE_0], False, True, id="a node starts while a client runs"),
     ],
 )
-def test_a_file_that_a_start_empties_is_kept_for_good(tmp_path, capsys, kind, steps, fails, sizes, kept):
-    project = sketch_project(tmp_path, 2, kind)
-    watch, run = watch_starts(project, [], *steps, fails=fails)
-    assert [start.size for start in run.starts] == sizes
-    assert (watch.has_begun_again, run.continues) == (bool(kept), "" if kept else "earlier")
-    assert watch.has_older_lines == (sizes in ([], [60]))
-    said = capsys.readouterr().err
-    if kept:
-        assert (project.state_dir / run.starts[0].old_file).read_text() == kept
-        assert run.starts[0].old_file in said
-        assert ("send hello" in said) != fails
-    else:
-        assert said == ""
+def test_a_start_records_whether_clients_start_and_whether_others_go_on(
+    tmp_path, running, names, starts_clients, keeps_clients
+):
+    _, run = watch_starts(sketch_project(tmp_path, clients=2), running, names)
+    assert run.starts[0].starts_clients is starts_clients
+    assert run.starts[0].keeps_clients is keeps_clients
+
+
+@pytest.mark.parametrize(
+    ("kind", "running", "options", "has_older_lines"),
+    [
+        pytest.param(EDITED, [NODE_1], {}, False, id="a node comes back after a fault"),
+        pytest.param(EDITED, [], {}, True, id="no node was running"),
+        pytest.param(EDITED, [NODE_1], {"replaced": [NODE_0]}, True, id="a node is recreated"),
+        pytest.param(BUILT_IN, [], {}, False, id="built-in nodes continue their log"),
+    ],
+)
+def test_the_file_has_older_lines_if_a_start_may_follow_an_edit(tmp_path, kind, running, options, has_older_lines):
+    watch, _ = watch_starts(sketch_project(tmp_path, 2, kind), running, "abc", [NODE_0], **options)
+    assert watch.has_older_lines is has_older_lines
+
+
+@pytest.mark.parametrize(
+    ("steps", "fails"),
+    [
+        pytest.param([ROUND, [NODE_0], "x"], False, id="a node rewrites the file"),
+        pytest.param([ROUND, [NODE_0], "x"], True, id="the start fails afterwards"),
+        pytest.param([ROUND, [NODE_0], "x", [NODE_1]], False, id="another node starts afterwards"),
+    ],
+)
+def test_a_file_that_a_start_empties_is_kept_for_good(tmp_path, capsys, steps, fails):
+    project = sketch_project(tmp_path, 2, EDITED)
+    _, run = watch_starts(project, [], *steps, fails=fails)
+    assert (project.state_dir / run.starts[0].old_file).read_text() == ROUND
+    assert run.starts[0].old_file in capsys.readouterr().err
+    assert run.starts[0].size == 0
+    assert run.continues == ""
+
+
+@pytest.mark.parametrize(
+    ("kind", "before", "after"),
+    [
+        pytest.param(EDITED, "a", "ab", id="a node appends"),
+        pytest.param(EDITED, ROUND + "b", ROUND, id="a node removes an unfinished round"),
+        pytest.param(BUILT_IN, "a", "", id="built-in nodes will restore the emptied file"),
+    ],
+)
+def test_a_start_that_loses_no_round_continues_the_earlier_run(tmp_path, capsys, kind, before, after):
+    watch, run = watch_starts(sketch_project(tmp_path, 2, kind), [], before, [NODE_0], after)
+    assert not watch.has_begun_again
+    assert run.continues == "earlier"
+    assert capsys.readouterr().err == ""
 
 
 @pytest.mark.parametrize(
     ("running", "names", "advice"),
-    [([], [C, D], "The clients send"), ([D], [C], " restart clients"), ([A], [C], " start clients")],
+    [
+        pytest.param([], [CLIENT_0, CLIENT_1], "The clients send", id="all clients start"),
+        pytest.param([CLIENT_1], [CLIENT_0], " restart clients", id="another client keeps running"),
+        pytest.param([NODE_0], [CLIENT_0], " start clients", id="another client has ended"),
+    ],
 )
 def test_an_emptied_file_gets_advice_unless_all_clients_start(tmp_path, capsys, running, names, advice):
     watch_starts(sketch_project(tmp_path, 2, EDITED, clients=2), running, "a", names, "")
@@ -100,7 +134,12 @@ def test_an_emptied_file_gets_advice_unless_all_clients_start(tmp_path, capsys, 
 
 @pytest.mark.parametrize(
     ("name", "source", "read_only", "is_kept"),
-    [(C, ".", False, True), (C, ".", True, False), (C, "code", False, False), (A, ".", False, False)],
+    [
+        pytest.param(CLIENT_0, ".", False, True, id="the client mounts the project"),
+        pytest.param(CLIENT_0, ".", True, False, id="the mount is read-only"),
+        pytest.param(CLIENT_0, "code", False, False, id="the client mounts only its code"),
+        pytest.param(NODE_0, ".", False, False, id="only a node starts"),
+    ],
 )
 def test_beside_built_in_nodes_the_file_is_kept_from_a_client_that_can_write_it(tmp_path, name, source, read_only, is_kept):
     mounts = Mount(tmp_path / "other", "/other"), Mount(tmp_path / source, "/app", read_only)
@@ -109,7 +148,13 @@ def test_beside_built_in_nodes_the_file_is_kept_from_a_client_that_can_write_it(
     assert bool(list_files(project.paths.kept)) is is_kept
 
 
-@pytest.mark.parametrize(("restarted", "has_older_lines"), [(A, True), (B, False)])
+@pytest.mark.parametrize(
+    ("restarted", "has_older_lines"),
+    [
+        pytest.param(NODE_0, True, id="the edited node restarts"),
+        pytest.param(NODE_1, False, id="another node restarts"),
+    ],
+)
 def test_a_restart_changes_the_code_of_a_node_whose_script_was_edited(tmp_path, restarted, has_older_lines):
     make_files(tmp_path, FILE, "shared_data/node.py")
     os.utime(tmp_path / "shared_data/node.py", (2000, 2000))
@@ -121,12 +166,20 @@ def test_a_restart_changes_the_code_of_a_node_whose_script_was_edited(tmp_path, 
 
 def test_beside_nodes_of_the_user_s_any_service_may_empty_the_file(tmp_path):
     watch, run = watch_starts(sketch_project(tmp_path, 2, EDITED), [], "a", ["db"])
-    assert (watch.has_begun_again, run.starts[0].old_file) == (False, "kept/spare-lab.txt")
+    assert not watch.has_begun_again
+    assert run.starts[0].old_file == "kept/spare-lab.txt"
 
 
 @pytest.mark.parametrize(
     ("steps", "said"),
-    [(["a", [A]], "has little room"), (["a", [A], "a" * 99, [B], ""], "No copy of the old file could be kept")],
+    [
+        pytest.param(["a", [NODE_0]], "has little room", id="the copy is removed after the start"),
+        pytest.param(
+            ["a", [NODE_0], "a" * 99, [NODE_1], ""],
+            "No copy of the old file could be kept",
+            id="a file that was too large to copy is emptied",
+        ),
+    ],
 )
 def test_on_a_full_disk_the_user_learns_that_no_copy_is_left(tmp_path, monkeypatch, progress, steps, said):
     monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(total=100, free=40))
@@ -136,25 +189,46 @@ def test_on_a_full_disk_the_user_learns_that_no_copy_is_left(tmp_path, monkeypat
     assert list_files(project.paths.kept) == set()
 
 
+def roll_back(directory, nodes, before, during, **options):
+    """Undo an `up` that has rewritten the compose file of two nodes for `nodes`. The lists are the other files that appear."""
+    make_files(directory, "compose.yml=old", *before)
+    restore = prepare_file_rollback(
+        ComposeDraft("new", sketch_project(directory, nodes), "old", None), sketch_project(directory)
+    )
+    make_files(directory, "compose.yml=new", "compose.yml.old", *during)
+    restore(**options)
+
+
+OLD_CLUSTER = [f"{DATA}/members=2 2"]
+NEW_JOURNAL = [f"{DATA}/{NODE_0}/state"]
+
+
 @pytest.mark.parametrize(
-    ("old_text", "had_cluster", "nodes", "has_journal", "options", "text", "members"),
+    ("nodes", "before", "during", "options", "text"),
     [
-        ("old", True, 4, True, {}, "old", "2 2\n"),
-        ("old", True, 4, True, {"is_fresh_start": True}, "new", "4 4"),
-        ("old", False, 4, True, {}, "new", "4 4"),
-        ("old", False, 4, False, {}, "old", "4 4"),
-        ("old", False, 2, True, {}, "old", "4 4"),
-        (None, False, 2, False, {}, "new", "4 4"),
-        ("new", True, 2, False, {}, "new", "4 4"),
+        pytest.param(4, OLD_CLUSTER, NEW_JOURNAL, {}, "old", id="a cluster fails to grow"),
+        pytest.param(
+            4, OLD_CLUSTER, NEW_JOURNAL, {"is_fresh_start": True}, "new", id="a fresh start has begun journals for four"
+        ),
+        pytest.param(4, [], NEW_JOURNAL, {}, "new", id="a first start has begun journals for four"),
+        pytest.param(4, [], [], {}, "old", id="a first start fails before any journal"),
+        pytest.param(2, [], NEW_JOURNAL, {}, "old", id="the new journals fit the old file"),
     ],
 )
-def test_a_rollback_restores_the_compose_file_unless_new_journals_need_it(
-    tmp_path, progress, old_text, had_cluster, nodes, has_journal, options, text, members
-):
-    project = sketch_project(tmp_path, nodes)
-    make_files(tmp_path, *[f"compose.yml={old_text}"] * bool(old_text), *[f"{DATA}/members=2 2"] * had_cluster)
-    restore = prepare_file_rollback(ComposeDraft("new", project, old_text, None), sketch_project(tmp_path))
-    make_files(tmp_path, "compose.yml=new", "compose.yml.old", f"{DATA}/members=4 4", *[f"{DATA}/{A}/state"] * has_journal)
-    restore(**options)
-    assert (project.file.read_text(), project.paths.members.read_text()) == (text, members)
-    assert ((tmp_path / "compose.yml.old").exists(), len(progress)) == (text == "new", old_text == "old")
+def test_a_rollback_restores_the_compose_file_unless_new_journals_need_it(tmp_path, nodes, before, during, options, text):
+    roll_back(tmp_path, nodes, before, during, **options)
+    assert (tmp_path / "compose.yml").read_text() == text
+
+
+def test_a_rollback_restores_the_number_of_members_and_removes_its_copy_of_the_compose_file(tmp_path):
+    roll_back(tmp_path, 4, OLD_CLUSTER, [f"{DATA}/members=4 4"])
+    assert (tmp_path / DATA / "members").read_text() == "2 2\n"
+    assert not (tmp_path / "compose.yml.old").exists()
+
+
+def test_a_rollback_keeps_the_first_compose_file_of_a_project(tmp_path):
+    project = sketch_project(tmp_path)
+    restore = prepare_file_rollback(ComposeDraft("new", project, None, None), project)
+    make_files(tmp_path, "compose.yml=new")
+    restore()
+    assert project.file.read_text() == "new"

@@ -48,14 +48,15 @@ def test_a_time_without_a_leader_and_a_wait_are_one_stall_if_they_overlap(sent_a
 
 
 @pytest.mark.parametrize(
-    ("state", "stalls"),
+    ("state", "news"),
     [
-        ({"cut_off": [2]}, False),
-        ({"cut_off": [2], "down": [1]}, True),
-        ({"cut_off": [2, 3], "nodes": 4}, True),
-        ({"cut_off": [2, 3], "nodes": 4, "back_at": 104.5}, False),
+        pytest.param({"cut_off": [2]}, [], id="one of three is cut off"),
+        pytest.param(
+            {"cut_off": [2], "down": [1]}, [(105, "has not grown for 1 s")], id="one of three is cut off and one is down"
+        ),
+        pytest.param({"cut_off": [2, 3], "nodes": 4}, [(105, "has not grown for 1 s")], id="two of four are cut off"),
+        pytest.param({"cut_off": [2, 3], "nodes": 4, "back_at": 104.5}, [], id="the partition lasts half a second"),
     ],
-    ids=str,
 )
-def test_a_partition_without_a_majority_stalls_before_the_leader_notices(state, stalls):
-    assert watch(**state)[:1] == ([(105, "has not grown for 1 s")] if stalls else [])
+def test_a_partition_without_a_majority_stalls_before_the_leader_notices(state, news):
+    assert watch(**state)[:1] == news

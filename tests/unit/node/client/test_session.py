@@ -349,12 +349,19 @@ def test_the_history_dates_a_message_by_its_first_attempt_even_if_no_node_accept
     assert [(row["text"], row["mono"]) for row in rows] == [("a", 1_000_000), ("b", 2_000_000), ("c", 14_000_000)]
 
 
-@pytest.mark.parametrize(("code", "last_seq", "is_kept"), [("gap", 3, True), ("gap", 4, False), ("no_quorum", 3, False)])
-def test_a_gap_stays_the_reason_until_a_node_has_the_missing_messages(code, last_seq, is_kept):
+@pytest.mark.parametrize(
+    ("code", "last_seq", "reason"),
+    [
+        pytest.param("gap", 3, ("gap", ""), id="the next node lacks message 4 too"),
+        pytest.param("gap", 4, None, id="the next node has message 4"),
+        pytest.param("no_quorum", 3, None, id="another refusal ends with its connection"),
+    ],
+)
+def test_a_gap_stays_the_reason_until_a_node_has_the_missing_messages(code, last_seq, reason):
     session = new_session(4)
     add(session, "a")
     link = connect(session)
     assert sent(session) == [(5, "a")]
     session.receive(link, refusal(5, code) | {"retry": True}, 0.0)
     connect(session, 1.0, last_seq=last_seq)
-    assert session.last_rejection == ((code, "") if is_kept else None)
+    assert session.last_rejection == reason

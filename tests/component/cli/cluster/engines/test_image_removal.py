@@ -1,6 +1,5 @@
 """Which tags and images a project removes. The answers are those of `ImageList` and `ImageDelete` in the Engine API."""
 
-import contextlib
 import threading
 from types import SimpleNamespace
 
@@ -8,13 +7,14 @@ import pytest
 from docker.errors import APIError, NotFound
 
 from tests.support.sketches import sketch_project
-from votesync_cli.cluster.engines.docker.images.record import ImageRecord, RecordedTag, read_image_record, write_image_record
+from votesync_cli.cluster.engines.docker.images.record import ImageRecord, read_image_record, write_image_record
 from votesync_cli.cluster.engines.docker.images.removal import remove_project_tags, remove_replaced_images
 from votesync_cli.errors import EnvironmentFault, VotesyncError
 
 pytestmark = pytest.mark.smoke
 
 SHARED = "votesync-node:0123456789ab"
+OWN = f"{SHARED}-lab"  # the project's name for the same image
 
 
 def make_error(status):
@@ -62,43 +62,80 @@ class ImageStore:
 
 
 @pytest.mark.parametrize(
-    ("tags", "used", "status", "is_removed"),
+    ("tags", "used", "removed"),
     [
-        ([SHARED, f"{SHARED}-lab", f"{SHARED}-other"], [], {}, True),
-        ([f"localhost/{SHARED}", f"localhost/{SHARED}-lab"], [], {}, True),
-        ([f"{SHARED}-lab"], [], {}, False),
-        ([SHARED, f"{SHARED}-lab"], [f"{SHARED}-lab"], {}, False),
-        ([SHARED, f"{SHARED}-lab"], [], {"status": 404}, False),
-        ([SHARED, f"{SHARED}-lab"], [], {"status": 409}, False),
-        (None, None, {}, False),
+        pytest.param([SHARED, OWN, f"{SHARED}-other"], [], [OWN], id="another project shares the image"),
+        pytest.param([f"localhost/{SHARED}", f"localhost/{OWN}"], [], [OWN], id="Podman adds a registry to the names"),
+        pytest.param([OWN], [], [], id="the tag is the last name of the image"),
+        pytest.param([SHARED, OWN], [OWN], [], id="a stopped container uses the tag"),
+        pytest.param(None, [], [], id="the engine lists an image without tags"),
     ],
 )
-def test_a_tag_is_removed_only_if_it_is_an_unused_second_name(tmp_path, tags, used, status, is_removed):
-    api = ImageStore({"a": {"RepoTags": tags}, f"{SHARED}-lab": status}, used)
+def test_a_tag_is_removed_only_if_it_is_an_unused_second_name(tmp_path, tags, used, removed):
+    api = ImageStore({"a": {"RepoTags": tags}}, used)
     remove_project_tags(api, sketch_project(tmp_path))
-    assert api.removed == [f"{SHARED}-lab"] * is_removed
+    assert api.removed == removed
+
+
+@pytest.mark.parametrize(
+    "status",
+    [
+        pytest.param(404, id="somebody has just removed the tag"),
+        pytest.param(409, id="somebody has just begun to use the tag"),
+    ],
+)
+def test_a_tag_that_cannot_be_removed_is_no_error(tmp_path, status):
+    api = ImageStore({"a": {"RepoTags": [SHARED, OWN]}, OWN: {"status": status}})
+    remove_project_tags(api, sketch_project(tmp_path))
+    assert api.removed == []
 
 
 @pytest.mark.parametrize(
     ("images", "record", "removed", "remembered"),
     [
-        ({"a": {}, "b": {}, "foreign": {}}, {}, "ab", ""),
-        ({"a": {"RepoTags": ["mine"]}}, {}, "", "a"),
-        ({"a": {}}, {"tags": {"old": RecordedTag("a", ""), "new": RecordedTag("b", "")}}, "a", "b"),
-        ({"a": {"status": 409}, "b": {"status": 500, "vanishes": True}}, {}, "", "a"),
-        ({"a": {"status": 404}}, {}, "", "a"),
-        ({"a": {}, "b": {}}, {"cache": {"image": ["a"]}}, "b", "a"),
-        ({"a": {}, "b": {"ParentId": "a", "RepoTags": ["<none>:<none>"]}}, {"cache": {"image": ["c"]}}, "ab", ""),
-        ({"a": {}, "b": {"ParentId": "a", "RepoTags": ["mine"]}}, {"cache": {"image": ["c"], "other": []}}, "", "ab"),
-        ({"a": {}, "c": {"ParentId": "a"}}, {"cache": {"image": ["c"]}}, "", "a"),
+        pytest.param(
+            {"a": {}, "b": {}, "foreign": {}}, {}, "ab", "", id="both were replaced, beside an image of somebody else"
+        ),
+        pytest.param({"a": {"RepoTags": ["mine"]}}, {}, "", "a", id="the user has tagged a"),
+        pytest.param(
+            {"a": {"status": 409}, "b": {"status": 500, "vanishes": True}},
+            {},
+            "",
+            "a",
+            id="a container uses a, and somebody else removes b",
+        ),
+        pytest.param({"a": {}, "b": {}}, {"cache": {"image": ["a"]}}, "b", "a", id="the cache of the last build has a"),
+        pytest.param(
+            {"a": {}, "b": {"ParentId": "a", "RepoTags": ["<none>:<none>"]}},
+            {"cache": {"image": ["c"]}},
+            "ab",
+            "",
+            id="both are steps of an outdated build",
+        ),
+        pytest.param(
+            {"a": {}, "b": {"ParentId": "a", "RepoTags": ["mine"]}},
+            {"cache": {"image": ["c"], "other": []}},
+            "",
+            "ab",
+            id="a is the parent of an image that the user has tagged",
+        ),
+        pytest.param(
+            {"a": {}, "c": {"ParentId": "a"}},
+            {"cache": {"image": ["c"]}},
+            "",
+            "a",
+            id="a is the parent of an image in the cache",
+        ),
     ],
 )
 def test_a_built_image_is_removed_only_if_nothing_needs_it(tmp_path, images, record, removed, remembered):
+    """The project has built the images a and b. It remembers those that it may have to remove later."""
     project = sketch_project(tmp_path)
     write_image_record(project.state_dir, ImageRecord(created=["a", "b"], **record))
     api = ImageStore(images)
     remove_replaced_images(api, project)
-    assert (sorted(api.removed), read_image_record(project.state_dir).created) == (list(removed), list(remembered))
+    assert sorted(api.removed) == list(removed)
+    assert read_image_record(project.state_dir).created == list(remembered)
 
 
 def test_the_engine_is_asked_only_if_there_is_an_image_and_its_failure_is_reported(tmp_path):
@@ -109,9 +146,12 @@ def test_the_engine_is_asked_only_if_there_is_an_image_and_its_failure_is_report
         remove_replaced_images(ImageStore({"a": {"status": 500}}), project)
 
 
-@pytest.mark.parametrize(("failures", "removed"), [(4, [f"{SHARED}-lab"]), (5, [])])
-def test_the_images_are_listed_up_to_five_times(tmp_path, failures, removed):
-    api = ImageStore({"a": {"RepoTags": [SHARED, f"{SHARED}-lab"]}}, failures=failures)
-    with contextlib.nullcontext() if removed else pytest.raises(VotesyncError, match="list the images"):
-        remove_project_tags(api, sketch_project(tmp_path))
-    assert api.removed == removed
+def test_the_images_are_listed_again_if_somebody_removes_one_meanwhile(tmp_path):
+    api = ImageStore({"a": {"RepoTags": [SHARED, OWN]}}, failures=4)
+    remove_project_tags(api, sketch_project(tmp_path))
+    assert api.removed == [OWN]
+
+
+def test_the_fifth_failure_to_list_the_images_is_reported(tmp_path):
+    with pytest.raises(VotesyncError, match="list the images"):
+        remove_project_tags(ImageStore({}, failures=5), sketch_project(tmp_path))

@@ -265,7 +265,14 @@ def test_a_truncated_or_damaged_archive_and_any_other_file_are_rejected(run, tmp
             unpack_archive(tmp_path / "cut.tar.gz")
 
 
-@pytest.mark.parametrize(("files", "size", "is_accepted"), [(2, 4, True), (1, 4, False), (2, 3, False)])
+@pytest.mark.parametrize(
+    ("files", "size", "is_accepted"),
+    [
+        pytest.param(2, 4, True, id="exactly at both limits"),
+        pytest.param(1, 4, False, id="one file too many"),
+        pytest.param(2, 3, False, id="one MiB too large"),
+    ],
+)
 def test_the_limits_count_the_files_but_not_their_directories(tmp_path, monkeypatch, files, size, is_accepted):
     monkeypatch.setattr(pack, "MAX_FILES", files)
     monkeypatch.setattr(pack, "MAX_ARCHIVE_BYTES", size << 20)
@@ -278,7 +285,9 @@ def test_an_archive_is_durable_has_no_time_and_leaves_out_only_single_files(run,
     (run.path / "a b").touch()
     is_synced = watch_syncs(monkeypatch)
     packed = pack_run(run, tmp_path / "run.tar.gz", force=False)
-    assert (packed.files, is_synced(packed.path), packed.path.read_bytes()[4:8]) == (13, True, bytes(4))
+    assert packed.files == 13
+    assert is_synced(packed.path)
+    assert packed.path.read_bytes()[4:8] == bytes(4)
 
 
 def test_a_failure_of_the_disk_is_named_and_leaves_nothing(run, tmp_path, monkeypatch):

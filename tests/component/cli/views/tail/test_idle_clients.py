@@ -66,25 +66,30 @@ def test_the_reason_for_a_silence_is_said_after_each_last_round(capsys):
 
 
 @pytest.mark.parametrize(
-    ("action", "count", "advice"),
+    ("action", "advice"),
     [
-        ("kill", 1, ""),
-        ("kill", 2, "Start the nodes with `votesync up`."),
-        ("pause", 2, "Resume the nodes with `votesync unpause all`."),
+        pytest.param(MemoryEngine.kill, "Start the nodes with `votesync up`.", id="two of four nodes are killed"),
+        pytest.param(MemoryEngine.pause, "Resume the nodes with `votesync unpause all`.", id="two of four nodes are paused"),
     ],
 )
-def test_without_a_majority_tail_and_top_advise_what_status_does(tmp_path, action, count, advice):
+def test_without_a_majority_tail_advises_what_status_does_and_top_does_not_advise_sending(tmp_path, action, advice):
     project = generated(tmp_path, 4, clients=0)
-    engine = MemoryEngine(project, project.services, leader=0, healthy=not advice)
-    for node in project.nodes[:count]:
-        getattr(engine, action)(project, node.name)
+    engine = MemoryEngine(project, project.services, healthy=False)
+    for node in project.nodes[:2]:
+        action(engine, project, node.name)
     nodes = query_node_statuses(engine, project, 1.0)
-    hint = build_snapshot("p", nodes, RoundMeter(), 0.0, "Send more.").idle_hint
-    if advice:
-        assert status_table("p", nodes).page[-1] == advice
-        assert (explain_silence(engine, project), hint) == (f"No majority of the nodes is healthy. {advice}", "")
-    else:
-        assert (explain_silence(engine, project), hint) == (idle_clients_hint(engine, project), "Send more.")
+    assert status_table("p", nodes).page[-1] == advice
+    assert explain_silence(engine, project) == f"No majority of the nodes is healthy. {advice}"
+    assert build_snapshot("p", nodes, RoundMeter(), 0.0, "Send more.").idle_hint == ""
+
+
+def test_with_three_of_four_nodes_tail_and_top_advise_sending(tmp_path):
+    project = generated(tmp_path, 4, clients=0)
+    engine = MemoryEngine(project, project.services)
+    engine.kill(project, "cluster_sync_1")
+    nodes = query_node_statuses(engine, project, 1.0)
+    assert explain_silence(engine, project) == idle_clients_hint(engine, project)
+    assert build_snapshot("p", nodes, RoundMeter(), 0.0, "Send more.").idle_hint == "Send more."
 
 
 def test_nodes_of_the_user_that_were_not_asked_count_while_they_run(tmp_path, monkeypatch):

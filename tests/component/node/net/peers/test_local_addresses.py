@@ -42,7 +42,16 @@ def test_the_addresses_are_those_of_the_moved_directory_and_not_of_a_copy_in_its
         assert addresses.find_address(1) == later
 
 
-@pytest.mark.parametrize("content", [None, b"", b"[]", b'{"records": {"b": 1}}', b"\xff"])
+@pytest.mark.parametrize(
+    "content",
+    [
+        pytest.param(None, id="deleted"),
+        pytest.param(b"", id="emptied"),
+        pytest.param(b"[]", id="other JSON"),
+        pytest.param(b'{"records": {"b": 1}}', id="an invalid record"),
+        pytest.param(b"\xff", id="not UTF-8"),
+    ],
+)
 def test_the_last_addresses_stay_while_the_file_is_unusable(tmp_path, content):
     address = free_addresses(1)[0]
     record_node(tmp_path, address)

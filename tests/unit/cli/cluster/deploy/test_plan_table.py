@@ -18,9 +18,19 @@ LAB = Path("/lab")
 @pytest.mark.parametrize(
     ("kind", "fields", "reasons"),
     [
-        (HAND_WRITTEN, {"inactive_services": ("cluster_sync_2",)}, []),
-        (BUILT_IN, {"inactive_services": ("cluster_sync_2",)}, ["not in compose.yml any more"]),
-        (HAND_WRITTEN, {"switched_off": sketch_project(LAB).nodes[1:]}, ["it has no replicas"]),
+        pytest.param(HAND_WRITTEN, {"inactive_services": ("cluster_sync_2",)}, [], id="another profile in a hand-written file"),
+        pytest.param(
+            BUILT_IN,
+            {"inactive_services": ("cluster_sync_2",)},
+            ["not in compose.yml any more"],
+            id="another profile in a generated file",
+        ),
+        pytest.param(
+            HAND_WRITTEN,
+            {"switched_off": sketch_project(LAB).nodes[1:]},
+            ["it has no replicas"],
+            id="a service is scaled to zero",
+        ),
     ],
 )
 def test_a_service_of_another_profile_stays_in_a_hand_written_project(kind, fields, reasons):
@@ -31,12 +41,28 @@ def test_a_service_of_another_profile_stays_in_a_hand_written_project(kind, fiel
 @pytest.mark.parametrize(
     ("kind", "client", "recreated", "step"),
     [
-        (EDITED, client_state(0), ["cluster_sync_1"], ("recreate", "nodes are recreated, which ends its connection")),
-        (EDITED, client_state(0), ["cluster_sync_1", "client_1"], ("recreate", "edited")),
-        (EDITED, client_state(0), [], ("nothing", "already running")),
-        (BUILT_IN, client_state(0), ["cluster_sync_1"], ("nothing", "already running")),
-        (EDITED, client_state(0, "exited", exit_code=0), ["cluster_sync_1"], ("nothing", "finished")),
-        (EDITED, client_state(0, "exited"), [], ("start", "exited")),
+        pytest.param(
+            EDITED,
+            client_state(0),
+            ["cluster_sync_1"],
+            ("recreate", "nodes are recreated, which ends its connection"),
+            id="a node of the user's is recreated",
+        ),
+        pytest.param(
+            EDITED, client_state(0), ["cluster_sync_1", "client_1"], ("recreate", "edited"), id="the client was edited too"
+        ),
+        pytest.param(EDITED, client_state(0), [], ("nothing", "already running"), id="nothing has changed"),
+        pytest.param(
+            BUILT_IN, client_state(0), ["cluster_sync_1"], ("nothing", "already running"), id="a built-in node is recreated"
+        ),
+        pytest.param(
+            EDITED,
+            client_state(0, "exited", exit_code=0),
+            ["cluster_sync_1"],
+            ("nothing", "finished"),
+            id="the client has finished",
+        ),
+        pytest.param(EDITED, client_state(0, "exited"), [], ("start", "exited"), id="the client has exited without success"),
     ],
 )
 def test_a_running_client_of_the_user_s_is_recreated_with_a_node(kind, client, recreated, step):
@@ -44,7 +70,8 @@ def test_a_running_client_of_the_user_s_is_recreated_with_a_node(kind, client, r
     _, other_node, last = list_steps(
         sketch_project(LAB, 2, kind, clients=1), [node_state(0), node_state(1), client], recreations
     )
-    assert (other_node.kind, (last.kind, last.reason)) == ("nothing", step)
+    assert other_node.kind == "nothing"
+    assert (last.kind, last.reason) == step
 
 
 def test_removals_come_in_a_group_of_their_own_and_a_rollback_may_keep_volumes():
@@ -59,18 +86,28 @@ def test_a_client_is_removed_before_a_node_whatever_their_names():
 
 
 @pytest.mark.parametrize(
-    ("job", "kind"), [([], "create"), ([client_state(1)], "nothing"), ([client_state(1, "exited", exit_code=0)], "start")]
+    ("job", "kind"),
+    [
+        pytest.param([], "create", id="the job has never run"),
+        pytest.param([client_state(1)], "nothing", id="the job still runs"),
+        pytest.param([client_state(1, "exited", exit_code=0)], "start", id="the job has finished"),
+    ],
 )
 def test_a_finished_job_runs_again_before_new_nodes_even_if_a_client_keeps_running(job, kind):
+    """`client_2` is the job."""
     graph = DependencyGraph({"cluster_sync_1": {"client_2": COMPLETED}})
     steps = list_steps(sketch_project(LAB, 1, WITHOUT_PEERS, clients=2, dependencies=graph), [client_state(0), *job], {})
     assert [step.kind for step in steps] == ["create", "nothing", kind]
 
 
 @pytest.mark.parametrize(
-    ("name", "condition", "is_awaited"),
-    [("cluster_sync_1", LINKED, False), ("cluster_sync_1", STARTED, True), ("client_1", LINKED, True)],
+    ("name", "condition", "awaited"),
+    [
+        pytest.param("cluster_sync_1", LINKED, [], id="a node links a client"),
+        pytest.param("cluster_sync_1", STARTED, ["client_2"], id="a node depends on a client"),
+        pytest.param("client_1", LINKED, ["client_2"], id="a client links a client"),
+    ],
 )
-def test_a_node_does_not_wait_for_a_client_that_it_only_links(name, condition, is_awaited):
+def test_a_node_does_not_wait_for_a_client_that_it_only_links(name, condition, awaited):
     project = sketch_project(LAB, 2, EDITED, clients=2, dependencies=DependencyGraph({name: {"client_2": condition}}))
-    assert order_start(project).list_needed([name]) == ["client_2"] * is_awaited
+    assert order_start(project).list_needed([name]) == awaited

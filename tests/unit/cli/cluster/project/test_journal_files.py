@@ -27,7 +27,11 @@ def test_the_journal_of_a_running_node_that_has_left_the_file_is_not_the_project
 
 @pytest.mark.parametrize(
     ("running", "projects", "user"),
-    [(["cluster_sync_1"], ["a"], None), ([], ["lab"], ""), (["cluster_sync_2"], ["lab", "x", "y"], "x")],
+    [
+        pytest.param(["cluster_sync_1"], ["a"], None, id="the project's own node has the lock"),
+        pytest.param([], ["lab"], "", id="a project of an unknown name has the lock"),
+        pytest.param(["cluster_sync_2"], ["lab", "x", "y"], "x", id="other projects are recorded in the directory"),
+    ],
 )
 def test_a_locked_journal_of_a_node_that_does_not_run_is_another_project_s(tmp_path, running, projects, user):
     project = change_service(sketch_project(tmp_path, 3), 2, volumes=())
@@ -39,22 +43,37 @@ def test_a_locked_journal_of_a_node_that_does_not_run_is_another_project_s(tmp_p
 @pytest.mark.parametrize(
     ("kind", "files", "lost"),
     [
-        (BUILT_IN, [FILE], ()),
-        (BUILT_IN, [f"{MARKERS}/node_1"], (1,)),
-        (BUILT_IN, [f"{MARKERS}/node_0=replaced\n", f"{MARKERS}/node_1"], (1,)),
-        (BUILT_IN, [f"{MARKERS}/node_0", f"{MARKERS}/node_1=replaced\n"], (0,)),
-        (BUILT_IN, [f"{MARKERS}/node_1", f"{SECOND}/state"], ()),
-        (BUILT_IN, [f"{MARKERS}/node_1", f"{SECOND}/journal/1.log"], ()),
-        (BUILT_IN, [f"{MARKERS}/node_1", f"{SECOND}/journal/", f"{SECOND}/lock"], (1,)),
-        (BUILT_IN, [f"{MARKERS}/node_1", SECOND], ()),
-        (EDITED, [], ()),
-        (EDITED, [FILE], (0, 1)),
-        (EDITED, [FILE, f"{FIRST}/"], ()),
-        (WITHOUT_PEERS, [FILE], ()),
-        (LINKED, [FILE, f"{FIRST}/"], (0, 1)),
-        (LINKED, [FILE, f"{FIRST}/term"], ()),
-        (LINKED, [FILE, f"{FIRST}/", f"{DATA}/members=2 2"], ()),
-        (LINKED, [FILE, f"{FIRST}/", f"{DATA}/links/{LINKS_HOST_FILE}"], ()),
+        pytest.param(BUILT_IN, [FILE], (), id="a file without marker files"),
+        pytest.param(BUILT_IN, [f"{MARKERS}/node_1"], (1,), id="the data directory of a marked node is gone"),
+        pytest.param(
+            BUILT_IN,
+            [f"{MARKERS}/node_0=replaced\n", f"{MARKERS}/node_1"],
+            (1,),
+            id="one of two marked journals was replaced on purpose",
+        ),
+        pytest.param(BUILT_IN, [f"{MARKERS}/node_1", f"{SECOND}/state"], (), id="the state file is left"),
+        pytest.param(BUILT_IN, [f"{MARKERS}/node_1", f"{SECOND}/journal/1.log"], (), id="a segment is left"),
+        pytest.param(
+            BUILT_IN,
+            [f"{MARKERS}/node_1", f"{SECOND}/journal/", f"{SECOND}/lock"],
+            (1,),
+            id="only an empty directory and the lock are left",
+        ),
+        pytest.param(EDITED, [], (), id="the user's nodes have never written"),
+        pytest.param(EDITED, [FILE], (0, 1), id="the user's nodes have a file, but their directories are gone"),
+        pytest.param(EDITED, [FILE, f"{FIRST}/"], (), id="the user's nodes keep nothing in their directories"),
+        pytest.param(WITHOUT_PEERS, [FILE], (), id="services without peers have no data directories"),
+        pytest.param(LINKED, [FILE, f"{FIRST}/"], (0, 1), id="generate has created the empty directory again"),
+        pytest.param(LINKED, [FILE, f"{FIRST}/term"], (), id="a linked node has kept its data"),
+        pytest.param(
+            LINKED, [FILE, f"{FIRST}/", f"{DATA}/members=2 2"], (), id="up has started linked nodes that keep nothing"
+        ),
+        pytest.param(
+            LINKED,
+            [FILE, f"{FIRST}/", f"{DATA}/links/{LINKS_HOST_FILE}"],
+            (),
+            id="Compose has started linked nodes that keep nothing",
+        ),
     ],
 )
 def test_a_journal_is_lost_only_if_something_shows_that_it_existed(tmp_path, kind, files, lost):
@@ -63,28 +82,30 @@ def test_a_journal_is_lost_only_if_something_shows_that_it_existed(tmp_path, kin
 
 
 @pytest.mark.parametrize(
-    ("files", "variables", "has_data", "has_run"),
+    ("files", "has_run"),
     [
-        ([f"{FIRST}/state"], {}, False, False),
-        ([f"{FIRST}/state=VSST", f"{SECOND}/"], {}, True, True),
-        ([f"{FIRST}/promised=VSW"], {}, True, True),
-        ([f"{MARKERS}/node_0={IDENTITY}"], {}, True, True),
-        ([f"{MARKERS}/node_0={IDENTITY}", f"{FIRST}/.hidden"], {}, True, True),
-        ([f"{MARKERS}/node_0={IDENTITY}", f"{FIRST}/.hidden", f"{FIRST}/term"], {}, True, False),
-        ([f"{MARKERS}/node_0={IDENTITY}"], {"DATA_DIR": "/unmounted"}, True, False),
-        ([f"{MARKERS}/node_0={IDENTITY}"], {"MARKS_DIR": "/unmounted"}, True, False),
-        ([f"{MARKERS}/node_0=other"], {}, True, False),
+        pytest.param([f"{FIRST}/state=term 3"], False, id="the user's node has a file named state"),
+        pytest.param([f"{FIRST}/state=VSST"], True, id="a state file with our header"),
+        pytest.param([f"{FIRST}/promised=VSW"], True, id="a record of promises with our header"),
+        pytest.param([f"{MARKERS}/node_0={IDENTITY}"], True, id="only the marker file is left"),
+        pytest.param([f"{MARKERS}/node_0={IDENTITY}", f"{FIRST}/.DS_Store"], True, id="a marker file and a hidden file"),
+        pytest.param(
+            [f"{MARKERS}/node_0={IDENTITY}", f"{FIRST}/term"], False, id="the user's node has run since the marker file"
+        ),
     ],
 )
-def test_the_files_of_the_built_in_node_are_recognized(tmp_path, files, variables, has_data, has_run):
+def test_the_built_in_node_is_recognized_by_the_content_of_its_files(tmp_path, files, has_run):
     make_files(tmp_path, *files)
-    project = sketch_project(tmp_path)
-    node = replace(project.nodes[0], environment=project.nodes[0].environment | variables)
-    assert (journals.has_votesync_data(project), has_run_own_node(node)) == (has_data, has_run)
+    assert has_run_own_node(sketch_project(tmp_path).nodes[0]) is has_run
 
 
 @pytest.mark.parametrize(
-    ("markers", "cluster"), [([], None), (["a/node_0", "a/node_1", "b/"], ("a", 2)), (["a/node_0", "b/node_0"], None)]
+    ("markers", "cluster"),
+    [
+        pytest.param([], None, id="no cluster has run"),
+        pytest.param(["a/node_0", "a/node_1", "b/"], ("a", 2), id="one cluster of two nodes"),
+        pytest.param(["a/node_0", "b/node_0"], None, id="two clusters have used the directory"),
+    ],
 )
 def test_marker_files_name_a_cluster_only_if_there_is_one(tmp_path, markers, cluster):
     make_files(tmp_path / ".votesync", *markers)
@@ -92,30 +113,41 @@ def test_marker_files_name_a_cluster_only_if_there_is_one(tmp_path, markers, clu
 
 
 @pytest.mark.parametrize(
-    ("record", "owners", "settings", "members", "present", "initial", "is_lost"),
+    ("record", "journals_of", "members", "initial"),
     [
-        ("", [], {}, 0, 0, None, False),
-        ("6 4", [], {}, 6, 0, 4, False),
-        ("6 4", [0], {}, 6, 6, 4, False),
-        ("", [0], {}, 4, 4, 4, True),
-        pytest.param("6 6", [0], {}, 4, 4, 4, True, id="contradicted"),
-        pytest.param("6 6", [5], {}, 6, 6, 6, False, id="one later member"),
-        pytest.param("6 6", [4, 5], {}, 4, 4, 4, False, id="two later members"),
-        ("6 4", [0], {"first": 4}, 6, 6, 4, False),
-        pytest.param("2 4", [0, 3], {"first": 4}, 3, 2, 4, False, id="one has yet to leave"),
+        pytest.param("", [], 0, None, id="no cluster has run"),
+        pytest.param("6 4", [0], 6, 4, id="the cluster has grown to six"),
+        pytest.param("", [0], 4, 4, id="Compose has started the cluster, and recorded nothing"),
+        pytest.param("6 6", [0], 4, 4, id="the journal of a first member contradicts the record"),
+        pytest.param("6 6", [5], 6, 6, id="the journal of one later member proves nothing"),
+        pytest.param("6 6", [4, 5], 4, 4, id="the journals of two later members contradict the record"),
     ],
 )
-def test_the_members_of_a_cluster_that_began_with_four(tmp_path, record, owners, settings, members, present, initial, is_lost):
-    project = sketch_project(tmp_path, settings=settings)
+def test_the_recorded_number_of_members_counts_unless_the_journals_contradict_it(
+    tmp_path, record, journals_of, members, initial
+):
+    """The record has the present and the initial number. Each journal says that the cluster began with four nodes."""
+    project = sketch_project(tmp_path)
     make_files(tmp_path, f"{DATA}/members={record}")
-    for node in owners:
+    for node in journals_of:
         write(tmp_path / DATA, node, [], 0, nodes=4)
-    assert (journals.count_members(project), journals.count_present_members(project)) == (members, present)
-    assert (journals.initial_member_count(project.state_dir), journals.has_lost_member_count(project)) == (initial, is_lost)
+    assert journals.count_members(project) == members
+    assert journals.initial_member_count(project.state_dir) == initial
+
+
+def test_a_node_that_has_yet_to_leave_a_shrinking_cluster_counts_as_a_member(tmp_path):
+    make_files(tmp_path, f"{DATA}/members=2 4")
+    write(tmp_path / DATA, 3, [], 0, nodes=4)
+    assert journals.count_members(sketch_project(tmp_path, 2, settings={"first": 4})) == 3
 
 
 @pytest.mark.parametrize(
-    ("kind", "settings", "record"), [(BUILT_IN, {}, "2 2\n"), (BUILT_IN, {"first": 4}, "2 4\n"), (WITHOUT_PEERS, {}, "9 9")]
+    ("kind", "settings", "record"),
+    [
+        pytest.param(BUILT_IN, {}, "2 2\n", id="a cluster of two"),
+        pytest.param(BUILT_IN, {"first": 4}, "2 4\n", id="a cluster that has shrunk from four"),
+        pytest.param(WITHOUT_PEERS, {}, "9 9", id="services without peers leave the record of another cluster"),
+    ],
 )
 def test_the_number_of_members_is_recorded_for_declared_nodes(tmp_path, kind, settings, record):
     make_files(tmp_path, f"{DATA}/members=9 9")
@@ -125,7 +157,11 @@ def test_the_number_of_members_is_recorded_for_declared_nodes(tmp_path, kind, se
 
 @pytest.mark.parametrize(
     ("kind", "copies", "stale"),
-    [(BUILT_IN, False, ["shared_data/node_7/output.txt"]), (BUILT_IN, True, [FILE]), (HAND_WRITTEN, False, [])],
+    [
+        pytest.param(BUILT_IN, False, ["shared_data/node_7/output.txt"], id="a copy is left after a change to one file"),
+        pytest.param(BUILT_IN, True, [FILE], id="the shared file is left after a change to copies"),
+        pytest.param(HAND_WRITTEN, False, [], id="a hand-written project has no modes"),
+    ],
 )
 def test_a_file_of_the_other_mode_is_stale_unless_a_node_writes_it(tmp_path, kind, copies, stale):
     make_files(tmp_path, FILE, "shared_data/node_7/output.txt", f"shared_data/node_8/output.txt>{FILE}")

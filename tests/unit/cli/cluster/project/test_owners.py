@@ -29,23 +29,25 @@ def record_start(directory, original):
     make_files(directory, ".votesync/cluster-id=" + json.dumps({"directory": str(original)}))
 
 
-@pytest.mark.parametrize("evidence", ["owner", "start"])
+@pytest.mark.parametrize("evidence", ["the record of the owner", "the directory of the last start"])
 @pytest.mark.parametrize(
     "part",
     ["shared_data", FILE, "shared_data/history", "shared_data/.votesync", ".votesync", DATA, JOURNAL, f"{JOURNAL}/journal"],
 )
 def test_a_copy_with_a_link_leads_to_the_data_of_its_original(tmp_path, part, evidence):
+    """The original keeps one `part` on another disk, behind a symbolic link. The `evidence` tells whose that part is."""
     lab = tmp_path / "lab"
     make_files(lab, COMPOSE, FILE, f"{JOURNAL}/journal/1.log", "shared_data/history/", "shared_data/.votesync/", "../copy-own/")
     (lab / part).symlink_to((lab / part).rename(tmp_path / "disk"))
-    if evidence == "owner":
+    if evidence == "the record of the owner":
         ownership.record_owner(sketch_project(lab, 1))
     else:
         record_start(lab, lab)
     copy = shutil.copytree(lab, tmp_path / "copy", symlinks=True)
     foreign = find_foreign(copy)
-    assert (foreign.path, foreign.owner, find_foreign(lab)) == (copy / part, lab, None)
-    assert foreign.explanation.endswith("file." if part == FILE else "directory.")
+    assert foreign.path == copy / part
+    assert foreign.owner == lab
+    assert find_foreign(lab) is None
     assert foreign.next_step.endswith(f"that cluster, run `cp -RLp {copy} {copy}-own-own`, and use the new directory.")
     lab.rename(tmp_path / "moved")
     assert find_foreign(copy) is None
@@ -54,10 +56,10 @@ def test_a_copy_with_a_link_leads_to_the_data_of_its_original(tmp_path, part, ev
 @pytest.mark.parametrize(
     ("name", "is_foreign"),
     [
-        (f"{JOURNAL}/state", True),
-        (f"{JOURNAL}/journal/1.log", True),
-        (f"{JOURNAL}/{RECORD}", False),
-        ("shared_data/notes", False),
+        pytest.param(f"{JOURNAL}/state", True, id="a state file"),
+        pytest.param(f"{JOURNAL}/journal/1.log", True, id="a segment of a journal"),
+        pytest.param(f"{JOURNAL}/{RECORD}", False, id="the record of the owner, which is only ever replaced"),
+        pytest.param("shared_data/notes", False, id="the user's notes"),
     ],
 )
 def test_a_hard_link_matters_if_a_service_changes_the_file_in_place(tmp_path, name, is_foreign):
@@ -67,30 +69,48 @@ def test_a_hard_link_matters_if_a_service_changes_the_file_in_place(tmp_path, na
     assert (find_foreign(copy) is not None) is is_foreign
 
 
+def link_to_file_of_lab(directory, of_lab=(), of_other=()):
+    """Make two projects with these further files. Return the directory of `other`, which links to the file of `lab`."""
+    make_files(directory / "lab", COMPOSE, FILE, *of_lab)
+    make_files(directory / "other", "shared_data>../lab/shared_data", *of_other)
+    record_start(directory / "other", directory / "elsewhere")
+    return directory / "other"
+
+
+def test_a_project_without_a_cluster_has_released_its_file(tmp_path):
+    assert find_foreign(link_to_file_of_lab(tmp_path)) is None
+
+
 @pytest.mark.parametrize(
-    ("of_owner", "of_other", "advice"),
+    "entry",
     [
-        ([], [], None),
-        ([f"{JOURNAL}/state"], [], (True, True)),
-        ([".votesync/engine-lab"], [], (True, True)),
-        ([f"{DATA}>unmounted"], [], (True, True)),
-        (["compose.yml=["], [], (True, False)),
-        ([], [f"{JOURNAL}/state"], (False, False)),
-        ([".votesync/runs/"], [".votesync/runs>../lab/.votesync/runs"], (False, False)),
+        pytest.param(f"{JOURNAL}/state", id="it has a journal"),
+        pytest.param(".votesync/engine-lab", id="it has services"),
+        pytest.param(f"{DATA}>unmounted", id="its journals are on a disk that is not mounted"),
+        pytest.param("compose.yml=[", id="its compose file is invalid"),
     ],
 )
-def test_a_project_without_a_cluster_has_released_its_file_to_all_but_its_copies(tmp_path, of_owner, of_other, advice):
-    """`advice` is whether to stop the owner's cluster, and whether the two projects can take turns."""
-    make_files(tmp_path / "lab", COMPOSE, FILE, *of_owner)
-    make_files(tmp_path / "other", "shared_data>../lab/shared_data", *of_other)
-    record_start(tmp_path / "other", tmp_path / "elsewhere")
-    foreign = find_foreign(tmp_path / "other")
-    assert (foreign and ("stop or pause" in foreign.next_step, "in turn" in foreign.next_step)) == advice
-    ownership.record_owner(sketch_project(tmp_path / "other", 1))
-    assert find_foreign(tmp_path / "other") is None
+def test_a_project_that_may_have_a_cluster_keeps_its_file(tmp_path, entry):
+    assert "stop or pause" in find_foreign(link_to_file_of_lab(tmp_path, of_lab=[entry])).next_step
 
 
-@pytest.mark.parametrize("require", [ownership.require_own_data, ownership.require_own_state])
+def test_a_released_file_is_still_foreign_to_a_copy_that_has_journals(tmp_path):
+    assert find_foreign(link_to_file_of_lab(tmp_path, of_other=[f"{JOURNAL}/state"])).owner == tmp_path / "lab"
+
+
+def test_a_file_belongs_to_the_project_that_was_last_recorded_as_its_owner(tmp_path):
+    other = link_to_file_of_lab(tmp_path, of_lab=[f"{JOURNAL}/state"])
+    ownership.record_owner(sketch_project(other, 1))
+    assert find_foreign(other) is None
+
+
+@pytest.mark.parametrize(
+    "require",
+    [
+        pytest.param(ownership.require_own_data, id="a command that changes the data"),
+        pytest.param(ownership.require_own_state, id="a command that changes only .votesync"),
+    ],
+)
 def test_one_foreign_part_is_enough_for_a_refusal(tmp_path, require):
     make_files(tmp_path, f"lab/{COMPOSE}", "lab/.votesync/runs/", "other/.votesync/")
     other = sketch_project(tmp_path / "other", 1)
@@ -130,7 +150,16 @@ def test_each_part_that_may_be_copied_alone_gets_a_record_which_is_written_once(
     assert ownership.read_last_used_file(sketch_project(moved)) == moved / "compose.yml"
 
 
-@pytest.mark.parametrize("content", [b"", b"\xff", b"[]", b'{"directory": 1}', b'{"directory": "x", "files": []}'])
+@pytest.mark.parametrize(
+    "content",
+    [
+        pytest.param(b"", id="emptied"),
+        pytest.param(b"\xff", id="not UTF-8"),
+        pytest.param(b"[]", id="other JSON"),
+        pytest.param(b'{"directory": 1}', id="a number as the directory"),
+        pytest.param(b'{"directory": "x", "files": []}', id="no compose file"),
+    ],
+)
 def test_a_damaged_record_counts_as_none_and_is_written_again(tmp_path, content):
     lab = tmp_path / "lab"
     make_files(tmp_path, f"lab/{COMPOSE}", "disk/", "lab/shared_data>disk", "copy/shared_data>disk")

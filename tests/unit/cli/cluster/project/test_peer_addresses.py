@@ -39,16 +39,16 @@ def test_a_cluster_with_its_first_members_needs_no_further_addresses():
 @pytest.mark.parametrize(
     ("peers", "is_direct"),
     [
-        ("0=a:6000,1=b:6001", True),
-        ("0=a:6000", True),
-        ("0=a:6000,1=b:6001,2=cluster_sync_3:6002", True),
-        ("0=0.0.0.0:6000,1=b:6001", True),
-        ("0=a:6000,1=127.0.0.1:7001", False),
-        ("0=a:6000,1=b:7001", False),
-        ("0=a:6000,1=b:6001,2=vm2:6002", False),
-        ("", False),
+        pytest.param("0=a:6000,1=b:6001", True, id="as generated"),
+        pytest.param("0=a:6000", True, id="node b was added later"),
+        pytest.param("0=a:6000,1=b:6001,2=cluster_sync_3:6002", True, id="a third node has left"),
+        pytest.param("0=0.0.0.0:6000,1=b:6001", True, id="the node's own address is a wildcard"),
+        pytest.param("0=a:6000,1=127.0.0.1:7001", False, id="a proxy on this machine"),
+        pytest.param("0=a:6000,1=b:7001", False, id="another port of node b"),
+        pytest.param("0=a:6000,1=b:6001,2=vm2:6002", False, id="a node on another machine"),
+        pytest.param("", False, id="the command sets PEERS"),
     ],
 )
-def test_addresses_that_the_user_has_chosen_are_recognized(peers, is_direct):
+def test_peers_are_direct_unless_the_user_has_chosen_other_addresses_than_those_of_the_nodes(peers, is_direct):
     project = make_project(peers)
     assert has_direct_peers(project, project.nodes[0]) == is_direct

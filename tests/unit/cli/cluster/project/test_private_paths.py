@@ -13,9 +13,11 @@ LAB = Path("/home/ana/lab")
 @pytest.mark.parametrize(
     ("value", "expected"),
     [
-        ("/home/ana/lab/data/output.txt is empty", "data/output.txt is empty"),
-        ("Run it in /home/ana/lab, twice", "Run it in ., twice"),
-        ({"causes": [{"new": (LAB / "a", 2, None)}]}, {"causes": [{"new": ["a", 2, None]}]}),
+        pytest.param("/home/ana/lab/data/output.txt is empty", "data/output.txt is empty", id="a file in a sentence"),
+        pytest.param("Run it in /home/ana/lab, twice", "Run it in ., twice", id="the directory itself"),
+        pytest.param(
+            {"causes": [{"new": (LAB / "a", 2, None)}]}, {"causes": [{"new": ["a", 2, None]}]}, id="a path in nested JSON"
+        ),
     ],
 )
 def test_a_path_becomes_relative(value, expected):
@@ -23,7 +25,14 @@ def test_a_path_becomes_relative(value, expected):
 
 
 @pytest.mark.parametrize(
-    "value", ["/home/ana/lab2/a", "/home/ana/lab.old", "/old/home/ana/lab/a", "0 / 1", {"text": f"{LAB}/a"}]
+    "value",
+    [
+        pytest.param("/home/ana/lab2/a", id="a directory with a longer name"),
+        pytest.param("/home/ana/lab.old", id="a directory with a suffix"),
+        pytest.param("/old/home/ana/lab/a", id="the same names below another directory"),
+        pytest.param("0 / 1", id="a slash that is no path"),
+        pytest.param({"text": f"{LAB}/a"}, id="a message of the user's"),
+    ],
 )
 def test_other_text_stays(value):
     assert remove_directories(value, [Path("/"), LAB]) == value

@@ -211,15 +211,22 @@ def test_minority_is_in_doubt_if_every_node_writes_alone_even_without_its_networ
 @pytest.mark.parametrize(
     ("proves", "fields", "dependence"),
     [
-        (ANSWERED, {}, Dependence(has_worked_with_all=True)),
-        (ANSWERED, {"late": LATE}, Dependence()),
-        (MINORITY, {"victims": (3,)}, Dependence()),
-        (MINORITY, {"victims": (3,), "late": LATE}, Dependence(stopped_without={3})),
-        (MINORITY, {"victims": (3,), "late": LATE, "have_others_written": True}, Dependence(worked_without={3})),
-        (MINORITY, {"victims": (2, 3), "late": LATE}, Dependence()),
+        pytest.param(ANSWERED, {}, Dependence(has_worked_with_all=True), id="all nodes run and answer"),
+        pytest.param(ANSWERED, {"late": LATE}, Dependence(), id="all nodes run and hang"),
+        pytest.param(MINORITY, {"victims": (3,)}, Dependence(), id="only the node that was cut off served the clients"),
+        pytest.param(
+            MINORITY, {"victims": (3,), "late": LATE}, Dependence(stopped_without={3}), id="the others hang without node 3"
+        ),
+        pytest.param(
+            MINORITY,
+            {"victims": (3,), "late": LATE, "have_others_written": True},
+            Dependence(worked_without={3}),
+            id="the others write without node 3",
+        ),
+        pytest.param(MINORITY, {"victims": (2, 3), "late": LATE}, Dependence(), id="the others hang without two nodes"),
     ],
 )
-def test_what_a_phase_shows_about_the_nodes_that_four_need(proves, fields, dependence):
+def test_a_phase_shows_whether_a_node_is_needed_only_if_that_node_alone_has_failed(proves, fields, dependence):
     phases = PhaseOutcome(MINORITY, 1, 0, 10), PhaseOutcome(proves, 1, 0, 10, **fields)
     assert observe_dependence(Trial(phase_outcomes=phases, nodes=4)) == dependence
 
@@ -227,14 +234,15 @@ def test_what_a_phase_shows_about_the_nodes_that_four_need(proves, fields, depen
 @pytest.mark.parametrize(
     ("loads", "absences", "fields", "suspect"),
     [
-        ([False, True], ABSENCE_SCENARIOS, {}, 1),
-        ([False], ABSENCE_SCENARIOS, {}, None),
-        ([True], ABSENCE_SCENARIOS[1:], {}, None),
-        ([True], ABSENCE_SCENARIOS, {"lone_writer": 0}, None),
-        ([True], ABSENCE_SCENARIOS, {"setup": GradeSetup()}, None),
+        pytest.param([False, True], ABSENCE_SCENARIOS, {}, 1, id="they worked once, and stop in every absence"),
+        pytest.param([False], ABSENCE_SCENARIOS, {}, None, id="they never worked"),
+        pytest.param([True], ABSENCE_SCENARIOS[1:], {}, None, id="one kind of absence was not tried"),
+        pytest.param([True], ABSENCE_SCENARIOS, {"lone_writer": 0}, None, id="a node has written alone"),
+        pytest.param([True], ABSENCE_SCENARIOS, {"setup": GradeSetup()}, None, id="the built-in node is graded"),
     ],
 )
 def test_a_node_is_suspected_if_working_nodes_stop_in_each_kind_of_its_absence(loads, absences, fields, suspect):
+    """`loads` says for each run without a fault whether the nodes worked. They stop without node 1 in the `absences`."""
     runs = [ScenarioResult("all-at-once", 1, (), dependence=Dependence(has_worked)) for has_worked in loads]
     runs += [ScenarioResult(name, 1, (), dependence=Dependence(stopped_without={1, 3})) for name in absences]
     assert replace(ScoreCard(GradeSetup("node"), tuple(runs)), **fields).suspect == suspect

@@ -82,10 +82,10 @@ def test_no_deadlock_is_claimed_without_a_silence_or_if_something_else_explains_
 @pytest.mark.parametrize(
     ("command", "ended", "is_rejected", "waiting"),
     [
-        ("kill", None, False, "node 0 has"),
-        ("kill", 1, False, "nodes 0 and 1 each have"),
-        ("pause", None, False, "nodes 0 and 1 each have"),
-        ("pause", 1, True, "node 0 has"),
+        pytest.param("kill", None, False, "node 0 has", id="node 1 is dead"),
+        pytest.param("kill", 1, False, "nodes 0 and 1 each have", id="node 1 was killed and runs again"),
+        pytest.param("pause", None, False, "nodes 0 and 1 each have", id="node 1 is paused"),
+        pytest.param("pause", 1, True, "node 0 has", id="node 1 has rejected its message"),
     ],
 )
 def test_nobody_waits_for_a_node_that_is_dead_or_has_refused(tmp_path, command, ended, is_rejected, waiting):

@@ -293,6 +293,13 @@ def test_up_gives_one_advice_for_all_its_reasons(tmp_path):
     assert text.count("`votesync") == text.count("`votesync up --fresh`") == 1
 
 
-@pytest.mark.parametrize(("environment", "title"), [({}, "load"), ({"ID": "alice"}, "load"), ({"ID": "0"}, "client 0")])
+@pytest.mark.parametrize(
+    ("environment", "title"),
+    [
+        pytest.param({}, "load", id="no ID"),
+        pytest.param({"ID": "alice"}, "load", id="a name as its ID"),
+        pytest.param({"ID": "0"}, "client 0", id="a number as its ID"),
+    ],
+)
 def test_a_client_is_called_by_a_number_only_if_the_file_gives_it_one(tmp_path, environment, title):
     assert replace(read(tmp_path).nodes[0], name="load", role="client", environment=environment).display_name == title
