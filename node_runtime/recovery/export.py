@@ -1,6 +1,10 @@
 """Reads the file for a backup from the journals, whether their nodes run or not. Nothing here changes them.
 
 The file has no checksums, and does not say whose a message is or which keys are revoked. The journals have all of that.
+
+Example: three journals of one term end at rounds 5, 7 and 9. Two journals have round 7, so it may have been acknowledged. Only
+one has rounds 8 and 9, so they were not, and the backup ends at round 7. If the second journal cannot be read, it might have
+rounds 8 and 9 too, and the backup ends at round 9. If two journals cannot be read, there is no backup.
 """
 
 from __future__ import annotations
@@ -43,7 +47,8 @@ class ExportSink(Protocol):
 def find_last_needed_round(survivors: Sequence[Survivor], quorum: Quorum, files: Sequence[OldFile]) -> Round:
     """Return a round that no acknowledged message follows. The `files` have to be measured before the journals were read.
 
-    In any majority, the most up-to-date journal has every decided round. The least advanced majority has the fewest others.
+    In any majority, the most up-to-date journal has every decided round. The majority of the least up-to-date journals is
+    used, so that the backup has as few undecided rounds as possible.
 
     Raises: JournalError, OSError.
     """
@@ -72,9 +77,10 @@ class LogExport:
         self._sink = sink
         self._last = ORIGIN
         self.revoked_keys: set[bytes] = set()
+        self.problems: dict[int, str] = {}  # why a journal could not be read to its end, by node id
 
     def run(self, journals: Sequence[OldJournal]) -> None:
-        """Read the journals in turn, for as long as that gets further.
+        """Read the journals in turn, until the target is reached or no journal adds a round.
 
         Raises: JournalError or SharedFileError if a part of the log is intact nowhere.
         """
@@ -87,6 +93,7 @@ class LogExport:
                 except _ExportComplete:
                     return
                 except (JournalError, OSError) as error:  # also if compaction has just deleted a file
+                    self.problems[journal.owner.node] = str(error).partition(". ")[0]
                     reason = f" ({error})"
             if self._last is before:
                 raise JournalError(f"no journal is intact after byte {before.end:,} of the file{reason}")

@@ -20,9 +20,9 @@ def file_with(count):
 OUTPUT = file_with(3)
 
 
-def has_run(project):
-    """Write journals, marker files and outputs that have the messages of `OUTPUT`."""
-    segment_bytes = max(65536, 8 * len(OUTPUT))  # one small segment, since tests copy and read all of it
+def has_run(project, content=OUTPUT):
+    """Write journals, marker files and outputs that have the messages of `content`."""
+    segment_bytes = max(65536, 8 * len(content))  # one small segment, since tests copy and read all of it
     nodes = []
     for node in project.nodes:
         node.data_dir.mkdir(parents=True, exist_ok=True)
@@ -30,9 +30,9 @@ def has_run(project):
         nodes.append(NewNode(LOCAL_DISK, replace(config, data_dir=str(node.data_dir))))
     for output in project.outputs.values():
         output.parent.mkdir(parents=True, exist_ok=True)
-        output.write_bytes(OUTPUT)
+        output.write_bytes(content)
     with tempfile.TemporaryDirectory() as scratch:
-        files = [OldFile(LOCAL_DISK, str(project.output), len(OUTPUT))]
+        files = [OldFile(LOCAL_DISK, str(project.output), len(content))]
         rebuilt = rebuild([], files, nodes, LOCAL_DISK, str(Path(scratch, "output.txt")))
     journals.mark_recovered(project, {node.name: rebuilt.identities[node.id].hex() for node in project.nodes})
     journals.record_member_count(project)

@@ -15,6 +15,7 @@ from votesync_cli.advice import ProjectFlags, format_command
 from votesync_cli.chaos.run import treat_termination_as_interrupt
 from votesync_cli.cluster.engines.cluster_id import read_cluster_id
 from votesync_cli.cluster.engines.context import compose_sources, open_engine, read_project
+from votesync_cli.cluster.engines.selection import exists_on_engine
 from votesync_cli.cluster.project.journals import timestamp
 from votesync_cli.cluster.project.project_files import translate_os_errors
 from votesync_cli.cluster.project.recovery import generation_hint
@@ -80,8 +81,6 @@ def restore(global_options: GlobalOptions, archive: ArchiveArgument, dry_run: Dr
         raise UsageError(f"{archive} is a directory.", hint)
     if not os.path.isfile(archive):
         raise UsageError(f"There is no file {archive}.", "Name the archive of a backup.")
-    if not os.access(archive, os.R_OK):
-        raise EnvironmentFault(f"You may not read {archive}.", "Only its owner can read a backup. Change that with chown.")
     if not dry_run and not platform.IS_POSIX:
         raise EnvironmentFault("Journals can only be written on Linux, macOS or WSL.", "Run the command in WSL.")
     with translate_os_errors(archive), archive.open("rb") as file:
@@ -99,7 +98,9 @@ def restore(global_options: GlobalOptions, archive: ArchiveArgument, dry_run: Dr
         project = restore_backup(replace(global_options, engine=engine), archive, file)
     keeps_identity = read_cluster_id(project) is not None
     access = "This is a separate cluster, for which programs need a new access file."
-    if keeps_identity:
+    if keeps_identity and exists_on_engine(manifest.engine, replace(project, name=manifest.project)):
+        access = escape_codes(f"{manifest.project} still exists on the {manifest.engine} engine, and keeps its clients.")
+    elif keeps_identity:
         access = "Programs go on with their access files, if the nodes get the same addresses."
     start = f"Start {project.name} on the {engine} engine with {format_command('up', ProjectFlags())}."
     left_out = f"Not in the backup: {_join_names(manifest.left_out)}."
@@ -123,9 +124,9 @@ def _join_names(names: list[str]) -> str:
     return escape_codes(", ".join(names[:_MAX_NAMES])) + more
 
 
-def _list_facts(verb: str, path: Path, manifest: Manifest) -> dict[str, Any]:
+def _list_facts(command: str, path: Path, manifest: Manifest) -> dict[str, Any]:
     return {
-        "verb": verb,
+        "verb": command,
         "archive": os.path.abspath(path),
         "archive_size": path.stat().st_size,
         **pick_attributes(manifest, "project", "engine", "created", "nodes", "messages", "size", "left_out"),

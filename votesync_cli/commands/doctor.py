@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from node_runtime import platform
+from node_runtime.file_system import is_inside
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli import system
 from votesync_cli.advice import format_command
@@ -133,7 +134,9 @@ def _check_directory(directory: Path, project: ComposeProject | None) -> Check:
     paths = [*problems, *(removal.list_root_owned_dirs(project) if project else ())]
     if not paths:
         return Check("directory", True, f"{directory} is writable")
-    fix = removal.format_chown(project, paths) if platform.IS_POSIX else "Use a directory in your home folder."
+    # The directory itself, or one that a link leads to, may have other people's files.
+    are_own = directory not in paths and all(is_inside(path, directory) for path in paths)
+    fix = removal.format_chown(project, paths) if are_own and platform.IS_POSIX else "Use a directory of your own."
     return Check("directory", False, _describe_foreign_dir(paths[0]), fix, needed=bool(problems))
 
 

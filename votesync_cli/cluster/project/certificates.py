@@ -114,8 +114,8 @@ class CertificateAuthority:
         Raises: EnvironmentFault.
         """
         path = self._directory / f"node_{node}"
-        with suppress_and_log(FileNotFoundError):
-            shutil.rmtree(path)
+        with translate_os_errors(path), suppress_and_log(FileNotFoundError):
+            shutil.rmtree(path.rename(_name_draft(path)))  # a partly deleted directory must not keep the name
         return self.node_certificate(node)
 
     def _ensure_certificate(self, name: str, uri: str) -> TlsFiles:
@@ -169,6 +169,10 @@ def _restrict_permissions(directory: Path) -> None:
                     path.chmod(0o700 if path.is_dir() else 0o600)
 
 
+def _name_draft(path: Path) -> Path:
+    return path.with_name(f".{path.name}.{secrets.token_hex(4)}.new")
+
+
 def _read(path: Path) -> bytes:
     with translate_os_errors(path):
         return path.read_bytes()
@@ -183,7 +187,7 @@ def _copy_secret(source: Path, directory: Path) -> None:
     content = _read(source)
     if target.exists() and _read(target) == content:
         return
-    temporary = directory / f".{source.name}.{secrets.token_hex(4)}.new"
+    temporary = _name_draft(target)
     with translate_os_errors(target):
         _write_secret(temporary, content)
         temporary.replace(target)
@@ -202,7 +206,7 @@ def _create_directory(path: Path, files: Mapping[str, bytes]) -> None:
 
     Raises: EnvironmentFault.
     """
-    temporary = path.with_name(f".{path.name}.{secrets.token_hex(4)}.new")
+    temporary = _name_draft(path)
     try:
         temporary.mkdir(mode=0o700)
         chown_to_invoking_user(temporary)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import itertools
 import os
 import shutil
@@ -11,7 +12,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from node_runtime import platform
-from node_runtime.file_system import find_relative_path, ignore_refusal
+from node_runtime.file_system import find_relative_path, ignore_refusal, remove_tree
 from node_runtime.standalone import PROJECT_DIR, find_owner
 from votesync_cli import system
 from votesync_cli.cluster.project.needed_calls import explain_refusal
@@ -110,7 +111,11 @@ def file_error(path: Path, error: OSError) -> EnvironmentFault:
     """Return the error for a file or directory that cannot be read or written."""
     if refused := explain_refusal(path, error):
         return refused
-    hint = "Make it writable (it may belong to root), free some disk space, or use another directory."
+    hint = "Check that path and its disk, or use another directory."
+    if error.errno in {errno.ENOSPC, errno.EDQUOT}:
+        hint = "Free some disk space, and run the command again."
+    elif isinstance(error, PermissionError):
+        hint = "Check its permissions and its owner, which may be root."
     return EnvironmentFault(f"Cannot use {path}: {error.strerror or error}.", hint)
 
 
@@ -142,6 +147,18 @@ def replace_atomically(path: Path) -> Iterator[Path]:
     finally:
         with suppress_and_log(OSError):
             temporary.unlink()
+
+
+def remove_drafts(directory: Path) -> None:
+    """Remove the unfinished files and keys that killed commands have left below a directory, where no command is writing.
+
+    Raises: OSError.
+    """
+    for draft in list(directory.rglob(f".*{'[0-9a-f]' * 8}.new")):
+        if draft.is_dir():
+            remove_tree(draft)
+        else:
+            draft.unlink(missing_ok=True)
 
 
 def copy_file(source: str | Path, target: str | Path) -> None:

@@ -1,7 +1,7 @@
 """Sets the journals of this machine aside for other hosts, and takes them back if none has arrived there.
 
-Only one node may ever vote with a journal. It needs the state file for that, so that file leaves the data directory. What stays
-is a copy, like those that `verify` fetches from the hosts. Each step can be repeated after an interruption.
+Only one node may ever vote with a journal. A node needs the state file to vote, so that file leaves the data directory. The
+other files stay as a copy, like those that `verify` fetches from the hosts. Each step can be repeated after an interruption.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from votesync_cli.cluster.project import journals, removal
 from votesync_cli.cluster.project.project_files import (
     chown_to_invoking_user,
     make_directory,
+    remove_drafts,
     replace_atomically,
     service_user,
     translate_os_errors,
@@ -28,7 +29,7 @@ VOTER_FILES = ("promised", STATE_NAME)  # in the order of writing: a node can st
 
 
 def find_local_journals(project: ComposeProject) -> dict[int, Path]:
-    """Return by node id the data directories on this machine that have more than the copy of a journal."""
+    """Return by node id the data directories on this machine that have a state file, and so are no copies."""
     return {node.id: node.data_dir for node in project.nodes if node.data_dir and os.path.exists(node.data_dir / STATE_NAME)}
 
 
@@ -48,6 +49,7 @@ def stage_journals(project: ComposeProject) -> None:
     data_dirs = find_local_journals(project)
     removal.delete_data(project, staging.path)
     with translate_os_errors(draft):
+        remove_drafts(project.state_dir)
         for node in project.nodes:
             if data_dir := data_dirs.get(node.id):
                 for path in (*(data_dir / JOURNAL_DIR).iterdir(), *(data_dir / name for name in VOTER_FILES)):
@@ -83,6 +85,9 @@ def take_back_journals(project: ComposeProject) -> None:
             with replace_atomically(data_dir / source.name) as draft:
                 shutil.copyfile(source, draft)
             chown_to_invoking_user(data_dir / source.name, service_user(node or project.nodes[0]))
+    with translate_os_errors(staging.uploads):
+        remove_drafts(project.paths.data)
+        staging.uploads.rename(staging.uploads.with_suffix(".new"))  # no partly deleted journal may wait for a host
     removal.delete_data(project, staging.path)
 
 

@@ -5,10 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from votesync_cli.advice import format_command, quote_word
+from votesync_cli.cluster.project.project_files import HISTORY_DIR
+from votesync_cli.cluster.project.recovery import read_recoveries
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.logs import ClusterLogs
 from votesync_cli.result import shorten_path
+
+_BEFORE_RECOVERY = "The vote logs from before the recovery are not used, since terms and rounds are counted again after it."
 
 
 def explain_lost_votes(project: ComposeProject, logs: ClusterLogs, used_runs: Sequence[store.Run]) -> Iterator[str]:
@@ -19,17 +23,17 @@ def explain_lost_votes(project: ComposeProject, logs: ClusterLogs, used_runs: Se
         yield f"The vote logs of run {runs[-1].name} do not cover this file. To use them anyway: --votes {path}"
     elif not project.node_kind.is_built_in:
         return
-    elif cause := _find_cause(runs, logs, has_used_runs=bool(used_runs)):
+    elif cause := _find_cause(project, runs, logs, has_used_runs=bool(used_runs)):
         yield cause
 
 
-def _find_cause(runs: Sequence[store.Run], logs: ClusterLogs, *, has_used_runs: bool) -> str:
+def _find_cause(project: ComposeProject, runs: Sequence[store.Run], logs: ClusterLogs, *, has_used_runs: bool) -> str:
     """Return what the records say about the latest loss of logs since the file began, or else only which logs are missing."""
     remedy = f"To keep them next time, add --logs text to {format_command('generate')}, or stop with {format_command('down')}."
     names = {run.name for run in runs}
     for run in reversed(runs):
         if run.generation != runs[-1].generation:
-            return "The vote logs from before the recovery are not used, since terms and rounds are counted again after it."
+            return _BEFORE_RECOVERY
         if run.dropped:
             return f"The vote logs of run {run.name} were not recorded when its cluster was removed."
         if run.state == "lost" or (run.state == "open" and not logs.nodes):
@@ -40,6 +44,8 @@ def _find_cause(runs: Sequence[store.Run], logs: ClusterLogs, *, has_used_runs: 
             return f"The vote logs of earlier rounds were in run {run.continues}, which has been removed."
         if run.began_empty:
             break
+    if recoveries := read_recoveries(project.shared_dir / HISTORY_DIR):
+        return "A backup has no vote logs." if "backup" in recoveries[-1] else _BEFORE_RECOVERY
     if not logs.nodes:
         return f"The missing vote logs are in no recorded run. {remedy}"
     if not has_used_runs and (last := logs.find_last_earlier_round()):

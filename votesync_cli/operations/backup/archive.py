@@ -8,21 +8,24 @@ import hashlib
 import json
 import os
 import re
+import struct
 import tarfile
 import tempfile
 import time
 import zlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict, dataclass, fields
 from pathlib import Path
 from typing import IO, Any, cast, get_origin, get_type_hints
 
+from node_runtime import platform
 from node_runtime.file_system import ignore_refusal
 from node_runtime.state_paths import StatePaths
 from votesync_cli import system
 from votesync_cli.cluster.engines.selection import ENGINES
-from votesync_cli.cluster.project.project_files import chown_to_invoking_user, translate_os_errors
+from votesync_cli.cluster.project.project_files import chown_to_invoking_user, file_error, translate_os_errors
 from votesync_cli.cluster.project.services import OUTPUT_FILE
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CheckFailed, UsageError, check_format
 
 FORMAT = 1
@@ -36,6 +39,9 @@ _SYNC_BYTES = 4 * 1024 * 1024  # on the same disk, one sync of a large archive w
 _MAX_MANIFEST = 4 * 1024 * 1024
 _MAX_HEADER = 64 * 1024  # bytes between the contents of two members, and after the last one
 _LEVEL = 1  # the fastest compression leaves the most processor time to the nodes
+_GZIP_HEADER = bytes.fromhex("1f8b 08 00 00000000 00 ff")  # RFC 1952: deflate, with no name and no time
+_DRAFT_PREFIX = ".votesync-backup-"
+_DRAFT_SUFFIX = ".partial"
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,26 +79,35 @@ class Spool:
         self._directory = directory
         with translate_os_errors(directory):
             self._file = stack.enter_context(tempfile.TemporaryFile(dir=directory))  # noqa: SIM115 - the stack closes it
-        self._compressor = zlib.compressobj(_LEVEL, wbits=31)  # in the format of gzip
+        self._compressor = zlib.compressobj(_LEVEL, wbits=-zlib.MAX_WBITS)  # deflate blocks without a header
+        self._crc = 0
         self.hasher = hashlib.sha256()
         self.size = 0
 
     def write(self, data: bytes) -> None:
         """Append to the content. Raises: EnvironmentFault."""
         self.hasher.update(data)
+        self._crc = zlib.crc32(data, self._crc)
         self.size += len(data)
         if compressed := self._compressor.compress(data):
             with translate_os_errors(self._directory):
                 self._file.write(compressed)
 
     def copy_to(self, archive: IO[bytes], path: Path) -> None:
-        """Write one gzip stream to the open archive at `path`. A sequence of them is a gzip file too. Raises: OSError."""
+        """Append the compressed content to the open archive at `path`, so that more can follow. Raises: OSError."""
         self._file.seek(0)
         while part := self._file.read(_SYNC_BYTES):
             archive.write(part)
             archive.flush()
             system.sync_path(path)
-        archive.write(self._compressor.flush())
+        archive.write(self._compressor.flush(zlib.Z_FULL_FLUSH))
+
+    def extend_crc(self, crc: int) -> int:
+        """Return `zlib.crc32(content, crc)` without reading the content, as `crc32_combine` of the C library does."""
+        crc ^= 0xFFFFFFFF
+        for start in range(0, self.size, _CHUNK):
+            crc = zlib.crc32(bytes(min(_CHUNK, self.size - start)), crc)
+        return crc ^ 0xFFFFFFFF ^ self._crc
 
 
 def describe_content(content: Spool | bytes) -> dict[str, Any]:
@@ -108,33 +123,36 @@ def require_unused(path: Path) -> None:
         raise UsageError(f"{path} already exists, and a backup replaces no file.", "Choose another name.")
 
 
+def remove_abandoned_drafts(directory: Path) -> None:
+    """Remove the unfinished archives of backups that were killed. A running backup holds a lock on its draft."""
+    for draft in directory.glob(f"{_DRAFT_PREFIX}*{_DRAFT_SUFFIX}"):
+        with suppress_and_log(OSError):  # it is another user's, or the file system has no locks
+            with draft.open("r+b") as file:
+                is_abandoned = platform.try_lock(file.fileno())
+            if is_abandoned:
+                draft.unlink()
+
+
 def write_archive(path: Path, members: Mapping[str, Spool | bytes], modes: Mapping[str, int]) -> None:
     """Write an archive that only its owner can read. It gets its name when it is complete and synced.
 
     Raises: UsageError, OSError.
     """
-    handle, name = tempfile.mkstemp(prefix=".votesync-backup-", suffix=".partial", dir=path.parent)
+    handle, name = tempfile.mkstemp(prefix=_DRAFT_PREFIX, suffix=_DRAFT_SUFFIX, dir=path.parent)
     draft = Path(name)
     try:
         with open(handle, "wb") as archive:
-            for name, content in members.items():
-                header = tarfile.TarInfo(name)
-                header.size = describe_content(content)["size"]
-                header.mode = modes.get(name, 0o600)
-                header.mtime = int(time.time())
-                archive.write(gzip.compress(header.tobuf()))
-                if isinstance(content, Spool):
-                    content.copy_to(archive, draft)
-                else:
-                    archive.write(gzip.compress(content))
-                archive.write(gzip.compress(bytes(-header.size % tarfile.BLOCKSIZE)))
-            archive.write(gzip.compress(bytes(2 * tarfile.BLOCKSIZE)))
-        chown_to_invoking_user(draft)
-        system.sync_path(draft)
-        with ignore_refusal():
-            os.link(draft, path)  # unlike a rename, this fails if the name is taken
-            draft.unlink()
-        if draft.exists():  # the file system has no hard links
+            with suppress_and_log(OSError):
+                platform.try_lock(handle)
+            chown_to_invoking_user(draft)
+            _write_gzip_stream(archive, draft, _list_tar_parts(members, modes))
+            archive.flush()
+            system.sync_path(draft)
+            is_linked = False
+            with ignore_refusal():
+                os.link(draft, path)  # unlike a rename, this fails if the name is taken
+                is_linked = True
+        if not is_linked:  # the file system has no hard links
             require_unused(path)
             draft.rename(path)
         system.sync_path(path.parent)
@@ -142,10 +160,38 @@ def write_archive(path: Path, members: Mapping[str, Spool | bytes], modes: Mappi
         draft.unlink(missing_ok=True)
 
 
+def _list_tar_parts(members: Mapping[str, Spool | bytes], modes: Mapping[str, int]) -> Iterator[Spool | bytes]:
+    for name, content in members.items():
+        header = tarfile.TarInfo(name)
+        header.size = describe_content(content)["size"]
+        header.mode = modes.get(name, 0o600)
+        header.mtime = int(time.time())
+        yield from (header.tobuf(), content, bytes(-header.size % tarfile.BLOCKSIZE))
+    yield bytes(2 * tarfile.BLOCKSIZE)
+
+
+def _write_gzip_stream(archive: IO[bytes], path: Path, parts: Iterable[Spool | bytes]) -> None:
+    """Join the parts in one gzip stream, since a browser drops any further stream. No spool is compressed again."""
+    compressor = zlib.compressobj(wbits=-zlib.MAX_WBITS)
+    crc = size = 0
+    archive.write(_GZIP_HEADER)
+    for part in parts:
+        if isinstance(part, Spool):
+            archive.write(compressor.flush(zlib.Z_FULL_FLUSH))  # later blocks then refer to no earlier bytes
+            part.copy_to(archive, path)
+            crc = part.extend_crc(crc)
+            size += part.size
+        else:
+            archive.write(compressor.compress(part))
+            crc = zlib.crc32(part, crc)
+            size += len(part)
+    archive.write(compressor.flush() + struct.pack("<II", crc, size % 2**32))
+
+
 class ArchiveReader:
     """Reads an archive once, from front to back, and never further than its manifest allows.
 
-    Everything raises CheckFailed for an archive that is not intact, and EnvironmentFault for a newer format.
+    Everything raises CheckFailed for an archive that is not intact, and EnvironmentFault for a newer format or a failed read.
     """
 
     def __init__(self, path: Path, file: IO[bytes]) -> None:
@@ -172,7 +218,7 @@ class ArchiveReader:
         return data
 
     def read_members(self) -> Iterator[tuple[tarfile.TarInfo, Iterator[bytes]]]:
-        """Yield each member with its content, which the caller has to read to the end."""
+        """Yield each member with its content. Content that the caller leaves unread is checked too."""
         missing = dict(self.manifest.files)
         with self._convert_errors():
             while (member := self._tar.next()) is not None:
@@ -181,7 +227,10 @@ class ArchiveReader:
                     raise ValueError(f"{member.name!r} is not in its manifest")
                 if member.size != entry["size"]:
                     raise ValueError(f"{member.name!r} does not have the size that its manifest says")
-                yield member, self._read_content(member, entry["sha256"])
+                chunks = self._read_content(member, entry["sha256"])
+                yield member, chunks
+                for _ in chunks:
+                    pass
             while self.read(_CHUNK):
                 pass  # gzip checks its sum at the end
             if missing:
@@ -209,10 +258,12 @@ class ArchiveReader:
     def _convert_errors(self) -> Iterator[None]:
         try:
             yield
-        except (ValueError, RecursionError, EOFError, OSError, zlib.error, tarfile.TarError) as error:
+        except (ValueError, RecursionError, EOFError, gzip.BadGzipFile, zlib.error, tarfile.TarError) as error:
             reason = "it is truncated" if isinstance(error, EOFError) else error
             hint = "If it was unpacked and packed again, use the original archive. Otherwise use another backup."
             raise CheckFailed(f"{self._path} is not an intact backup: {reason}.", hint) from None
+        except OSError as error:
+            raise file_error(self._path, error) from None
 
 
 def _reject_uncompressed(path: Path, file: IO[bytes]) -> None:

@@ -31,9 +31,11 @@ from votesync_cli.operations.backup.archive import Manifest, Spool
 from votesync_cli.operations.backup.percentage import show_percentage
 from votesync_cli.operations.backup.settings import find_setting_files
 from votesync_cli.operations.recovery.remains import find_data_dirs, read_node_config
+from votesync_cli.progress import print_warning
 
 _ATTEMPTS = 3  # a node may replace or delete a file of its journal while that is read
 _MAX_LEFT_OUT = 1000  # names in the manifest, whose size is limited
+_LogEnd = tuple[Round, list[OldJournal], dict[int, str]]
 
 
 class _ArchiveSink(ExportSink):
@@ -64,8 +66,9 @@ def create_backup(engine: Engine, project: ComposeProject, environment: Mapping[
 
     Raises: VotesyncError.
     """
-    archive.require_unused(path)
     try:
+        archive.remove_abandoned_drafts(path.parent)
+        archive.require_unused(path)
         with contextlib.ExitStack() as stack:
             return _write_backup(engine, project, environment, path, _ArchiveSink(path.parent, stack))
     except NodeError as error:
@@ -83,7 +86,7 @@ def _write_backup(
     settings = {name: file.read_bytes() for name, file in files.items()}
     modes = {name: file.stat().st_mode & 0o777 for name, file in files.items()}
     with show_percentage("Looking for the last message"):
-        target, journals = _find_end(engine, project, _locate_journals(engine, project))
+        target, journals, problems = _find_end(engine, project, _locate_journals(engine, project))
     export = LogExport(target, _measure_files(engine, project, journals), sink)
     with show_percentage("Saving the messages", lambda: sink.members[OUTPUT_FILE].size, target.end):
         export.run(journals)
@@ -105,6 +108,9 @@ def _write_backup(
         files={name: archive.describe_content(content) for name, content in members.items()},
     )
     archive.write_archive(path, {archive.MANIFEST: manifest.encode(), **members}, modes)
+    for node, problem in sorted((problems | export.problems).items()):
+        advice = f"The backup is complete, but check that node with {format_command('status')}."
+        print_warning(f"Could not use the journal of node {node}: {problem.removesuffix('.')}. {advice}")
     return manifest
 
 
@@ -145,15 +151,17 @@ def _open_volume(engine: Engine, project: ComposeProject, name: str) -> RemoteSt
     return RemoteStorage(partial(ask, engine.list_remote_files), partial(ask, engine.read_remote_file))
 
 
-def _find_end(engine: Engine, project: ComposeProject, journals: Sequence[OldJournal]) -> tuple[Round, list[OldJournal]]:
-    """Return the last round that the backup needs, and those of the journals that can be used."""
+def _find_end(engine: Engine, project: ComposeProject, journals: Sequence[OldJournal]) -> _LogEnd:
+    """Return the last round that the backup needs, the usable journals, and the problems of the other voters by node id."""
 
-    def attempt() -> tuple[Round, list[OldJournal]]:
+    def attempt() -> _LogEnd:
         files = _measure_files(engine, project, journals)
         survivors = list(map(inspect_live_journal, journals))
         quorum = count_voters(survivors, read_node_config(project, project.nodes[0]).peers)
         usable = [survivor.journal for survivor in survivors if survivor.node in quorum.able_to_vote]
-        return find_last_needed_round(survivors, quorum, files), usable
+        known = {survivor.node: survivor.problem for survivor in survivors}
+        problems = {node: known.get(node) or "it is missing" for node in quorum.voters if node not in quorum.able_to_vote}
+        return find_last_needed_round(survivors, quorum, files), usable, problems
 
     for _ in range(_ATTEMPTS - 1):
         with suppress_and_log(JournalError, OSError):

@@ -10,7 +10,7 @@ import contextlib
 import hashlib
 import os
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from pathlib import Path
 from typing import IO
@@ -19,20 +19,24 @@ from node_runtime.file_system import file_size, ignore_refusal, is_same_path, re
 from node_runtime.protocol.layout import STATE_DIR_NAME
 from node_runtime.recovery.saved_file import SavedFile
 from node_runtime.recovery.survivors import LOCAL_DISK
-from node_runtime.state_paths import StatePaths
+from node_runtime.state_paths import StatePaths, name_old_directory
 from votesync_cli import system
 from votesync_cli.advice import ProjectFlags, format_command
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine
+from votesync_cli.cluster.engines.cluster_id import read_cluster_id
 from votesync_cli.cluster.engines.context import compose_sources, resolve_project_name
 from votesync_cli.cluster.project import recovery
+from votesync_cli.cluster.project.journals import is_fresh
 from votesync_cli.cluster.project.project_files import (
     HISTORY_DIR,
     hold_lock,
     make_directory,
+    remove_drafts,
     replace_atomically,
     translate_os_errors,
 )
+from votesync_cli.cluster.project.removal import delete_data
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError, VotesyncError
@@ -51,15 +55,14 @@ _LOST_AND_FOUND = "lost+found"  # an empty disk has it
 
 
 class _NameTaken(CheckFailed):
-    """A cluster with the project's name exists."""
+    """A cluster exists that has the name or the identity of the restored project."""
 
 
 def check_archive(reader: ArchiveReader, file: IO[bytes]) -> None:
     """Read the rest of an archive, and write nothing. Raises: CheckFailed."""
     with show_percentage("Checking the archive", file.tell, os.fstat(file.fileno()).st_size):
-        for _, chunks in reader.read_members():
-            for _ in chunks:
-                pass  # reading checks them
+        for _ in reader.read_members():
+            pass  # the reader checks each member
 
 
 def restore_backup(global_options: GlobalOptions, path: Path, file: IO[bytes]) -> ComposeProject:
@@ -72,7 +75,7 @@ def restore_backup(global_options: GlobalOptions, path: Path, file: IO[bytes]) -
     reader = ArchiveReader(path, file)
     manifest = reader.manifest
     with translate_os_errors(directory):
-        is_first_attempt = not (staging / MANIFEST).exists()
+        is_first_attempt = not staging.exists()
         if is_first_attempt:
             _require_empty(directory, path)
             _require_space(directory, manifest)
@@ -83,13 +86,12 @@ def restore_backup(global_options: GlobalOptions, path: Path, file: IO[bytes]) -
             try:
                 project = _prepare_project(global_options, manifest, staging)
             except _NameTaken:
-                if is_first_attempt:  # `down` may have to run here, if the cluster's directory was deleted
+                if is_first_attempt:  # the advised `down` may have to run here, and refuses a partly restored project
                     _remove_unpacked(directory, manifest, path)
                 raise
-            for name in OUTPUT_FILE, TEXT_BLOCKS, CHECKPOINT:
-                (staging / name).unlink(missing_ok=True)
-            finished = staging.rename(staging.with_suffix(".finished"))
-        remove_tree(finished)
+            for parent, _, _ in os.walk(directory):
+                system.sync_path(Path(parent))
+        remove_tree(staging)
         system.sync_path(project.state_dir)
     return project
 
@@ -97,7 +99,7 @@ def restore_backup(global_options: GlobalOptions, path: Path, file: IO[bytes]) -
 def _require_empty(directory: Path, archive: Path) -> None:
     paths = StatePaths.of(directory)
     for entry in [*sorted(directory.iterdir()), *sorted(paths.root.glob("*"))]:
-        if entry not in {paths.root, paths.restore, directory / _LOST_AND_FOUND} and not is_same_path(entry, archive):
+        if entry not in {paths.root, directory / _LOST_AND_FOUND} and not is_same_path(entry, archive):
             raise UsageError(
                 f"{directory} is not empty: it has {entry.relative_to(directory)}.",
                 "Create an empty directory, and run the command there.",
@@ -119,24 +121,29 @@ def _unpack(reader: ArchiveReader, directory: Path, staging: Path) -> None:
     encoded = reader.manifest.encode()
     if (staging / MANIFEST).exists() and (staging / MANIFEST).read_bytes() != encoded:
         raise UsageError("Another backup is partly restored here.", "Name that archive again, or use an empty directory.")
-    with replace_atomically(staging / MANIFEST) as draft:
-        draft.write_bytes(encoded)
-    for leftover in staging.glob(".*"):
-        leftover.unlink()
+    remove_drafts(directory)
+    _write_with_mode(staging / MANIFEST, 0o600, [encoded])
+    paths = StatePaths.of(directory)
     for member, chunks in reader.read_members():
         target = directory / member.name.removeprefix(PROJECT) if member.name.startswith(PROJECT) else staging / member.name
-        if os.path.lexists(target):
-            continue
-        with replace_atomically(target) as draft, draft.open("wb") as stream:
-            with ignore_refusal():
-                draft.chmod(member.mode & 0o777)
-            stream.writelines(chunks)
+        if target == paths.cluster_id and paths.generation.exists():
+            continue  # an earlier attempt has decided whether the cluster keeps its identity
+        if not os.path.lexists(target):
+            _write_with_mode(target, member.mode, chunks)
+
+
+def _write_with_mode(path: Path, mode: int, chunks: Iterable[bytes]) -> None:
+    with replace_atomically(path) as draft, draft.open("wb") as stream:
+        with ignore_refusal():
+            draft.chmod(mode & 0o777)
+        stream.writelines(chunks)
 
 
 def _remove_unpacked(directory: Path, manifest: Manifest, archive: Path) -> None:
-    """Remove what this command has put into a directory that was empty."""
-    names = {name.split("/")[1] for name in manifest.files if name.startswith(PROJECT)} | {".env", STATE_DIR_NAME}
-    for path in map(directory.joinpath, names - {_LOST_AND_FOUND}):
+    """Remove what this command has put into a directory that was empty. `.votesync/restore` goes last."""
+    paths = StatePaths.of(directory)
+    names = {name.split("/")[1] for name in manifest.files if name.startswith(PROJECT)} | {".env"}
+    for path in (*map(directory.joinpath, names - {_LOST_AND_FOUND, STATE_DIR_NAME}), paths.tls, paths.cluster_id, paths.root):
         if path.is_dir():
             remove_tree(path)
         elif not is_same_path(path, archive):
@@ -149,21 +156,28 @@ def _prepare_project(global_options: GlobalOptions, manifest: Manifest, staging:
     engine_name = global_options.engine or manifest.engine
     for name in dict.fromkeys([engine_name, "local"]):
         _require_free_name(name, project)
-    if project.name != resolve_project_name(GlobalOptions()):  # or else a plain `down` could mean the original
-        _add_variable("COMPOSE_PROJECT_NAME", project.name)
     if global_options.project not in {None, manifest.project}:
         project.paths.cluster_id.unlink(missing_ok=True)
-    # The local engine writes the journals for every engine, since it cannot touch another directory's cluster.
-    with contextlib.closing(selection.connect_engine("local")) as engine, redirect_steps(lambda _: None):
-        plan = phases.read_plan(project)
-        if plan is None:
-            save_draft(draft)
-            plan = _prepare_journals(engine, project, manifest, staging)
-        (staging / OUTPUT_FILE).unlink()
-        project = phases.install_recovery(global_options, engine, project, plan)
-    old = phases.old_generation_dir(project, plan)
-    if not any(map(Path.is_file, old.rglob("*"))):
-        remove_tree(old)
+    if (identity := read_cluster_id(project)) and not selection.find_capabilities(manifest.engine).has_remote_files:
+        _require_free_name(manifest.engine, replace(project, name=manifest.project), identity)
+    # The archive's files may name the original project. A later `down` without -p would then remove the original's cluster.
+    if project.name != resolve_project_name(GlobalOptions()):
+        _add_variable("COMPOSE_PROJECT_NAME", project.name)
+    plan = phases.read_plan(project)
+    is_installed = plan is None and not any(map(is_fresh, project.nodes)) and _has_saved_messages(project.output, manifest)
+    if not is_installed:
+        # The local engine writes the journals for every engine, since it cannot touch another directory's cluster.
+        with contextlib.closing(selection.connect_engine("local")) as engine, redirect_steps(lambda _: None):
+            if plan is None:
+                delete_data(project, project.managed_context)  # a partly written source file would look like an edit
+                save_draft(draft)
+                plan = _prepare_journals(engine, project, manifest, staging)
+            (staging / OUTPUT_FILE).unlink()
+            project = phases.install_recovery(global_options, engine, project, plan)
+    delete_data(project, project.paths.recovery)
+    for old in project.state_dir.glob(name_old_directory("*")):
+        if not any(map(Path.is_file, old.rglob("*"))):
+            remove_tree(old)
     history = project.shared_dir / HISTORY_DIR
     for record in recovery.read_recoveries(history):
         recovery.record_recovery(history, record | {"backup": manifest.created})
@@ -171,11 +185,12 @@ def _prepare_project(global_options: GlobalOptions, manifest: Manifest, staging:
     return project
 
 
-def _require_free_name(engine_name: str, project: ComposeProject) -> None:
-    """Refuse if an engine has services or journals under the project's name. If it does not answer, `up` finds that out."""
+def _require_free_name(engine_name: str, project: ComposeProject, identity: str | None = None) -> None:
+    """Refuse if an engine answers, and has journals or services under the project's name (and with this `identity`, if any)."""
     is_taken = False
     with suppress_and_log(VotesyncError), contextlib.closing(selection.connect_engine(engine_name)) as engine:
-        is_taken = bool(engine.observe(project)) or engine.has_remote_journals(project)
+        services = [service for service in engine.observe(project) if identity in {None, service.cluster_id}]
+        is_taken = bool(services) or engine.has_remote_journals(project)
     if not is_taken:
         return
     flags = ProjectFlags(project.name, engine=engine_name)  # the directory may have lost its record of the engine
@@ -213,8 +228,9 @@ def _draft_project(global_options: GlobalOptions, manifest: Manifest) -> Compose
 
 
 def _add_variable(name: str, value: str) -> None:
-    with open(".env", "ab") as file:
-        file.write(os.fsencode(f"\n{name}='{value}'\n"))
+    path = Path(".env").absolute()
+    mode, content = (path.stat().st_mode, path.read_bytes()) if path.exists() else (0o644, b"")
+    _write_with_mode(path, mode, [content, os.fsencode(f"\n{name}='{value}'\n")])
     if name in os.environ:
         print_warning(f"Set {name} to {value} in .env, but your shell's {name} overrides that. Unset it before you go on.")
     else:
@@ -236,12 +252,15 @@ def _prepare_journals(engine: Engine, project: ComposeProject, manifest: Manifes
     output = recovery.RecoveryDir(project).output
     with show_percentage("Writing the journals", lambda: file_size(output), manifest.size):
         plan, salvage = phases.prepare_recovery(engine, project, remains)
-    with output.open("rb") as stream:
-        if salvage.damaged or hashlib.file_digest(stream, "sha256").hexdigest() != manifest.files[OUTPUT_FILE]["sha256"]:
-            raise CheckFailed(
-                f"The backup's {OUTPUT_FILE} is not as votesync's nodes write it.", "Use another backup, in an empty directory."
-            )
+    if salvage.damaged or not _has_saved_messages(output, manifest):
+        problem = f"The backup's {OUTPUT_FILE} is not as votesync's nodes write it."
+        raise CheckFailed(problem, "Use another backup, in an empty directory.")
     return plan
+
+
+def _has_saved_messages(output: Path, manifest: Manifest) -> bool:
+    with output.open("rb") as stream:
+        return bool(hashlib.file_digest(stream, "sha256").hexdigest() == manifest.files[OUTPUT_FILE]["sha256"])
 
 
 def _read_offsets(path: Path) -> Iterator[int]:

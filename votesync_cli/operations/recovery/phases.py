@@ -35,6 +35,7 @@ from votesync_cli.cluster.project.project_files import (
     file_starts_with,
     make_directory,
     relative_to_cwd,
+    remove_drafts,
     replace_atomically,
     separate_file,
     service_user,
@@ -183,13 +184,14 @@ def install_recovery(
 ) -> ComposeProject:
     """Remove the old cluster's services, move its files aside, and put the new ones in their place.
 
-    If the plan `is_resumed`, a file may have got messages that the plan lacks. It is then left as it is.
+    If the plan `is_resumed`, the shared file may have got messages since the plan was written. Such a file is kept.
 
     Returns the project as the compose file describes it afterwards. Raises: VotesyncError.
     """
     staging = RecoveryDir(project)
     remove_cluster(engine, project)
-    is_requested = global_options.engine == plan.engine  # one that only stands in for the project's engine is not recorded
+    # The local engine may recover a Docker project while Docker is off. Only `--engine` changes the project's engine.
+    is_requested = global_options.engine == plan.engine
     if next_engine := plan.engine if is_requested else selection.find_last_engine(project):
         selection.record_last_engine(project, next_engine)
     for line in engine.discard_remote_data(project):  # with no service left, this only forgets the volumes on other hosts
@@ -211,10 +213,11 @@ def install_recovery(
             authority_of(project).renew(node.id)
     record = {"generation": plan.generation, "at": plan.stamp, "size": plan.size, "lost_acks": plan.lost_acks}
     recovery.record_recovery(project.shared_dir / HISTORY_DIR, record)
-    journals.record_member_count(project)  # the draft takes the initial members from it
+    journals.record_member_count(project)  # the new compose file takes the initial members from this record
     draft = draft_compose_file(global_options, {}, force=False)
     save_draft(draft)
     with convert_recovery_errors(project):
+        remove_drafts(project.paths.tls)
         staging.plan.unlink()
         system.sync_path(staging.path)
         if not staging.uploads.exists():

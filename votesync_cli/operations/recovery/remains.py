@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from node_runtime.errors import ConfigError, NodeError
+from node_runtime.errors import ConfigError, DiskError, NodeError
 from node_runtime.protocol.config import NodeConfig
 from node_runtime.recovery.old_file import OldFile
 from node_runtime.recovery.quorum import Quorum
@@ -61,10 +61,12 @@ def convert_recovery_errors(project: ComposeProject) -> Iterator[None]:
     """Convert errors from journals and disks into command-line errors."""
     try:
         yield
+    except DiskError as error:
+        hint = "Check the disk and its free space, and run the command again."
+        raise EnvironmentFault(f"Cannot recover the cluster: {error.reason}.", hint) from None
     except NodeError as error:
-        kind = EnvironmentFault if error.exit_code == EnvironmentFault.exit_code else CheckFailed
-        message = f"Cannot recover the cluster: {str(error).removesuffix('.')}."
-        raise kind(message, "Fix that, or restore a backup (docs/guides/backup.md), and run the command again.") from None
+        hint = "Fix that, or restore a backup (docs/guides/backup.md), and run the command again."
+        raise CheckFailed(f"Cannot recover the cluster: {str(error).removesuffix('.')}.", hint) from None
     except OSError as error:
         raise file_error(Path(error.filename or project.state_dir), error) from None
 

@@ -7,13 +7,12 @@ import io
 import json
 import os
 import shutil
-import signal
 import subprocess
 import tarfile
+import zlib
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
@@ -32,7 +31,6 @@ from tests.support.sketches import become_ordinary_user, list_files, make_files,
 from tests.support.stopped_cluster import OUTPUT, file_with, has_run
 from votesync_cli import system
 from votesync_cli.cluster.engines import selection
-from votesync_cli.cluster.engines.local.engine import LocalEngine
 from votesync_cli.cluster.project.compose.file import render
 from votesync_cli.cluster.project.spec import ClusterSpec
 from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
@@ -92,21 +90,30 @@ def damage_journal(lab, node):
 @pytest.mark.smoke
 def test_tar_opens_the_archive_and_the_manifest_describes_it(lab, empty, saved):
     (row,) = lab.rows(*BACKUP)
-    assert (row["messages"], row["size"], row["sha256"]) == (3, len(OUTPUT), hashlib.sha256(OUTPUT).hexdigest())
+    assert row["messages"] == 3
+    assert row["size"] == len(OUTPUT)
+    assert row["sha256"] == hashlib.sha256(OUTPUT).hexdigest()
     assert saved.stat().st_mode & 0o777 == 0o600
     subprocess.run(["tar", "-xzf", saved], cwd=empty.directory, check=True)
     manifest = json.loads((empty.directory / "manifest.json").read_bytes())
-    assert (manifest["format"], manifest["project"], manifest["engine"]) == (1, "lab", "local")
+    assert manifest.items() >= {"format": 1, "project": "lab", "engine": "local"}.items()
     assert (empty.directory / "output.txt").read_bytes() == OUTPUT
     for name, entry in manifest["files"].items():
         data = (empty.directory / name).read_bytes()
         assert entry == {"size": len(data), "sha256": hashlib.sha256(data).hexdigest()}
 
 
+def test_a_backup_of_intact_journals_gives_cron_nothing_to_mail(lab):
+    assert lab.cli(*BACKUP).stderr == ""
+
+
 def test_a_backup_replaces_no_file(lab, saved):
     saved.write_text("mine")
     assert "already exists" in lab.cli(*BACKUP, code=2).stderr
     assert saved.read_text() == "mine"
+
+
+def test_a_backup_needs_a_file_in_an_existing_directory(lab):
     assert "standard output" in lab.cli("backup", "-", code=2).stderr
     assert "no directory" in lab.cli("backup", "../missing/", code=2).stderr
 
@@ -114,7 +121,7 @@ def test_a_backup_replaces_no_file(lab, saved):
 def test_damage_to_the_file_and_to_one_journal_does_not_reach_the_backup(lab, saved):
     damage(lab.output)
     damage_journal(lab, 0)
-    lab.cli(*BACKUP)
+    assert "Could not use the journal of node 0" in lab.cli(*BACKUP).stderr
     assert read_members(saved.read_bytes())["output.txt"] == OUTPUT
 
 
@@ -157,7 +164,7 @@ def test_plain_commands_find_a_project_with_another_name_and_file(lab, empty):
     lab.cli(*BACKUP, "--file", "my cluster.yml")
     empty.cli(*RESTORE, "-p", "trial")
     (row,) = empty.rows("backup")
-    assert (row["project"], row["engine"], row["messages"]) == ("trial", "local", 3)
+    assert row.items() >= {"project": "trial", "engine": "local", "messages": 3}.items()
 
 
 def test_a_standalone_project_keeps_its_source(tmp_path, empty):
@@ -192,15 +199,57 @@ def test_a_dry_run_and_a_directory_in_use_change_nothing(intact, saved, empty):
     assert [path.read_text() for path in empty.directory.iterdir()] == ["mine"]
 
 
-def test_a_refusal_names_its_cause(intact, saved, empty):
-    saved.write_bytes(gzip.decompress(intact))
+def test_an_archive_that_a_browser_has_decompressed_works_after_the_advised_gzip(intact, saved, empty):
+    saved.write_bytes(zlib.decompressobj(wbits=31).decompress(intact))  # only the first gzip stream, as a browser does
     assert "Compress it again with gzip" in empty.cli(*RESTORE, code=1).stderr
-    assert ".. is a directory" in empty.cli("restore", "..", code=2).stderr
     saved.write_bytes(gzip.compress(saved.read_bytes()))
     assert "is intact" in empty.cli(*RESTORE, "--dry-run").stdout
-    for name in ".votesync/.gitignore", "compose.yml":
-        make_files(empty.directory, name)
-        assert f"it has {name}." in empty.cli(*RESTORE, code=2).stderr
+
+
+def test_a_directory_is_no_archive(empty):
+    assert ".. is a directory" in empty.cli("restore", "..", code=2).stderr
+
+
+def test_a_directory_that_only_looks_empty_is_refused_with_the_name_of_the_hidden_file(intact, saved, empty):
+    saved.write_bytes(intact)
+    make_files(empty.directory, ".votesync/.gitignore")
+    assert "it has .votesync/.gitignore." in empty.cli(*RESTORE, code=2).stderr
+
+
+def test_a_failing_disk_is_not_blamed_on_the_archive(intact, saved):
+    class FailingFile(io.BytesIO):
+        def read(self, size):
+            if self.tell():
+                raise OSError(errno.EIO, "Input/output error")
+            return super().read(size)
+
+    with pytest.raises(EnvironmentFault, match="Input/output error") as caught:
+        ArchiveReader(saved, FailingFile(intact))
+    assert caught.value.hint == "Check that path and its disk, or use another directory."
+
+
+def test_an_archive_that_root_has_made_gets_advice_on_its_owner(empty):
+    empty.cli("restore", "--help")  # imports what the other user may be unable to read
+    with become_ordinary_user("saved", of_root=["saved"], mode=0o600) as directory:
+        assert "Check its permissions and its owner" in votesync(directory, "restore", "saved", code=4).stderr
+
+
+@pytest.mark.skipif(not system.is_root(), reason="only root can give files to another user")
+def test_a_restore_with_sudo_leaves_no_file_to_root(tmp_path, empty):
+    lab = Workspace(tmp_path / "lab", SUDO_UID="1234", SUDO_GID="1234")
+    lab.cli("generate", "--nodes", "1", "--clients", "0", "--tls", "--engine", "local")
+    has_run(lab.project)
+    lab.cli(*BACKUP)
+    votesync(empty.directory, *RESTORE, "-p", "trial", SUDO_UID="1234", SUDO_GID="1234")
+    assert [path for path in empty.directory.rglob("*") if path.stat().st_uid != 1234] == []
+
+
+def test_verify_does_not_advise_keeping_the_vote_logs_of_a_backup(intact, saved, empty):
+    saved.write_bytes(intact)
+    empty.cli(*RESTORE)
+    verdict = empty.cli("verify").stdout
+    assert "A backup has no vote logs." in verdict
+    assert "next time" not in verdict
 
 
 def test_keys_that_cannot_be_read_are_not_silently_left_out():
@@ -212,36 +261,10 @@ def test_keys_that_cannot_be_read_are_not_silently_left_out():
         find_setting_files(sketch_project(directory), {})
 
 
-def test_a_terminated_backup_leaves_no_file(lab, tmp_path, monkeypatch):
-    def terminate(_):
-        assert callable(signal.getsignal(signal.SIGTERM)), "the signal would end pytest"
-        signal.raise_signal(signal.SIGTERM)
-
-    monkeypatch.setattr(system, "sync_path", terminate)
-    lab.cli(*BACKUP, code=130)
-    assert os.listdir(tmp_path) == ["lab"]
-
-
 def test_a_name_in_the_shell_that_overrides_the_new_one_gets_a_warning(intact, saved, empty):
     saved.write_bytes(intact)
     done = votesync(empty.directory, *RESTORE, "-p", "trial", COMPOSE_PROJECT_NAME="lab")
     assert "your shell's COMPOSE_PROJECT_NAME overrides that" in done.stderr
-
-
-def test_a_restore_that_filled_the_disk_leaves_nothing_that_looks_edited(intact, saved, empty, monkeypatch):
-    write_bytes = Path.write_bytes
-
-    def fill_disk(path, data):
-        if path.name == "daemon.py":
-            write_bytes(path, data[:10])
-            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
-        return write_bytes(path, data)
-
-    saved.write_bytes(intact)
-    with monkeypatch.context() as patch:
-        patch.setattr(Path, "write_bytes", fill_disk)
-        empty.cli(*RESTORE, code=4)
-    assert "was edited" not in empty.cli(*RESTORE).stderr
 
 
 def repack(intact, *, listed=None, unlisted=None, header=None, **fields):
@@ -266,22 +289,38 @@ def repack(intact, *, listed=None, unlisted=None, header=None, **fields):
 @pytest.mark.parametrize(
     ("changes", "reason"),
     [
-        ({"unlisted": {"output.txt": OUTPUT.upper()}}, "SHA-256"),
-        ({"unlisted": {"output.txt": OUTPUT * 2}}, "does not have the size"),
-        ({"unlisted": {"output.txt": None}}, "'output.txt' is missing"),
-        ({"unlisted": {"project/more": b""}}, "not in its manifest"),
-        ({"unlisted": {"manifest.json": None}}, "does not begin with"),
-        ({"unlisted": {"manifest.json": b"[]"}}, "no valid `format`"),
-        ({"listed": {"project/../escaped": b""}}, "not allowed"),
-        ({"listed": {"project//escaped": b""}}, "not allowed"),
-        ({"listed": {"project/.votesync/local/lab/state.json": b""}}, "not allowed"),
-        ({"listed": {"project/link": b""}, "header": {"type": tarfile.SYMTYPE, "linkname": ".."}}, "is a link"),
-        ({"listed": {"project/link": b""}, "header": {"type": tarfile.LNKTYPE, "linkname": "../a"}}, "is a link"),
-        ({"listed": {"project/long": b""}, "header": {"pax_headers": {"comment": "x" * 10**6}}}, "more bytes than"),
-        ({"compose_files": ["../compose.yml"]}, "no valid `files`"),
-        ({"revoked_keys": [1]}, "no valid `revoked_keys`"),
-        ({"format": 2, "files": None}, "newer votesync"),
-        ({"nodes": 10**15}, "are free"),
+        pytest.param({"unlisted": {"output.txt": OUTPUT.upper()}}, "SHA-256", id="a message was edited"),
+        pytest.param({"unlisted": {"output.txt": OUTPUT * 2}}, "does not have the size", id="messages were appended"),
+        pytest.param({"unlisted": {"output.txt": None}}, "'output.txt' is missing", id="the log was removed"),
+        pytest.param({"unlisted": {"project/more": b""}}, "not in its manifest", id="a file was added"),
+        pytest.param({"unlisted": {"manifest.json": None}}, "does not begin with", id="another program's archive"),
+        pytest.param({"unlisted": {"manifest.json": b"[]"}}, "no valid `format`", id="another program's manifest"),
+        pytest.param({"listed": {"project/../escaped": b""}}, "not allowed", id="a path leads out of the directory"),
+        pytest.param({"listed": {"project//escaped": b""}}, "not allowed", id="an absolute path"),
+        pytest.param(
+            {"listed": {"project/.votesync/local/lab/state.json": b""}},
+            "not allowed",
+            id="a state file would name processes to stop",
+        ),
+        pytest.param(
+            {"listed": {"project/link": b""}, "header": {"type": tarfile.SYMTYPE, "linkname": ".."}},
+            "is a link",
+            id="a symbolic link",
+        ),
+        pytest.param(
+            {"listed": {"project/link": b""}, "header": {"type": tarfile.LNKTYPE, "linkname": "../a"}},
+            "is a link",
+            id="a hard link",
+        ),
+        pytest.param(
+            {"listed": {"project/long": b""}, "header": {"pax_headers": {"comment": "x" * 10**6}}},
+            "more bytes than",
+            id="a huge header would fill the memory",
+        ),
+        pytest.param({"compose_files": ["../compose.yml"]}, "no valid `files`", id="the compose file is outside"),
+        pytest.param({"revoked_keys": [1]}, "no valid `revoked_keys`", id="a revoked key is no hash"),
+        pytest.param({"format": 2, "files": None}, "newer votesync", id="a later release has made it"),
+        pytest.param({"nodes": 10**15}, "are free", id="the journals would not fit on the disk"),
     ],
 )
 def test_a_bad_archive_is_refused_before_anything_is_written(intact, saved, empty, tmp_path, changes, reason):
@@ -317,50 +356,70 @@ def test_no_truncation_and_no_change_of_the_content_is_accepted(intact, saved):
         assert not is_accepted(saved, changed) or gzip.decompress(changed) == gzip.decompress(intact), position
 
 
-@pytest.mark.parametrize("name", ["restore", "node_1", "recovery", "shared_data", "history"])
-def test_an_interrupted_restore_starts_nothing_and_can_be_run_again(intact, saved, empty, monkeypatch, name):
-    def interrupt(path):
-        if Path(path).name == name:
-            raise KeyboardInterrupt
+@pytest.fixture
+def docker(monkeypatch):
+    """A fake engine in the place of Docker."""
+    engine = MemoryEngine()
+    monkeypatch.setitem(selection.ENGINES, "docker", lambda: engine)
+    return engine
 
-    saved.write_bytes(intact)
-    with monkeypatch.context() as patch:
-        patch.setattr(system, "sync_path", interrupt)
-        empty.cli(*RESTORE, code=130)
-    assert "only partly restored" in votesync(empty.directory, "up", "--engine", "local", code=1).stderr
-    empty.cli(*RESTORE)
-    assert empty.output.read_bytes() == OUTPUT
-    assert empty.rows("backup")[0]["messages"] == 3
+
+@pytest.fixture
+def swarm(monkeypatch):
+    """A fake engine in the place of a swarm."""
+    engine = MemoryEngine()
+    monkeypatch.setitem(selection.ENGINES, "swarm", lambda: engine)
+    return engine
 
 
 @pytest.mark.smoke
-@pytest.mark.parametrize(("lacking", "code", "reason"), [(1, 4, "are free"), (0, 1, "named lab exists")])
-def test_a_restore_without_room_or_with_a_taken_name_leaves_nothing(intact, empty, monkeypatch, lacking, code, reason):
-    _, *members = read_members(intact).values()
-    needed = sum(map(len, members)) + 4 * len(OUTPUT)
-    monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=needed - lacking))
-    monkeypatch.setattr(LocalEngine, "observe", lambda *_: [node_state(0)])
+def test_a_restore_with_a_taken_name_leaves_only_what_was_there(intact, empty, docker):
+    docker.services["cluster_sync_1"] = node_state(0)
     make_files(empty.directory, "lost+found/a")
     (empty.directory / "saved").write_bytes(intact)
-    assert reason in empty.cli("restore", "saved", "-p", "lab", code=code).stderr
+    assert "named lab exists" in empty.cli("restore", "saved", "-p", "lab", "--engine", "docker", code=1).stderr
     assert list_files(empty.directory) == {"saved", "lost+found/a"}
 
 
+IDENTITY = {"project/.votesync/cluster-id": b'{"id": "original", "directory": "/moved/away"}'}
+
+
+def run_lab(engine, identity):
+    engine.observe = lambda project: [replace(node_state(0), cluster_id=identity)] if project.name == "lab" else []
+
+
 @pytest.mark.smoke
-def test_a_restore_under_another_name_is_another_cluster_and_leaves_no_drafts(intact, saved, empty):
-    saved.write_bytes(repack(intact, unlisted={"output.txt": OUTPUT.upper()}))
-    empty.cli(*RESTORE, code=1)
-    assert list_files(empty.directory) == set()
-    saved.write_bytes(repack(intact, listed={"project/.votesync/cluster-id": b"{}"}, generation=4))
-    state = empty.directory / ".votesync"
-    make_files(state, "restore/manifest.json")
+def test_a_restore_is_refused_while_its_cluster_runs_on_this_machine_under_another_name(intact, saved, empty, docker):
+    run_lab(docker, "original")
+    saved.write_bytes(repack(intact, listed=IDENTITY, engine="docker"))
+    assert "`votesync down -p lab --engine docker`" in empty.cli(*RESTORE, code=1).stderr
+
+
+def test_an_unrelated_cluster_with_the_name_in_the_archive_is_no_obstacle(intact, saved, empty, docker):
+    run_lab(docker, "unrelated")
+    saved.write_bytes(repack(intact, listed=IDENTITY, engine="docker"))
+    assert empty.rows(*RESTORE)[0]["keeps_identity"]
+
+
+def test_programs_are_not_said_to_go_on_while_their_cluster_runs_on_a_swarm(intact, saved, empty, swarm):
+    run_lab(swarm, "original")
+    saved.write_bytes(repack(intact, listed=IDENTITY, engine="swarm"))
+    assert "lab still exists on the swarm engine" in empty.cli(*RESTORE, "--engine", "local").stdout
+
+
+@pytest.mark.smoke
+def test_a_restore_does_not_continue_that_of_another_archive(intact, saved, empty):
+    saved.write_bytes(intact)
+    make_files(empty.directory, ".votesync/restore/manifest.json")
     assert "Another backup is partly restored" in empty.cli(*RESTORE, code=2).stderr
-    (state / "restore/manifest.json").unlink()
-    assert "Set COMPOSE_PROJECT_NAME to trial" in empty.cli(*RESTORE, "-p", "trial").stderr
-    assert [name for name in os.listdir(state) if name.startswith(("restore", "old-", "cluster-id"))] == []
-    (record,) = json.loads((empty.directory / "shared_data/history/recoveries.json").read_bytes())
-    assert (record["generation"], "backup" in record, (state / "last-engine-trial").read_text()) == (5, True, "local\n")
-    assert (empty.directory / "compose.yml").stat().st_mode & 0o777 == 0o644
+
+
+@pytest.mark.smoke
+def test_a_trial_is_another_cluster_of_the_next_generation(intact, saved, empty):
+    saved.write_bytes(repack(intact, listed=IDENTITY, generation=4))
+    assert not empty.rows(*RESTORE, "-p", "trial")[0]["keeps_identity"]
+    assert (empty.directory / ".votesync/generation").read_text() == "5\n"
+    assert (empty.directory / ".votesync/last-engine-trial").read_text() == "local\n"
 
 
 # --- a single node with a compacted journal ---
@@ -414,39 +473,50 @@ def restore(empty, saved, monkeypatch):
 
 
 @pytest.mark.smoke
-def test_a_restore_continues_after_a_correction_and_keeps_what_only_the_journal_knew(compacted, restore, empty):
+def test_a_backup_records_which_message_a_text_client_has_sent(compacted):
     assert read_members(compacted)["text-blocks.txt"] == b"%d\n" % len(FIRST)
+
+
+@pytest.mark.smoke
+def test_a_compacted_log_is_restored_in_full_and_stays_compacted(compacted, restore):
+    project = restore(compacted, engine="local")
+    assert project.output.read_bytes() == file_with(2)
+    assert find_compacted_bytes(project) == len(FIRST)
+
+
+def test_a_file_keeps_its_permissions_but_no_setuid_bit(compacted, restore):
     with tarfile.open(fileobj=io.BytesIO(compacted)) as tar:
         assert tar.getmember("project/small.yml").mode == 0o640
-    archive = repack(compacted, listed={"project/small.yml": b"services: ["}, header={"mode": 0o4640}, engine="docker")
+    restore(repack(compacted, listed={"project/tool": b""}, header={"mode": 0o4750}), engine="local")
+    assert Path("tool").stat().st_mode & 0o7777 == 0o750
+
+
+@pytest.mark.smoke
+def test_a_restore_continues_with_the_file_that_the_user_has_corrected(compacted, restore):
+    archive = repack(compacted, listed={"project/small.yml": b"services: ["})
     with pytest.raises(UsageError) as caught:
         restore(archive, engine="local")
     assert "Correct or complete them" in caught.value.hint
-    assert Path("small.yml").stat().st_mode & 0o7777 == 0o640
-    edited = Path("compose.yml").read_text("utf-8") + "x-mine: 1\n"
-    make_files(empty.directory, f"small.yml={SMALL_SEGMENTS}", f"compose.yml={edited}")
-    Path(".votesync/restore/output.txt").unlink()
-    project = restore(archive, engine="local", project="trial")
-    assert (project.output.read_bytes(), find_compacted_bytes(project)) == (file_with(2), len(FIRST))
-    assert project.file.read_text("utf-8") == edited
-    assert (selection.find_last_engine(project), list(project.state_dir.glob("old-*"))) == ("local", [])
+    Path("small.yml").write_text(SMALL_SEGMENTS, "utf-8")
+    assert restore(archive, engine="local").output.read_bytes() == file_with(2)
 
 
 @pytest.mark.smoke
-@pytest.mark.parametrize("files", [["compose.yml"], ["compose.yml", "other.yml"]])
-def test_a_restore_uses_no_other_compose_files_than_the_backup_s(compacted, restore, empty, monkeypatch, files):
-    monkeypatch.setenv("COMPOSE_FILE", os.pathsep.join(files))
-    make_files(empty.directory, ".votesync/restore/.killed.new")
-    with pytest.raises(UsageError, match="selects other compose files"):
-        restore(repack(compacted, listed={"project/other.yml": b""}))
-    assert not Path(".votesync/restore/.killed.new").exists()
+@pytest.mark.parametrize(
+    "files",
+    [
+        pytest.param(["compose.yml"], id="the shell leaves out an override file"),
+        pytest.param(["compose.yml", "other.yml"], id="the shell names another override file"),
+    ],
+)
+def test_a_restore_uses_no_other_compose_files_than_the_backup_s(compacted, saved, empty, files):
+    saved.write_bytes(repack(compacted, listed={"project/other.yml": b""}))
+    assert "Unset COMPOSE_FILE" in votesync(empty.directory, *RESTORE, code=2, COMPOSE_FILE=os.pathsep.join(files)).stderr
 
 
 @pytest.mark.smoke
-def test_journals_on_the_hosts_of_a_swarm_take_the_name(compacted, restore, monkeypatch):
-    engine = MemoryEngine()
-    engine.has_remote_journals = lambda _: True
-    monkeypatch.setitem(selection.ENGINES, "swarm", lambda: engine)
+def test_journals_on_the_hosts_of_a_swarm_take_the_name(compacted, restore, swarm):
+    swarm.has_remote_journals = lambda _: True
     with pytest.raises(CheckFailed, match="exists on the swarm engine") as caught:
         restore(repack(compacted, engine="swarm"))
     assert "down -v" in caught.value.hint

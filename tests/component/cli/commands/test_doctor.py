@@ -3,6 +3,7 @@
 import json
 
 from tests.support.cli import python, votesync
+from tests.support.sketches import become_ordinary_user
 
 
 def test_doctor_shows_what_is_installed(tmp_path):
@@ -18,6 +19,15 @@ def test_doctor_fails_with_4_if_docker_is_required_but_missing(tmp_path):
     rows = {row["name"]: row for row in map(json.loads, done.stdout.splitlines())}
     assert not rows["docker"]["ok"]
     assert votesync(tmp_path, "doctor", code=0, DOCKER_HOST=nowhere).stdout
+
+
+def test_doctor_advises_no_chown_of_a_directory_that_all_users_share(tmp_path):
+    nowhere = f"unix://{tmp_path}/no.sock"
+    votesync(tmp_path, "doctor", DOCKER_HOST=nowhere)  # imports what the other user may be unable to read
+    with become_ordinary_user("common/notes", of_root=["common"], mode=0o1777) as directory:
+        done = votesync(directory / "common", "doctor", "--json", code=4, DOCKER_HOST=nowhere)
+    rows = {row["name"]: row for row in map(json.loads, done.stdout.splitlines())}
+    assert rows["directory"]["mend"] == "Use a directory of your own."
 
 
 def test_auto_falls_back_to_the_local_engine_with_a_message(tmp_path):

@@ -421,7 +421,7 @@ def test_journals_that_a_recovery_has_set_aside_keep_waiting_for_the_swarm(tmp_p
     ("error", "kind", "text"),
     [
         (JournalError("It is damaged."), CheckFailed, "cluster: It is damaged."),
-        (DiskError("It is full.", "Free some."), EnvironmentFault, "Free some."),
+        (DiskError("It is full", "Restart the node."), EnvironmentFault, "cluster: It is full."),
         (OSError(errno.EIO, "broken", "state"), EnvironmentFault, "use state: broken."),
         (OSError(errno.EIO, "broken"), EnvironmentFault, ".votesync: broken."),
     ],

@@ -27,12 +27,13 @@ class Collector(ExportSink):
 @pytest.mark.parametrize(
     ("ends", "needed"),
     [
-        ([(1, 5), (1, 7), (1, 9)], 7),  # rounds 8 and 9 have no majority
-        ([(1, 5), (1, 9)], 9),  # the third journal may have them
-        ([(1, 9), (2, 6)], 6),  # a later leader has replaced them
+        pytest.param([(1, 5), (1, 7), (1, 9)], 7, id="only the leader has rounds 8 and 9, so nobody has acknowledged them"),
+        pytest.param([(1, 5), (1, 9)], 9, id="a host is down, and its journal may complete the majority for round 9"),
+        pytest.param([(1, 9), (2, 6)], 6, id="a new leader has replaced the last rounds of the old leader"),
     ],
 )
 def test_a_backup_reaches_every_round_that_may_be_decided(ends, needed):
+    """Of three journals, `ends` has the term and the index of the last round of each one that can be read."""
     survivors = [
         Survivor(locate_journal(LOCAL_DISK, b"", node, ""), last=replace(ORIGIN, term=term, index=index))
         for node, (term, index) in enumerate(ends)
@@ -54,11 +55,11 @@ def open_failing_host(directory, reads):
     return RemoteStorage(lambda: {str(path): path.stat().st_size for path in directory.rglob("*")}, read)
 
 
-def test_another_journal_continues_where_a_host_has_failed(tmp_path, monkeypatch):
-    monkeypatch.setattr(stopped_cluster, "OUTPUT", stopped_cluster.file_with(4000))  # several frames
+def test_another_journal_continues_where_a_host_has_failed(tmp_path):
+    output = stopped_cluster.file_with(4000)  # several frames
     lab = Workspace(tmp_path)
     lab.cli("generate", "--nodes", "2", "--clients", "0")
-    stopped_cluster.has_run(lab.project)
+    stopped_cluster.has_run(lab.project, output)
     tag = NodeConfig.from_env(lab.project.nodes[0].environment).cluster_tag
     first, second = (locate_journal(LOCAL_DISK, tag, node.id, str(node.data_dir)) for node in lab.project.nodes)
     reached = set()
@@ -70,5 +71,6 @@ def test_another_journal_continues_where_a_host_has_failed(tmp_path, monkeypatch
             export.run([failing])
         reached.add(len(sink.data))
         export.run([failing, second])
-        assert sink.data == stopped_cluster.OUTPUT
+        assert sink.data == output
+        assert list(export.problems) == [0]
     assert len(reached) > 1, "a host has failed in the middle"
