@@ -34,7 +34,7 @@ QUICK_SUITES := unit scenarios
 SLOW_SUITES := released simulation component e2e
 SUITES := $(QUICK_SUITES) $(SLOW_SUITES)
 # What `make long` runs. Each is a target with its variables.
-LONG := long-tests 'tours WHOLE=1' docker-suite crashes sim verdicts 'mutants QUICK=1' cli-mutants 'fuzz SECONDS=10' 'soak SECONDS=600'
+LONG := long-tests 'tours WHOLE=1' docker-suite solutions crashes sim verdicts 'mutants QUICK=1' cli-mutants 'fuzz SECONDS=10' 'soak SECONDS=600'
 PYTEST := $(BIN)/python -m pytest
 # Tests of real processes mostly wait: four of them keep two cores busy. Quick tests are handed out in piles.
 WORKERS = $(if $(filter released component e2e long-tests,$@),--numprocesses 4 --dist loadgroup,--numprocesses 2 --dist worksteal)
@@ -44,7 +44,7 @@ JOBS ?= 2
 BENCH ?= all
 MARKS ?= not long
 
-.PHONY: help venv demo check $(CHECKS) types-linux types-darwin scripts test smoke test-rest $(SUITES) tours long long-tests docker-suite crashes sim sim-long verdicts mutants cli-mutants fuzz soak docs python-api configuration pictures bench clean
+.PHONY: help venv demo check $(CHECKS) types-linux types-darwin scripts test smoke test-rest $(SUITES) tours long long-tests docker-suite solutions crashes sim sim-long verdicts mutants cli-mutants fuzz soak docs python-api configuration pictures bench clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^##@/ { printf "\n%s\n", substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  make %-14s%s\n", $$1, $$2 }' \
@@ -143,6 +143,9 @@ long-tests: $(SERVERS) ## Run the tests marked as long
 
 docker-suite: $(TESTS) ## Run all Docker tests as an ordinary user on a current Docker, or on another engine: ON=podman
 	@$(BIN)/python -m tests.engines suite $(or $(ON),docker)
+
+solutions: $(TESTS) ## Measure how many wrong solutions of the assignment fail under pauses; needs Docker
+	@$(BIN)/python -m tests.solutions --jobs $(JOBS)
 
 crashes: $(TESTS) ## Kill a node at every write, sync and rename of a run, fail its disk there, damage every record
 	$(PYTEST) tests/e2e/faults -m "" --numprocesses 2

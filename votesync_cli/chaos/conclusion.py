@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from typing import Literal, NamedTuple
 
@@ -14,6 +14,7 @@ from votesync_cli.verify.outcome import Outcome as RunOutcome
 from votesync_cli.verify.verdict import Report, Status
 
 Ending = Literal["writing", "finished", "stalled"]  # what the nodes and their clients did after the last fault
+_RECENT_S = 4.0  # for which another pause may have held a node back after its own
 HEADINGS = {
     RunOutcome.MISTAKE: "Mistake found",
     RunOutcome.POSSIBLE_MISTAKE: "Possible mistake",
@@ -96,10 +97,11 @@ def excuse_open_round(report: Report) -> Report:
     return replace(report, verdicts=tuple(verdicts))
 
 
-def describe_nearest_fault(outcomes: Sequence[Outcome], moment: float, started_at: float) -> str:
-    """Name the fault whose end is nearest to a violation, because a slow node catches up right after its pause."""
-    earlier = [outcome for outcome in outcomes if not outcome.skipped and outcome.begun < moment]
-    if not earlier:
-        return "That happened before the first fault."
-    fault = min(earlier, key=lambda outcome: abs(outcome.ended - moment))
-    return f"Just before, at {fault.begun - started_at:.2f} s: {fault.title}, for {fault.ended - fault.begun:.1f} s."
+def find_nearest_fault(outcomes: Sequence[Outcome], moment: float, writers: Collection[int]) -> Outcome | None:
+    """Return the fault whose end is nearest to a violation, because a slow node catches up right after its pause.
+
+    Faults overlap, so a recent one that hit the `writers` of the misplaced line comes first.
+    """
+    earlier = [each for each in outcomes if not each.skipped and each.begun < moment]
+    own = [each for each in earlier if set(writers) & set(each.nodes) and each.ended > moment - _RECENT_S]
+    return min(own or earlier, key=lambda each: abs(each.ended - moment), default=None)

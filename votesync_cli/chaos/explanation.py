@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from votesync_cli.advice import format_fresh_chaos
-from votesync_cli.chaos.conclusion import HEADINGS, describe_nearest_fault, has_compared_anything
+from votesync_cli.chaos.conclusion import HEADINGS, find_nearest_fault, has_compared_anything
 from votesync_cli.chaos.run import ChaosRun
 from votesync_cli.result import FileContent, PagePart, Quote, plural
 from votesync_cli.sections.reader import find_overlaps
@@ -31,8 +31,14 @@ def show_violation(run: ChaosRun, report: Report, evidence: Evidence) -> Iterato
     moment = run.growth.find_write_time(line) if line else None
     if cause.cause == "one-writer" and evidence.sections and (overlaps := find_overlaps(evidence.sections.sections)):
         moment = overlaps[-verdict.violations :][0].intruder.start / 1e6
-    if moment is not None:
-        yield describe_nearest_fault(run.outcomes, moment, run.started_at)
+    if moment is None:
+        return
+    headers = [place.text.split()[:2] for place in places if place.line == line]
+    writers = [node.id for node in run.project.nodes if ["Container", node.environment.get("ID")] in headers]
+    if fault := find_nearest_fault(run.outcomes, moment, writers):
+        yield f"Just before, at {fault.begun - run.started_at:.2f} s: {fault.title}, for {fault.ended - fault.begun:.1f} s."
+    else:
+        yield f"That happened before the first {run.noun}."
 
 
 def describe_pass(run: ChaosRun, report: Report, tested: int) -> Iterator[PagePart]:
@@ -45,9 +51,9 @@ def describe_pass(run: ChaosRun, report: Report, tested: int) -> Iterator[PagePa
 
 
 def describe_findings(run: ChaosRun, findings: Sequence[tuple[Outcome, str]], options: str) -> Iterator[PagePart]:
-    """Yield the first of the reasons why a run is no pass, and the command that repeats it with these `options`."""
+    """Yield the first and the last reason why a run is no pass, and the command that repeats it with these `options`."""
     outcome = findings[0][0]
-    for kind in list(dict(findings))[:2]:
+    for kind in dict.fromkeys((outcome, findings[-1][0])):
         first, *others = (clause for each, clause in findings if each is kind)
         more = f" (and {len(others)} more)" if others else ""
         yield f"{HEADINGS[kind]}: {first}{more}."

@@ -320,8 +320,10 @@ def _judge_run(
     )
     if project.node_kind.is_built_in:
         return result
-    mistakes = [*failures, *(RULES[verdict.rule].failure for verdict in report.failed)]
-    return _add_explanation(result, run, checked, [(Outcome.MISTAKE, each) for each in mistakes] or doubts, settings.options)
+    findings = [(Outcome.MISTAKE, each) for each in (*failures, *(RULES[verdict.rule].failure for verdict in report.failed))]
+    if not failures and all(verdict.rule == "complete" for verdict in report.failed):  # a stall explains an open round
+        findings += doubts
+    return _add_explanation(result, run, checked, findings, settings.options)
 
 
 def _add_explanation(
@@ -335,6 +337,7 @@ def _add_explanation(
         outcome = Outcome.NO_MISTAKE
         explanation = tuple(describe_pass(run, report, result.counts.under_load))
     fields = {"outcome": outcome.value, "explanation": _render_text(explanation).splitlines(), "messages": report.blocks}
+    fields["stalled"] = Outcome.NOT_FINISHED in dict(findings)
     return replace(result, explanation=explanation, outcome_fields=fields)
 
 

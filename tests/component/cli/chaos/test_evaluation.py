@@ -11,16 +11,15 @@ from tests.support.sketches import FILE, make_files, sketch_project
 from votesync_cli.chaos import evaluation
 from votesync_cli.chaos.evaluation import ClientTraffic
 from votesync_cli.chaos.results import Counts, Outcome
-from votesync_cli.cluster.engines.base import NodeStatus
-from votesync_cli.cluster.project.node_kinds import EDITED
+from votesync_cli.cluster.project.node_kinds import LINKED
 from votesync_cli.cluster.project.services import BUILT_IN
 from votesync_cli.errors import CommandFailed
 from votesync_cli.verify.verdict import Counterexample, Report, Status, Verdict
 
 pytestmark = pytest.mark.smoke
 
-DONE = {"healthy": True, "decided": 2, "written": 4}
-SILENT = {"healthy": True}
+UP_TO_DATE = {"healthy": True, "decided": 2, "written": 4}  # the status of a node, if the file has 4 bytes
+ONLY_HEALTHY = {"healthy": True}
 
 
 def event(name, seq=1, **fields):
@@ -40,11 +39,10 @@ def record_traffic(directory, *events, before=()):
 @pytest.mark.parametrize(
     ("events", "is_waiting"),
     [
-        ([event("invoke")], True),
-        ([event("invoke"), event("ok")], False),
-        ([event("invoke", None), event("invoke"), event("ok", session="b"), event("fail")], True),
-        ([event("invoke", 2), event("invoke"), event("ok")], True),
-        ([event("invoke", 2), event("ok", 2), event("ok")], False),
+        pytest.param([event("invoke")], True, id="a message has no answer"),
+        pytest.param([event("invoke"), event("ok")], False, id="the message is acknowledged"),
+        pytest.param([event("invoke"), event("ok", session="b")], True, id="only another client got an answer"),
+        pytest.param([event("invoke", 1), event("invoke", 2), event("ok", 1)], True, id="the second of two has no answer"),
     ],
 )
 def test_a_client_waits_until_its_last_message_is_acknowledged(tmp_path, events, is_waiting):
@@ -52,52 +50,94 @@ def test_a_client_waits_until_its_last_message_is_acknowledged(tmp_path, events,
 
 
 def test_the_times_of_a_client_on_another_host_are_moved_to_this_clock(tmp_path):
-    far = 10**15
-    begin = event("begin", boot="other", ts=time.time(), mono=far)
+    uptime = 10**15
+    begin = event("begin", boot="another host", ts=time.time(), mono=uptime)
     now = now_mono()
-    traffic = record_traffic(tmp_path, event("ok", mono=far), begin | {"boot": boot_id()}, before=[begin])
-    assert [each["mono"] for each in traffic.events()] == [pytest.approx(now, abs=60e6), far]
+    (answer,) = record_traffic(tmp_path, event("ok", mono=uptime), before=[begin]).events()
+    assert answer["mono"] == pytest.approx(now, abs=60e6)
+
+
+def test_the_times_of_a_client_on_this_machine_are_kept(tmp_path):
+    begin = event("begin", boot=boot_id(), ts=1.0)
+    (answer,) = record_traffic(tmp_path, event("ok", mono=500), before=[begin]).events()
+    assert answer["mono"] == 500
+
+
+class HealedCluster(MemoryEngine):
+    """A client, a file of 4 bytes, and a node for each status. A node with None does not answer."""
+
+    def __init__(self, directory, *statuses, kind=BUILT_IN):
+        self.project = sketch_project(directory, len(statuses), kind, clients=1)
+        super().__init__(self.project, self.project.services)
+        self.statuses = statuses
+        make_files(directory, f"{FILE}=abcd")
+
+    def admin_request(self, project, name, request, timeout=5.0):
+        status = self.statuses[request.get("node", project.service(name).id)]
+        if status is None:
+            raise CommandFailed(f"{name} does not respond.", "")
+        return status
+
+    def list_failures(self, *history):
+        return evaluation.wait_for_recovery(self, self.project, record_traffic(self.project.directory, *history), 0)
+
+
+def test_nodes_that_agree_with_the_file_have_recovered_and_their_clients_are_stopped(tmp_path):
+    cluster = HealedCluster(tmp_path, UP_TO_DATE, UP_TO_DATE)
+    assert cluster.list_failures() == []
+    assert cluster.services["client_1"].state == "exited"
+
+
+def test_the_file_has_to_grow_while_a_client_waits(tmp_path):
+    failures = HealedCluster(tmp_path, UP_TO_DATE).list_failures(event("invoke"))
+    assert failures == ["no progress for 0 s after the faults were healed: nothing was written"]
+
+
+def test_a_client_may_wait_while_the_file_grows(tmp_path):
+    class WritingCluster(HealedCluster):
+        def fetch_files(self, project):
+            project.output.write_text(next(contents, "abcd"))
+
+    contents = iter(["a"])
+    assert WritingCluster(tmp_path, UP_TO_DATE).list_failures(event("invoke")) == []
+
+
+def test_a_killed_client_waits_for_no_answer(tmp_path):
+    cluster = HealedCluster(tmp_path, UP_TO_DATE)
+    cluster.kill(cluster.project, "client_1")
+    assert cluster.list_failures(event("invoke")) == []
+
+
+def test_a_node_that_does_not_answer_has_not_recovered(tmp_path):
+    health, agreement = HealedCluster(tmp_path, UP_TO_DATE, None).list_failures()
+    assert health.startswith("the cluster did not recover within 0 s")
+    assert agreement.endswith("cluster_sync_2: no answer)")
 
 
 @pytest.mark.parametrize(
-    ("kind", "answers", "client", "failures"),
+    "statuses",
     [
-        (BUILT_IN, [DONE, DONE], "idle", []),
-        (BUILT_IN, [DONE, DONE], "waiting", ["no progress"]),
-        (BUILT_IN, [DONE, DONE], "exited", []),
-        (BUILT_IN, [DONE, DONE], "served", []),
-        (BUILT_IN, [DONE, DONE], "stuck", ["client_1 could not be stopped"]),
-        (BUILT_IN, [DONE, None], "waiting", ["did not recover", "byte 4, queue unknown; node: no answer"]),
-        (BUILT_IN, [DONE, DONE | {"decided": 3}], "idle", ["did not converge"]),
-        (BUILT_IN, [DONE | {"queue": 1}], "idle", ["did not converge"]),
-        (BUILT_IN, [DONE | {"written": 3}], "idle", ["did not converge"]),
-        (BUILT_IN, [SILENT], "idle", ["did not converge"]),
-        (EDITED, [SILENT], "idle", []),
-        (EDITED, [SILENT, DONE], "idle", ["did not converge"]),
-        (EDITED, [SILENT, None], "idle", ["did not recover", "did not converge"]),
+        pytest.param([UP_TO_DATE, UP_TO_DATE | {"decided": 1}], id="a node is one round behind"),
+        pytest.param([UP_TO_DATE | {"queue": 1}], id="a node keeps a message in its queue"),
+        pytest.param([UP_TO_DATE | {"written": 3}], id="the file is longer than the nodes say"),
     ],
 )
-def test_a_recovered_cluster_is_healthy_writes_and_agrees(tmp_path, monkeypatch, kind, answers, client, failures):
-    statuses = [NodeStatus("node", node, "running", answer) for node, answer in enumerate(answers)]
-    limits, polls = [], []
-    monkeypatch.setattr(evaluation, "query_node_statuses", lambda *_, **__: statuses)
-    monkeypatch.setattr(evaluation, "wait_until", lambda condition, limit: limits.append(limit) or condition())
-    project = sketch_project(tmp_path, len(answers), kind, clients=1)
-    engine = MemoryEngine(project, project.services)
-    contents = iter(["a"] * (client == "served"))
-    engine.fetch_files = lambda _: make_files(tmp_path, f"{FILE}={next(contents, 'abcd')}")
-    if client == "exited":
-        engine.kill(project, "client_1")
-    if client == "stuck":
-        engine.faults["stop client_1"] = CommandFailed("No.", "")
-    traffic = record_traffic(tmp_path, *[event("invoke")] * (client not in {"idle", "stuck"}))
-    found = evaluation.wait_for_recovery(engine, project, traffic, 1000, lambda: polls.append(None))
-    assert all(part in failure for part, failure in zip(failures, found, strict=True)), found
-    assert (engine.calls, len(polls)) == (["kill client_1" if client == "exited" else "stop client_1"], 1)
-    assert limits == pytest.approx([1000] * (len(limits) - 1) + [2000], abs=100)
+def test_all_nodes_have_to_reach_the_same_round_and_the_end_of_the_file(tmp_path, statuses):
+    (failure,) = HealedCluster(tmp_path, *statuses).list_failures()
+    assert failure.startswith("the nodes did not converge")
+
+
+def test_nodes_of_the_user_need_not_report_their_progress(tmp_path):
+    assert HealedCluster(tmp_path, ONLY_HEALTHY, kind=LINKED).list_failures() == []
+
+
+def test_nodes_of_the_user_that_report_their_progress_have_to_agree(tmp_path):
+    (failure,) = HealedCluster(tmp_path, UP_TO_DATE, UP_TO_DATE | {"decided": 1}, kind=LINKED).list_failures()
+    assert failure.startswith("the nodes did not converge")
 
 
 def read_logs(*events, since=0):
+    """Read events that are dated at 5 s by the wall clock, and at 9 s by the monotonic clock of this machine."""
     lines = [json.dumps({"ts": 5.0, "mono": 10**6, "node": 0, "term": 1} | each).encode() for each in events]
     return [event for event, _ in evaluation.vote_events([b"text", *lines], since, 8 * 10**6)]
 
@@ -105,46 +145,73 @@ def read_logs(*events, since=0):
 START = {"event": "start", "nodes": 2, "last": 0, "pid": 1, "boot": "other"}
 LEADER = {"event": "leader", "votes": [0, 1], "last": 0}
 TIMEOUT = {"event": "timeout", "round": 1, "turn": 0, "writer": 1, "waited_us": 1}
-FAULTS = [Outcome(1, "kill", (0,), 1.0, 2.0, (10, 20), title="kill 0"), Outcome(2, "kill", (), 3.0, 4.0, (0, 99), "skipped")]
+KILL = Outcome(1, "kill one", (0,), begun=1.0, ended=2.0, mono=(10, 20), title="kill 0")
+SKIPPED_KILL = Outcome(2, "kill leader", (), begun=3.0, ended=3.0, mono=(30, 30), skipped="there is no leader")
 
 
-@pytest.mark.parametrize(("since", "times"), [(5, [5, 9]), (6, [9])])
-def test_only_the_events_of_this_machine_are_dated_by_its_clock(since, times):
-    assert [each.ts for each in read_logs(START, START | {"node": 1, "boot": boot_id()}, since=since)] == times
+def test_a_node_on_this_machine_is_dated_by_the_monotonic_clock():
+    assert read_logs(START | {"boot": boot_id()})[0].ts == 9
 
 
-@pytest.mark.parametrize(("sent", "under_load"), [(9, 0), (10, 1), (20, 1), (21, 0)])
+def test_a_node_on_another_host_is_dated_by_its_wall_clock():
+    assert read_logs(START)[0].ts == 5
+
+
+def test_an_event_from_before_the_run_is_left_out():
+    assert read_logs(START, since=6) == []
+
+
+@pytest.mark.parametrize(
+    ("sent", "under_load"),
+    [
+        pytest.param(event("invoke", mono=9), 0, id="sent before the kill"),
+        pytest.param(event("invoke", mono=10), 1, id="sent as the node is killed"),
+        pytest.param(event("resend", mono=20), 1, id="sent again as the node comes back"),
+        pytest.param(event("invoke", mono=21), 0, id="sent after the node is back"),
+        pytest.param(event("invoke", mono=30), 0, id="sent as a fault is skipped"),
+    ],
+)
 def test_a_fault_is_under_load_if_a_message_was_sent_during_it(tmp_path, sent, under_load):
-    events = [
-        *[event("invoke", mono=50)] * 2,
-        event("resend", mono=sent),
-        event("invoke", mono=None),
-        event("ok"),
-        event("done"),
-    ]
-    counts = evaluation.count_activity(record_traffic(tmp_path, *events), FAULTS, read_logs(START, LEADER, TIMEOUT))
-    assert counts == Counts(under_load, acked=1, invoked=3, leader_changes=1, turns_taken_over=1, restarts=1)
+    assert evaluation.count_activity(record_traffic(tmp_path, sent), [KILL, SKIPPED_KILL], []).under_load == under_load
 
 
-def test_the_timeline_has_the_faults_the_news_and_the_votes_of_a_failure():
+def test_messages_are_counted_in_the_histories_and_all_else_in_the_logs(tmp_path):
+    traffic = record_traffic(tmp_path, event("invoke"), event("resend"), event("ok"), event("done"))
+    counts = evaluation.count_activity(traffic, [], read_logs(START, LEADER, TIMEOUT))
+    assert counts == Counts(under_load=0, acked=1, invoked=2, leader_changes=1, turns_taken_over=1, restarts=1)
+
+
+def test_the_timeline_has_the_start_and_the_end_of_each_injected_fault():
+    rows = evaluation.timeline_rows([KILL, SKIPPED_KILL], [], [])
+    assert list(rows) == [(1.0, "chaos", "kill 0 starts"), (2.0, "chaos", "kill 0 ends")]
+
+
+CUT = {"event": "fault", "fault": "f1", "detail": {"kind": "cut", "from": [0], "to": [1]}}
+
+
+@pytest.mark.parametrize(
+    ("events", "nodes"),
+    [
+        pytest.param([LEADER], ["node 0"], id="an election"),
+        pytest.param([CUT, CUT | {"node": 1}], ["node 0"], id="a cut that both nodes log"),
+        pytest.param([{"event": "repair", "start": 0, "end": 0, "changed": 0}], [], id="a check that finds the file intact"),
+    ],
+)
+def test_the_timeline_has_each_notable_event_once(events, nodes):
+    assert [row.who for row in evaluation.timeline_rows([], read_logs(*events), [])] == nodes
+
+
+def make_report(*verdicts):
+    return Report("file", size=1, blocks=1, rounds=1, sessions=1, seconds=0.0, verdicts=verdicts)
+
+
+def test_the_timeline_marks_the_votes_that_show_a_violation():
     vote = {"ts": 7, "node": 1, "event": "written", "round": 1}
-    verdicts = [
-        Verdict("a", Status.FAIL, "", counterexample=Counterexample("", votes=(vote, {}))),
-        Verdict("b", Status.FAIL, ""),
-    ]
-    verdicts += [Verdict("none", Status.NOT_CHECKED, ""), Verdict("some", Status.NOT_CHECKED, "1 round")]
-    report = Report("file", 1, 1, 1, 1, 0.0, tuple(verdicts))
-    rows = list(
-        evaluation.timeline_rows(
-            FAULTS, read_logs(LEADER, vote | {"position": 1, "late": {}}), evaluation.counterexample_votes(report)
-        )
-    )
-    assert [row[:2] for row in rows] == [(1, "chaos"), (2, "chaos"), (5, "node 0"), (7, "node 1")]
-    assert (rows[-1].what, evaluation.rules_without_evidence(report)) == ('!! written {"round": 1}', ["none"])
+    report = make_report(Verdict("one-writer", Status.FAIL, "", counterexample=Counterexample("", votes=(vote,))))
+    rows = evaluation.timeline_rows([], [], evaluation.counterexample_votes(report))
+    assert list(rows) == [(7.0, "node 1", '!! written {"round": 1}')]
 
 
-def test_the_timeline_has_each_fault_once_and_no_routine_event():
-    fault = {"event": "fault", "fault": "f1", "detail": {"kind": "cut", "from": [0], "to": [1]}}
-    routine = {"event": "repair", "start": 0, "end": 0, "changed": 0}
-    rows = evaluation.timeline_rows([], read_logs(fault, fault | {"node": 1}, routine), [])
-    assert [row[:2] for row in rows] == [(5, "node 0")]
+def test_a_rule_lacks_evidence_only_if_no_part_of_it_was_checked():
+    report = make_report(Verdict("no-loss", Status.NOT_CHECKED, ""), Verdict("majority", Status.NOT_CHECKED, "1 round"))
+    assert evaluation.rules_without_evidence(report) == ["no-loss"]

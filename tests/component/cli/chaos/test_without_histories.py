@@ -1,0 +1,153 @@
+"""`chaos` for a student's project without histories: the file shows the load, and the clients are left alone."""
+
+import contextlib
+import json
+
+import pytest
+
+from tests.support.cli import votesync
+from tests.support.printing_nodes import NODE, Nodes
+from tests.support.verify_builders import blocks, closed_round, file_of, good_rounds
+from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.context import read_project
+from votesync_cli.global_options import GlobalOptions
+
+COMPOSE = "services:\n" + NODE.format(0) + NODE.format(1) + "  client0: {image: a, x-votesync: {role: client}}\n"
+TEN_MESSAGES = file_of(good_rounds(5, sessions=2))
+OPEN_ROUND = blocks((0, "0", 2000, "6"))
+UNSORTED_ROUND = closed_round((0, "0", 2001, "6"), (1, "1", 2000, "6"))
+
+
+class Solution(Nodes):
+    """Nodes that write `text` when the first fault ends. The services in `exits` then exit with their codes."""
+
+    def __init__(self, project):
+        super().__init__(project)
+        self.create(project, project.clients[0])
+        self.text = b""
+        self.exits = {}
+
+    def fetch_files(self, project):
+        if any(call.startswith(("unpause", "start")) for call in self.calls):
+            project.output.write_bytes(self.text)
+            for name, code in self.exits.items():
+                self._call("exit", name, "exited", code)
+        return ()
+
+    def connect_to_node(self, *_):
+        pytest.fail("such a node might write a request into the file")
+
+    def run_chaos(self, *words, **options):
+        one_pause = "--kinds", "pause", "--for", "0.5s", "--seed", "1", "--drain", "0.1s"
+        return votesync(self.project.directory, "chaos", *one_pause, *words, **options).stdout
+
+    def judge(self, *words, code):
+        return json.loads(self.run_chaos("--json", *words, code=code).splitlines()[-1])
+
+
+@pytest.fixture
+def solution(tmp_path, monkeypatch):
+    (tmp_path / "compose.yml").write_text(COMPOSE, "utf-8")
+    (tmp_path / "shared_data").mkdir()
+    (tmp_path / "shared_data/output.txt").touch()
+    with contextlib.chdir(tmp_path):
+        engine = Solution(read_project(GlobalOptions()))
+    monkeypatch.setattr(selection, "select", lambda *_: engine)
+    return engine
+
+
+@pytest.mark.smoke
+def test_a_pause_after_which_the_file_grows_is_passed(solution):
+    solution.text = TEN_MESSAGES
+    said = solution.run_chaos(is_terminal=True)
+    assert said.splitlines()[0] == "No mistake found after 1 pause: 10 messages are in 5 rounds."
+    assert solution.services["client0"].state == "running"
+
+
+def test_no_count_of_acknowledgements_is_printed(solution):
+    solution.text = TEN_MESSAGES
+    assert solution.run_chaos().splitlines()[-2] == "10 messages written."
+
+
+def test_the_round_that_is_being_written_at_the_end_is_no_mistake(solution):
+    solution.text = TEN_MESSAGES + OPEN_ROUND
+    assert solution.judge(code=0)["outcome"] == "no-mistake"
+
+
+def test_nodes_may_exit_after_their_last_round(solution):
+    solution.text = TEN_MESSAGES
+    solution.exits = {"node0": 0, "node1": 0, "client0": 0}
+    assert solution.judge(code=0)["outcome"] == "no-mistake"
+
+
+def test_a_node_that_crashes_after_a_pause_fails(solution):
+    solution.text = TEN_MESSAGES
+    solution.exits = {"node0": 1}
+    assert solution.judge(code=1)["wrong"] == ["node0 exited unexpectedly with exit code 1"]
+
+
+def test_a_client_that_crashes_after_a_pause_is_no_pass(solution):
+    solution.text = TEN_MESSAGES
+    solution.exits = {"client0": 1}
+    assert solution.judge(code=3)["outcome"] == "possible-mistake"
+
+
+def test_a_lock_without_enter_lines_is_no_pass(solution):
+    solution.text = file_of(good_rounds(10, sessions=1))
+    assert solution.judge(code=3)["outcome"] == "order-not-tested"
+
+
+def test_messages_from_before_the_run_are_no_load(solution):
+    solution.project.output.write_bytes(file_of(good_rounds(2, sessions=2)))
+    solution.text = TEN_MESSAGES
+    (doubt,) = solution.judge(code=3)["doubts"]
+    assert "got 6 messages during this test, and a verdict needs 10. Let each client send at least 4 more" in doubt
+
+
+def test_if_the_clients_have_finished_the_run_ends_without_starting_them_again(solution):
+    solution.project.output.write_bytes(TEN_MESSAGES)
+    solution.stop(solution.project, "client0")
+    verdict = solution.judge("--for", "600s", code=3)
+    assert verdict["faults"] == 0
+    assert verdict["doubts"][0].startswith("the clients had finished before the first pause")
+    assert solution.services["client0"].state == "exited"
+
+
+def test_a_pause_after_which_the_file_stays_as_it_is_is_not_passed(solution):
+    solution.project.output.write_bytes(TEN_MESSAGES)
+    solution.text = TEN_MESSAGES
+    verdict = solution.judge(code=3)
+    assert verdict["under_load"] == 0
+    assert "with 10 messages, although clients still ran" in verdict["doubts"][-1]
+
+
+def test_nodes_that_hang_within_a_round_fail(solution):
+    solution.project.output.write_bytes(TEN_MESSAGES)
+    solution.text = TEN_MESSAGES + OPEN_ROUND
+    assert solution.judge(code=1)["stalled"] is True
+
+
+@pytest.mark.smoke
+def test_a_failure_shows_the_round_the_pause_the_reason_and_the_command(solution):
+    solution.text = TEN_MESSAGES + UNSORTED_ROUND
+    lines = solution.judge(code=1)["explanation"]
+    assert lines[1:3] == ["  26 | client 0 time: 2001 - message: 6", "  28 | client 1 time: 2000 - message: 6"]
+    assert " s: pause node " in lines[3]
+    assert lines[4:] == [
+        "Mistake found: a round is not sorted by timestamp.",
+        "Any node may be slow at any time, and a correct program then only takes longer.",
+        "To repeat the same pauses:",
+        "  votesync up --fresh && votesync chaos --kinds pause --for 0.5s --seed 1",
+    ]
+
+
+def test_a_violation_from_before_the_run_is_blamed_on_no_pause(solution):
+    solution.project.output.write_bytes(UNSORTED_ROUND)
+    solution.text = UNSORTED_ROUND + TEN_MESSAGES
+    assert "That happened before the first pause." in solution.judge(code=1)["explanation"]
+
+
+def test_a_failure_after_a_kill_suggests_pauses(solution):
+    solution.text = TEN_MESSAGES + UNSORTED_ROUND
+    advice = "The assignment may not require surviving a node's death. To test only slow nodes, use --kinds pause."
+    assert advice in solution.judge("--kinds", "kill", code=1)["explanation"]

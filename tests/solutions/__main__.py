@@ -1,0 +1,89 @@
+"""Measures how many runs of the wrong solutions `chaos --kinds pause` catches, and that it blames no correct one.
+
+    python -m tests.solutions [--runs 3] [--jobs 2] [--calm] [NAME ...]
+
+It needs Docker with Compose. The seeds count from 1. The exit code is 1 if a target is missed.
+"""
+
+import argparse
+import json
+import os
+import shutil
+import sys
+import tempfile
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import NamedTuple
+
+from tests.e2e.docker.docker_cluster import list_tags, remove_tags, wipe
+from tests.support.cli import python
+
+HERE = Path(__file__).parent
+MESSAGES = 50  # of each client
+TARGET = 0.9  # of the wrong runs
+BLAMES = ("mistake", "possible-mistake", "stuck")
+
+
+class Run(NamedTuple):
+    """`outcome` is that of votesync, or `stuck` if it says that the file stopped, and messages are missing."""
+
+    solution: str
+    outcome: str
+
+
+def run_solution(solution, seed, is_calm):
+    """Test a copy of a solution as a student would, and print what votesync has said."""
+    name = f"vst{os.getpid()}-{seed}-{solution.replace('_', '-')}"
+    with tempfile.TemporaryDirectory() as parent:
+        directory = shutil.copytree(HERE / "common", Path(parent, name))
+        shutil.copytree(HERE / solution, directory, dirs_exist_ok=True)
+        expected = MESSAGES * (directory / "docker-compose.yml").read_text("utf-8").count("client.py")
+
+        def votesync(words, code=None):
+            return python("-m", "votesync_cli", *words.split(), code=code, cwd=directory, timeout=900)
+
+        try:
+            votesync("up --fresh --timeout 300", code=0)
+            if is_calm:
+                votesync("wait --idle 10")
+            done = votesync("verify --json" if is_calm else f"chaos --kinds pause --seed {seed} --drain 15s --json")
+        finally:
+            wipe(name)
+            remove_tags(*list_tags(f"{name}*"))
+    assert done.stdout, done.stderr
+    verdict = json.loads(done.stdout.splitlines()[-1])
+    lines = [verdict["outcome_sentence"]] if is_calm else verdict["explanation"]
+    outcome = verdict["outcome"]
+    has_stopped = outcome == "not-finished" or verdict.get("stalled")
+    if outcome not in BLAMES and has_stopped and verdict["blocks" if is_calm else "messages"] < expected:
+        outcome = "stuck"
+    print("\n    ".join([f"{solution}, run {seed}: {outcome}", *lines]), flush=True)
+    return Run(solution, outcome)
+
+
+def summarize_runs(runs, kind):
+    """Print the outcomes of the `wrong` or `correct` solutions. Return how many runs were blamed, and how many there are."""
+    outcomes = Counter(run.outcome for run in runs if run.solution.startswith(kind))
+    blamed = sum(outcomes[outcome] for outcome in BLAMES)
+    print(f"{blamed} of {outcomes.total()} runs of {kind} solutions were blamed: {dict(outcomes)}")
+    return blamed, outcomes.total()
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("names", nargs="*", default=sorted(path.parent.name for path in HERE.glob("*/docker-compose.yml")))
+    parser.add_argument("--runs", type=int, default=3, help="of each solution")
+    parser.add_argument("--jobs", type=int, default=2, help="projects at once")
+    parser.add_argument("--calm", action="store_true", help="run `verify` without pauses instead, for comparison")
+    options = parser.parse_args()
+    tasks = [(name, seed, options.calm) for seed in range(1, options.runs + 1) for name in options.names]
+    with ThreadPoolExecutor(options.jobs) as pool:
+        runs = list(pool.map(lambda task: run_solution(*task), tasks))
+    caught, wrong = summarize_runs(runs, "wrong")
+    blamed, _ = summarize_runs(runs, "correct")
+    return 1 if blamed or (caught < TARGET * wrong and not options.calm) else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
