@@ -77,9 +77,12 @@ def main():
     parser.add_argument("--jobs", type=int, default=2, help="projects at once")
     parser.add_argument("--calm", action="store_true", help="run `verify` without pauses instead, for comparison")
     options = parser.parse_args()
-    tasks = [(name, seed, options.calm) for seed in range(1, options.runs + 1) for name in options.names]
+
+    def repeat_solution(name):  # one run after the other, since some solutions have a `container_name`
+        return [run_solution(name, seed, options.calm) for seed in range(1, options.runs + 1)]
+
     with ThreadPoolExecutor(options.jobs) as pool:
-        runs = list(pool.map(lambda task: run_solution(*task), tasks))
+        runs = [run for repeated in pool.map(repeat_solution, options.names) for run in repeated]
     caught, wrong = summarize_runs(runs, "wrong")
     blamed, _ = summarize_runs(runs, "correct")
     return 1 if blamed or (caught < TARGET * wrong and not options.calm) else 0

@@ -61,5 +61,5 @@ def python(*words, code=0, env=None, **options):
         [sys.executable, *words], env={**os.environ, "PYTHONPATH": str(ROOT), **(env or {})}, check=False, **options
     )
     assert "Traceback" not in done.stderr, done.stderr
-    assert done.returncode == code, done.stderr
+    assert code in {None, done.returncode}, done.stderr
     return done
