@@ -142,14 +142,16 @@ class _Histories:
         next_sent_at = defaultdict[str, int](lambda: now)
         for message in reversed(messages):
             block = message.block
+            rounding = 0
             if sent := self._by_content.get((block.session, block.time, block.text)):
                 message.sent_at = sent.first_sent_at
                 message.answered_at = sent.answered_at or 0
             elif unix_time := parse_unix_time(block.time):
                 message.sent_at = min(unix_time[0], now)  # a timestamp may be random, or from a clock that is ahead
+                rounding = unix_time[1] - 1  # almost a second, if the client prints whole seconds
             if message.sent_at:
                 message.latest = message.answered_at or next_sent_at[block.session]
-                next_sent_at[block.session] = message.sent_at
+                next_sent_at[block.session] = min(message.sent_at + rounding, now)
 
 
 def _read_lines_from(path: Path, offset: int, *, is_complete: bool) -> list[bytes]:

@@ -11,7 +11,7 @@ import time
 from collections import defaultdict, deque
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from itertools import chain
+from itertools import accumulate, chain
 from operator import attrgetter
 from pathlib import Path
 
@@ -34,11 +34,12 @@ _EXPECTED_FORM = "A message is a line `Container <id>` and a line `Mensagem: <te
 
 @dataclass(slots=True)
 class WrittenRound:
-    """A round of the file. It stands after the lines that were printed until `ts`."""
+    """A round of the file. It stands after the lines that were printed until `ts`, and was complete at `written_by`."""
 
     number: int
     messages: Sequence[WrittenMessage]
     ts: float
+    written_by: float = 0.0
 
     def to_json(self) -> dict[str, object]:
         """Return the row as `tail --json` prints it."""
@@ -97,8 +98,11 @@ class RoundReader:
                     if section.end >= message.sent_at:
                         message.section_us = section.end - section.start
                         first.ts = max(first.ts, left_at)
-            if any(each.section_us is None and max(each.latest / 1e6, first.ts) > read_until for each in first.messages):
+            limits = [each.latest / 1e6 for each in first.messages if each.section_us is None]
+            if any(max(limit if self._sections else first.written_by, first.ts) > read_until for limit in limits):
                 return
+            if first.messages and first.messages[-1].section_us is None:  # any line until then may have led to the round
+                first.ts = max(first.ts, first.written_by)
             yield self._waiting.popleft()
 
     def explain_overwriting(self) -> str:
@@ -141,11 +145,18 @@ class RoundReader:
         rounds = self._file.read_rounds(is_complete=not self._follow)
         self._writers.update(each.block.node for _, messages in rounds for each in messages)
         selected = {node + (self._names.find_writer_offset(self._writers) or 0) for node in self._selection.nodes}
-        for number, messages in rounds:
+        # A round was complete once its last message was written, or the last message of any later round.
+        limits = [*accumulate((_find_latest_write(messages) for _, messages in reversed(rounds)), min)]
+        for (number, messages), written_by in zip(rounds, reversed(limits), strict=True):
             ts = max((message.answered_at or message.sent_at for message in messages), default=0) / 1e6 or time.time()
             has_writer = not selected or any(each.block.node in selected for each in messages)
             if has_writer and ts >= (self._selection.since or 0):
-                yield WrittenRound(number, messages, ts)
+                yield WrittenRound(number, messages, ts, written_by)
+
+
+def _find_latest_write(messages: Sequence[WrittenMessage]) -> float:
+    """Return the Unix time by which the last of these messages was in the file."""
+    return messages[-1].latest / 1e6 if messages and messages[-1].latest else time.time()
 
 
 def _add_missing_times(lines: Sequence[LogLine], markers: Sequence[Sequence[Marker]]) -> Sequence[LogLine]:

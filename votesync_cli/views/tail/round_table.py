@@ -50,7 +50,8 @@ class MessageTable:
     """Renders rounds as lines of a Rich table that grows downwards.
 
     Each round is rendered as a table of its own with fixed column widths, whose top and bottom borders are left out where it
-    continues the previous one. A round that is known only from the file has critical sections in place of votes.
+    continues the previous one. A round that is known only from the file has critical sections in place of votes. Such
+    rounds stand between the nodes' lines, so their header is repeated only when a column gets its first value.
     """
 
     def __init__(
@@ -63,16 +64,21 @@ class MessageTable:
         self._bottom_border: str | None = None  # set while a table is open
         self._width = 0
         self._lines_since_header = 0
+        self._filled_columns: set[str] = set()  # by the rounds of the file so far
 
     def add_round(self, view: RoundView | WrittenRound, width: int) -> list[str]:
         """Return the lines for a round. A new width, or a full screen, closes the table and begins a new one."""
         lines = []
         is_screen_full = self._console.is_terminal and self._lines_since_header >= max(20, self._console.height - 4)
-        if width != self._width or is_screen_full:
+        is_from_file = isinstance(view, WrittenRound)
+        filled = _find_filled_columns(view) if isinstance(view, WrittenRound) else set()
+        has_new_layout = width != self._width or not filled <= self._filled_columns
+        self._filled_columns |= filled
+        if has_new_layout or (is_screen_full and not is_from_file):
             lines += self.close()
         self._width = width
         is_new = self._bottom_border is None
-        table = self._build_table(view, show_header=is_new)
+        table = self._build_table(view, show_header=has_new_layout if is_from_file else is_new)
         with self._console.capture() as capture:
             self._console.print(table, crop=False)
         top_border, *body, self._bottom_border = capture.get().removesuffix("\n").split("\n")
@@ -104,6 +110,8 @@ class MessageTable:
         has_client_column = self._width >= CLIENT_COLUMN_FROM
         if has_client_column:
             widths["Client"] = 17
+        if isinstance(view, WrittenRound):
+            widths = {title: width for title, width in widths.items() if title in self._filled_columns}
         borders_and_padding = 3 * (len(widths) + 1) + 1
         widths["Message"] = min(self._width, MAX_WIDTH) - sum(widths.values()) - borders_and_padding
         table = Table(box=box.HEAVY_HEAD, show_header=show_header)
@@ -134,6 +142,14 @@ class MessageTable:
             lines[-1].truncate(width - 1, overflow="crop")
             lines[-1].append("…")
         return lines
+
+
+def _find_filled_columns(view: WrittenRound) -> set[str]:
+    filled = {"Round", "Writer"}
+    for each in view.messages:
+        values = {"Timestamp": each.block.time, "In section": each.section_us is not None, "Client": each.block.session}
+        filled.update(title for title, value in values.items() if value)
+    return filled
 
 
 def is_sorted(blocks: Iterable[Block]) -> bool:

@@ -132,6 +132,40 @@ def test_on_a_terminal_each_round_follows_its_lines(two_rounds, has_times):
     assert " ".join(shown) == "ENTER LEAVE ENTER LEAVE first second └ next ENTER LEAVE third └ waiting"
 
 
+@pytest.mark.parametrize("units_per_second", [10**6, 1], ids=["timestamps in microseconds", "timestamps in whole seconds"])
+def test_without_sections_and_histories_a_round_follows_the_lines_that_led_to_it(run, units_per_second):
+    for sent, text in (1.1, "first"), (1.8, "second"), (5, "third"):
+        timestamp = int((START + sent) * units_per_second)
+        run.append("output.txt", f"Container 0 \nMensagem: client 0 time: {timestamp} - message: {text}\n")
+        run.end_round()
+    for at in 1.5, 2.5, 6.5:
+        run.print(0, at, "voted")
+    shown = re.findall("voted|first|second|third", run.tail_on_terminal())
+    assert " ".join(shown) == "voted first voted second voted third"
+
+
+def test_a_client_that_has_finished_early_does_not_move_later_rounds_to_the_end(run):
+    for sent, client, text in (1, "ana", "first"), (3, "bo", "second"), (5, "bo", "third"):
+        run.write(0, None, time=(START + sent) * 10**6, client=client, text=text)
+        run.end_round()
+        run.print(0, sent + 1, "voted")
+    shown = re.findall("voted|first|second|third", run.tail_on_terminal())
+    assert " ".join(shown) == "voted voted first second voted third"
+
+
+def test_the_header_is_not_repeated_after_the_nodes_lines(two_rounds):
+    assert two_rounds.tail_on_terminal().count("Writer") == 1
+
+
+def test_the_column_of_the_sections_appears_with_the_first_section(run):
+    for sent in 1, 10, 20:
+        run.write(0, sent, sent + 2)
+        run.end_round()
+    run.print_section(0, 11, 5)
+    headers = re.findall("Writer|In section", run.tail("--event", "round"))
+    assert headers == ["Writer", "Writer", "In section"]
+
+
 def test_the_last_border_overwrites_what_the_terminal_has_echoed(two_rounds):
     assert re.search("\n\r└.*\n$", two_rounds.tail_on_terminal("--event", "round"))
 
@@ -182,7 +216,7 @@ def test_rounds_of_another_form_and_one_that_has_not_ended_are_shown(run):
     run.write(0, 1)
     run.print(0, 2, f"ENTER {START + 2}")
     text = run.tail("--event", "round")
-    assert (cells(text, 3), cells(text, 5)) == (["-"], ["no message in the usual form", "hi"])
+    assert cells(text, -1) == ["no message in the usual form", "hi"]
 
 
 def test_messages_of_an_earlier_start_take_no_section_of_this_one(run):
