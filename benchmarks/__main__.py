@@ -12,7 +12,7 @@ from pathlib import Path
 
 from benchmarks import compare, curves, jetstream, machine, report, round_cost, single, start, store, tables, watching, writers
 from benchmarks.backup import measure_backups
-from benchmarks.docker_up import compare_sizes, compare_with_compose
+from benchmarks.docker_up import compare_fresh_starts, compare_sizes, compare_with_compose
 from benchmarks.load import measure_curves
 from benchmarks.loops import compare_loops
 from benchmarks.procs import BenchmarkError
@@ -48,13 +48,14 @@ RUNS: Mapping[str, Run] = {
     "backup": lambda o: measure_backups(o.dir, o.megabytes, o.repetitions or 3),
     "up": lambda o: single.up(o.dir, o.repetitions or 5),
     "docker-up": lambda o: compare_with_compose(o.dir, o.repetitions or 3),
+    "docker-fresh": lambda o: compare_fresh_starts(o.dir, o.repetitions or 3),
     "docker-sizes": lambda o: compare_sizes(o.dir, o.repetitions or 3),
     "failover": lambda o: single.failover(o.dir, o.repetitions or 20),
     "send": lambda o: measure_send(o.dir, o.repetitions or 200),
     "top": lambda o: watching.top(o.seconds or 3.0, o.repetitions or 6),
     "live": lambda o: watching.live(o.seconds or 3.0, o.repetitions or 6),
 }
-NEED_DOCKER = ("send", "docker-up", "docker-sizes")  # the engine has to be stopped for the others
+NEED_DOCKER = ("send", "docker-up", "docker-fresh", "docker-sizes")  # the engine has to be stopped for the others
 GROUPS: Mapping[str, Sequence[str]] = {
     "all": tuple(name for name in RUNS if name not in NEED_DOCKER),
     "docker": NEED_DOCKER,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import os
 import shutil
 import subprocess
@@ -23,6 +24,7 @@ from votesync_cli.programs import command_output
 
 NODES = (5, 15, 32)
 IDLE_SECONDS = 21.0  # one interval of the health checks of the largest cluster
+EDIT_SECONDS = 1.0  # in which the clients that were just started send their messages
 COMMAND_TIMEOUT = 300  # seconds
 VOTESYNC = python("-m", "votesync_cli", "--engine", "docker")
 COMPOSE = ["docker", "compose"]
@@ -77,6 +79,51 @@ def _measure_assignment(project: Path, tool: Tool) -> dict[str, float]:
     figures["`up` after an edit"] = _time(project, *tool.update)
     figures["`down`"] = _time(project, *tool.down)
     return figures
+
+
+def compare_fresh_starts(directory: Path, repetitions: int) -> Result:
+    """Measure with each tool, in turns, how long starting over takes after an edit of programs that ignore SIGTERM."""
+    update = TOOLS["compose"].update
+    runs = {"votesync": [], "compose": []}
+    with _open_unbuilt_project(directory) as ours, _open_unbuilt_project(directory) as theirs:
+        for project, tool in (ours, "votesync"), (theirs, "compose"):
+            _write_plain_project(project)
+            _run(project, *TOOLS[tool].update)
+        for _ in range(repetitions):
+            _edit_plain_node(ours)
+            fresh = _time(ours, *VOTESYNC, "up", "--fresh")
+            figures = {}
+            for down in "down", "down -t 0":
+                _edit_plain_node(theirs)
+                figures[f"beside `compose {down}`"] = round(_time(theirs, *COMPOSE, *down.split()) + _time(theirs, *update), 2)
+            say(f"up --fresh: {fresh}, {figures}")
+            runs["votesync"].append(dict.fromkeys(figures, fresh))
+            runs["compose"].append(figures)
+        for project in ours, theirs:
+            _run(project, *COMPOSE, "kill")
+    return {"projects": {"`up --fresh` after an edit": runs}, "versions": _describe_versions(directory)}
+
+
+def _write_plain_project(project: Path) -> None:
+    """Write three nodes and three clients that never exit. Each is plain Python as process 1."""
+    source = ROOT / "tests/support/plain_project"
+    shutil.copy(source / "sync.py", project)
+    (project / "client.py").write_text((source / "client.py").read_text("utf-8") + "time.sleep(86400)\n", "utf-8")
+    (project / "Dockerfile").write_text(f"FROM {project.name}:base\nWORKDIR /app\nCOPY *.py ./\n", "utf-8")
+    (project / "shared_data").mkdir()
+    services = {}
+    for number in range(3):
+        node = f"cluster_sync_{number + 1}"
+        common = {"build": ".", "environment": [f"NUMERO={number}", "TOTAL=3", "PORTA=8001", f"SERVIDOR={node}"]}
+        services[node] = common | {"command": "python3 sync.py", "volumes": ["./shared_data:/app/shared_data"]}
+        services[f"client_{number + 1}"] = common | {"command": "python3 client.py", "depends_on": [node]}
+    (project / "compose.yml").write_text(json.dumps({"services": services}), "utf-8")
+
+
+def _edit_plain_node(project: Path) -> None:
+    time.sleep(EDIT_SECONDS)
+    with (project / "sync.py").open("a", encoding="utf-8") as file:
+        file.write("# An edit.\n")
 
 
 @contextlib.contextmanager

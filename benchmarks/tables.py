@@ -257,6 +257,7 @@ RENDERERS: Mapping[str, Callable[[Result], str]] = {
     "verify": facts,
     "backup": render_backups,
     "docker-up": docker_up,
+    "docker-fresh": docker_up,
     "docker-sizes": docker_sizes,
     **dict.fromkeys(("up", "failover", "send", "top", "live"), facts),
 }

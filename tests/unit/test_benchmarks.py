@@ -139,7 +139,7 @@ def test_the_pages_show_the_stored_results():
 
 
 def test_all_published_results_are_from_one_commit_and_machine():
-    names = RUNS.keys() - {"backup"}  # its table is compared with no other, and names its own commit and machine
+    names = RUNS.keys() - {"backup", "docker-fresh"}  # each is compared with no other, and names its own commit and machine
     assert len({tables.describe_setup(store.load(name)) for name in names}) == 1, "make bench, and make bench BENCH=docker"
 
 
