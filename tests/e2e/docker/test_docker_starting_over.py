@@ -10,7 +10,7 @@ from tests.support.student_loop import check_short_loop
 
 def write_project(directory):
     shutil.copytree(ROOT / "tests/support/plain_project", directory, dirs_exist_ok=True)
-    common = {"build": ".", "stop_grace_period": "0s"}
+    common = {"build": "."}
     node = common | {"command": "python3 sync.py", "volumes": [".:/app", "./shared_data:/app/shared_data"]}
     services = {}
     for number in range(3):
@@ -35,6 +35,9 @@ def test_a_failed_build_stops_nothing_and_the_loop_takes_at_most_20_lines(make_c
         assert "Nothing was stopped or moved" in lab.cli("up", "--fresh", code=4).stderr
         assert [row["state"] for row in lab.rows("ps") if row["role"] == "node"] == ["running"] * 3
         dockerfile.write_text(text, "utf-8")
+        compose_file = lab.directory / "docker-compose.yml"
+        compose_file.write_text(compose_file.read_text("utf-8").replace('".:/app"', '".:/app", "./logs:/logs"'), "utf-8")
         assert "Not moved" not in check_short_loop(lab)
+        lab.cli("kill", "all")  # `down` would wait ten seconds for these nodes
     finally:
         remove_images(lab)

@@ -31,6 +31,7 @@ from votesync_cli.operations.draft import (
 )
 from votesync_cli.operations.file_watch import FileWatch
 from votesync_cli.operations.remove import describe_recorded_run, remove_cluster, sort_for_removal
+from votesync_cli.operations.saving import create_mounted_directories
 from votesync_cli.operations.up.backend import Backend, UpOptions, record_failed_update
 from votesync_cli.operations.up.data_check import check_data, choose_intent
 from votesync_cli.operations.up.journal_move import move_journals
@@ -109,6 +110,7 @@ def _remove_old_cluster(backend: Backend) -> None:
     with contextlib.ExitStack() as stack:
         try:
             with record_failed_update(backend.project):
+                create_mounted_directories(backend.project)  # the engine checks that it sees them
                 stack.enter_context(backend.engine.prepare_next_cluster(backend.project))
         except VotesyncError:
             print_progress("Nothing was stopped or moved. The services and the file are still those of the old code.")
