@@ -25,6 +25,7 @@ from votesync_cli.cluster.project.moves import can_move, is_kept_name, is_on_sam
 from votesync_cli.cluster.project.other_mounts import list_other_mounts
 from votesync_cli.cluster.project.project_files import (
     HISTORY_DIR,
+    chown_to_invoking_user,
     invoking_user,
     make_directory,
     relative_to_cwd,
@@ -286,7 +287,8 @@ def _list_moves(project: ComposeProject, stamp: str) -> Iterator[Move]:
     """Yield all that a cluster may have written, each with its target in a project that is on one disk."""
     old = project.paths.locate_old_data(stamp)
     for output in journals.find_outputs(project):
-        if file_size(output) or not project.node_kind.is_hand_written:  # such nodes may need the empty file of their project
+        # Hand-written nodes may need the empty file of their project.
+        if file_size(output) or not project.node_kind.is_hand_written or _needs_new_empty_file(project, output):
             yield output, output.with_name(f"output-{stamp}.txt")
     history = project.shared_dir / HISTORY_DIR
     old_history = project.shared_dir / f"{HISTORY_DIR}-{stamp}"
@@ -300,6 +302,30 @@ def _list_moves(project: ComposeProject, stamp: str) -> Iterator[Move]:
     yield RecoveryDir(project).path, old / "recovery"
     for name, directory in _list_data_dirs(project).items():
         yield directory, old / name
+
+
+def _needs_new_empty_file(project: ComposeProject, path: Path) -> bool:
+    """Return whether a file is empty, and a node may be unable to write it although it could write a new file there."""
+    if not os.path.isfile(path) or file_size(path) or not os.access(path.parent, os.W_OK):
+        return False
+    return any(_may_write(node.user, path.parent.stat()) and not _may_write(node.user, path.stat()) for node in project.nodes)
+
+
+def _may_write(user: str, status: os.stat_result) -> bool:
+    """Return whether a service's `user` is known to have write permission. Without a number, it may be any user."""
+    uid, _, gid = user.partition(":")
+    if uid == str(status.st_uid):
+        return bool(status.st_mode & stat.S_IWUSR)
+    return bool(status.st_mode & (stat.S_IWGRP if gid == str(status.st_gid) else stat.S_IWOTH))
+
+
+def _create_empty_file(path: Path) -> None:
+    """Create a file that those users can write who can write its directory."""
+    status = path.parent.stat()
+    path.touch(exist_ok=False)
+    chown_to_invoking_user(path, (status.st_uid, status.st_gid))
+    with ignore_refusal():
+        path.chmod(status.st_mode & 0o666)
 
 
 def _is_history_file(path: Path) -> bool:
@@ -326,6 +352,8 @@ def start_fresh(project: ComposeProject, moves: list[Move]) -> None:
             status = source.stat()
             move_data(project, source, target)
             undo.callback(_move_back, project, source, target)
+            if source == project.output and not status.st_size and project.node_kind.is_hand_written:
+                _create_empty_file(source)
             if source in common_dirs and not source.exists():  # the nodes may run as a user that only their image names
                 make_directory(source, (status.st_uid, status.st_gid))
                 with ignore_refusal():
@@ -369,7 +397,7 @@ def undo_fresh_start(project: ComposeProject, moves: list[Move]) -> bool:
 
 
 def _move_back(project: ComposeProject, source: Path, target: Path) -> None:
-    if target.parent != source and source.exists():  # an empty directory
+    if target.parent != source and source.exists():  # an empty directory or file
         delete_data(project, source)
     with translate_os_errors(source):
         move_path(target, source)
