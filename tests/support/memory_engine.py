@@ -28,6 +28,7 @@ class MemoryEngine(Engine):
         self.prepared = False
         self.after_create = None
         self.lines = 20
+        self.ignoring_sigterm = set()
         for service in running:
             self.create(project, service)
         self.calls.clear()
@@ -58,6 +59,9 @@ class MemoryEngine(Engine):
 
     def stop(self, project, name, timeout=10.0):
         self._call("stop", name, "exited", 0)
+
+    def can_skip_grace_period(self, project, name):
+        return name in self.ignoring_sigterm
 
     def kill(self, project, name):
         self._call("kill", name, "exited", 137)

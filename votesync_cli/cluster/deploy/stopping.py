@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from typing import TYPE_CHECKING
 
 from votesync_cli.cluster.deploy.compose_choice import choose_compose
@@ -17,23 +18,37 @@ if TYPE_CHECKING:
 
 
 def stop_cluster(engine: Engine, project: ComposeProject, services: Sequence[ServiceState]) -> None:
-    """Stop these services for `down`, and what `up` has started with them. A file that Compose refuses cannot prevent that.
+    """Stop these services, and what `up` has started with them. A file that Compose refuses cannot prevent that.
 
     Raises: VotesyncError.
     """
     compose = choose_compose(engine, project, services)
-    if compose is None:
-        stop_all(engine, project, services)
-        return
+    configured = {service.name for service in project.services if service.has_stop_settings}
+    names = [each.service for each in services if each.state == "running" and each.service not in configured]
+    can_skip, _ = query_in_parallel(names, partial(engine.can_skip_grace_period, project), 8 * engine.parallel_limit)
+    clients = [each for each in services if each.role == "client"]
+    others = [each for each in services if each.role != "client"]
+    for group in [clients, others] if any(can_skip.values()) else [services]:  # a client may need its node while it stops
+        ignoring = [each for each in group if can_skip.get(each.service)]
+        _stop_gracefully(engine, project, compose, [each for each in group if each not in ignoring])
+        _, errors = query_in_parallel([each.service for each in ignoring], partial(engine.kill, project))
+        stop_all(engine, project, [each for each in ignoring if each.service in errors])  # it may have exited meanwhile
+        report_services(ignoring, "stopped", "busy")
+    if compose is not None:
+        stop_dependencies(compose, project.needed_services)
+
+
+def _stop_gracefully(
+    engine: Engine, project: ComposeProject, compose: ComposeTool | None, services: Sequence[ServiceState]
+) -> None:
     names = {service.name for service in project.services}
     running = [service for service in services if service.service in names and service.state in ACTIVE_STATES]
-    if running:
+    if running and compose is not None:
         report_services(running, "stopping", "busy")
         if try_to_stop(compose, [service.service for service in running]):
             report_services(running, "stopped", "busy")
             services = [service for service in services if service not in running]
     stop_all(engine, project, services)
-    stop_dependencies(compose, project.needed_services)
 
 
 def stop_dependencies(compose: ComposeTool, names: Sequence[str]) -> None:

@@ -340,6 +340,10 @@ class Engine(Protocol):
     def stop(self, project: ComposeProject, name: str, timeout: float = 10.0) -> None:
         """Send SIGTERM to a service if it is running, and SIGKILL if it has not ended after `timeout` seconds."""
 
+    def can_skip_grace_period(self, project: ComposeProject, name: str) -> bool:
+        """Return whether a service is known to ignore SIGTERM, which it may get. False outside of `prepare_next_cluster`."""
+        return False
+
     def kill(self, project: ComposeProject, name: str) -> None:
         """Send SIGKILL, to a paused service too."""
 

@@ -46,7 +46,7 @@ _NEWER_FIELDS = frozenset(
 # No container has these.
 DERIVED_FIELDS = frozenset(
     {"other_volumes", "runs_votesync", "owns_data_dir", "has_ignored_keys", "has_assumed_role", "found_shared_path"}
-    | {"required_paths", "has_declared_role"}
+    | {"required_paths", "has_declared_role", "has_stop_settings"}
 )
 
 
@@ -187,6 +187,7 @@ class Service:
     runs_votesync: bool = True  # False for a program of the user's, to which votesync's defaults do not apply
     owns_data_dir: bool = True  # False if what it has at DATA_DIR may be more than its own data
     has_ignored_keys: bool = False  # then a container that votesync creates differs from one of Compose
+    has_stop_settings: bool = False  # the file gives it a `stop_grace_period` or a `pre_stop` hook
     has_assumed_role: bool = False  # the file has no ID and PEERS, so its variables mean nothing to votesync
     has_declared_role: bool = False  # in such a file, its `x-votesync` says that it is a node
     found_shared_path: str = ""  # where it has the project's `shared_data`, if SHARED_DIR does not say so

@@ -63,6 +63,7 @@ from votesync_cli.cluster.engines.docker.preflight import (
     read_image_user,
 )
 from votesync_cli.cluster.engines.docker.sdk_errors import GONE_STATUSES, FreezeFailed, error_from_text, translate_sdk_errors
+from votesync_cli.cluster.engines.docker.sigterm import ignores_sigterm
 from votesync_cli.cluster.engines.docker.tunnel import connect_through_exec
 from votesync_cli.cluster.engines.kept_logs import find_kept_log, may_keep_logs, read_log_file
 from votesync_cli.cluster.engines.open_ports import OpenPorts
@@ -320,6 +321,12 @@ class DockerEngine(Engine):
 
     def stop(self, project: ComposeProject, name: str, timeout: float = 10.0) -> None:
         self._call_sdk("stop", project, name, timeout=max(round(timeout), 1))
+
+    def can_skip_grace_period(self, project: ComposeProject, name: str) -> bool:
+        with suppress_and_log(CommandFailed, EnvironmentFault), translate_sdk_errors(f"list the processes of {name}"):
+            replicas = self._containers.find_replicas(project, name) if self._is_replacing_cluster else []
+            return len(replicas) == 1 and ignores_sigterm(self._api, self._containers.inspect(replicas[0]))
+        return False
 
     def kill(self, project: ComposeProject, name: str) -> None:
         self._call_sdk("kill", project, name, signal="SIGKILL")

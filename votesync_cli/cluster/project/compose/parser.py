@@ -319,6 +319,7 @@ def _read_values(
         "logging": lambda: _read_logging(fields.inner("logging")),
         "depends_on": lambda: _read_depends_on(fields, environment),
         "aliases": lambda: _read_aliases(fields),
+        "has_stop_settings": lambda: "stop_grace_period" in fields.raw or "pre_stop" in fields.raw,
     }
     with collect_error(obstacles):
         fields.source.require_valid_values(fields.service)
