@@ -23,7 +23,7 @@ from votesync_cli.operations.draft import ComposeDraft
 from votesync_cli.operations.file_watch import FileWatch
 from votesync_cli.operations.hard_links import separate_hard_links
 from votesync_cli.operations.saving import create_mounted_directories, save_draft
-from votesync_cli.operations.up.backend import Backend, UpOptions
+from votesync_cli.operations.up.backend import Backend, UpOptions, record_failed_update
 from votesync_cli.operations.up.compose_backend import ComposeBackend
 from votesync_cli.operations.up.file_rollback import prepare_file_rollback
 from votesync_cli.operations.up.planned_backend import PlannedBackend
@@ -79,7 +79,8 @@ class UpRun:
         with self.undo_on_failure():
             if self._backend.plans_on_prepared_engine:
                 self._backend.prepare_engine()
-            self._backend.plan_steps()
+            with record_failed_update(self._project):
+                self._backend.plan_steps()
 
     def start_services(self, old_compose: str | None) -> Sequence[NodeStatus] | None:
         """Start the nodes, and the clients once those are ready. Return the status of the nodes, if they were waited for."""

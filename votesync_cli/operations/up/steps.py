@@ -98,8 +98,7 @@ def start_cluster(
         run = UpRun(backend, up_options)
         run.write_files(draft, moves)
         with move_journals(engine, draft.project):
-            with record_failed_update(draft.project):
-                run.plan_steps()
+            run.plan_steps()
             nodes = run.start_services(draft.old_text)
         engine.remove_replaced_images(draft.project)
         return _report_result(backend, nodes, run.file_watch, is_first=is_first)
