@@ -81,18 +81,26 @@ def list_root_owned_dirs(project: ComposeProject) -> list[Path]:
 
     If a mounted directory is missing, Docker creates it as root, and its parents too.
     """
-    data = [*_list_roots(project), journals.find_markers_dir(project), *list_common_data_dirs(project).values()]
-    data += [service.data_dir for service in project.services if service.data_dir]  # listing `.votesync` may be forbidden
+    data = _list_cluster_dirs(project)
     paths = {step for path in data for step in (path, *path.parents) if is_inside(step, project.directory)}
+    paths.discard(project.directory)
     return sorted(path for path in paths if os.path.isdir(path) and path.stat().st_uid == 0 and not os.access(path, os.W_OK))
 
 
+def _list_cluster_dirs(project: ComposeProject) -> list[Path]:
+    data = [service.data_dir for service in project.services if service.data_dir]  # listing `.votesync` may be forbidden
+    data += list_common_data_dirs(project).values()
+    return [project.state_dir, *_list_roots(project), journals.find_markers_dir(project), *data]
+
+
 def format_chown(project: ComposeProject | None, directories: Sequence[Path]) -> str:
-    """Return the command that gives these directories to the user, with their content unless another service mounts any."""
+    """Return the command that gives these directories to the user, with their content if all of that is the cluster's."""
     uid, gid = invoking_user()
     paths = sorted({path.resolve() for path in directories})  # `chown -R` follows no link
     other_mounts = [mount for mount in list_other_mounts(project) if mount != project.shared_dir] if project else []
     is_recursive = not any(is_inside(mount, path) for mount in other_mounts for path in paths)
+    if project is not None:  # a directory above the cluster's data may have other people's files
+        is_recursive &= all(any(is_inside(path, own) for own in _list_cluster_dirs(project)) for path in paths)
     words = (quote_word(relative_to_cwd(path)) for path in paths if not is_recursive or set(paths).isdisjoint(path.parents))
     return f"sudo chown {'-R ' if is_recursive else ''}{uid}:{gid} {' '.join(words)}"
 

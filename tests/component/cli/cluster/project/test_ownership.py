@@ -348,7 +348,7 @@ def test_a_shared_directory_that_docker_has_created_gets_no_warning_and_a_fresh_
 @pytest.mark.skipif(not hasattr(os, "geteuid") or os.geteuid() != 0, reason="only root can create a directory of root's")
 @pytest.mark.parametrize(
     ("other_mount", "arguments"),
-    [("./db:/db", "-R {} data shared_data"), ("./data/db:/db", "{} data data/a data/b shared_data")],
+    [("./db:/db", "{} data data/a data/b shared_data"), ("./data/db:/db", "{} data data/a data/b shared_data")],
 )
 def test_one_chown_is_enough_for_a_fresh_start_and_doctor_names_the_same(monkeypatch, other_mount, arguments):
     node = (
