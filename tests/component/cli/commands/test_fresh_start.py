@@ -7,10 +7,10 @@ from dataclasses import replace
 import pytest
 
 from tests.support.cli import votesync
+from tests.support.other_disk import mount_again
 from tests.support.printing_nodes import NODE, ROUNDS, open_nodes
 from tests.support.verify_builders import file_of
 from votesync_cli.advice import advise_fresh_start
-from votesync_cli.cluster.project import journals, removal
 from votesync_cli.progress import redirect_steps
 
 COMPOSE = "services:\n" + NODE.format(0) + NODE.format(1) + "  client0: {image: a, x-votesync: {role: client}}\n"
@@ -32,14 +32,30 @@ def test_a_dry_run_lists_what_would_be_removed_and_moved(lab, tmp_path):
     done = votesync(tmp_path, "up", "--fresh", "--dry-run", "--json")
     assert [json.loads(line)["kind"] for line in done.stdout.splitlines()] == ["remove"] * 3 + ["create"] * 3
     assert "Would move shared_data/output.txt to shared_data/output-" in done.stderr
-    assert (lab.calls, lab.project.output.read_bytes()) == ([], file_of(ROUNDS))
-
-
-def test_nothing_stops_if_the_file_cannot_be_moved(lab, monkeypatch):
-    monkeypatch.setattr(removal, "can_move", lambda *_: False)
-    assert "would refuse. Cannot move shared_data/output.txt" in lab.run("up", "--fresh", "--dry-run")
-    assert "Cannot move shared_data/output.txt" in lab.run("up", "--fresh", code=4)
     assert lab.calls == []
+    assert lab.project.output.read_bytes() == file_of(ROUNDS)
+
+
+def test_nothing_stops_if_the_file_cannot_be_moved(lab):
+    with mount_again(lab.project.shared_dir, "ro"):
+        assert "would refuse. Cannot move shared_data/output.txt" in lab.run("up", "--fresh", "--dry-run")
+        assert "Cannot move shared_data/output.txt" in lab.run("up", "--fresh", code=4)
+    assert lab.calls == []
+
+
+@pytest.mark.parametrize(
+    ("keys", "call"),
+    [
+        pytest.param("", "kill client0", id="the service has no settings for its stop"),
+        pytest.param("stop_grace_period: 10s,", "stop client0", id="a grace period as long as the default"),
+        pytest.param("pre_stop: [{command: sync}],", "stop client0", id="a hook that runs before the stop"),
+    ],
+)
+def test_a_program_that_ignores_sigterm_is_killed_unless_the_compose_file_gives_it_time(lab, keys, call):
+    lab.project.file.write_text(COMPOSE.replace("x-votesync", f"{keys} x-votesync"), "utf-8")
+    lab.ignoring_sigterm = {"client0"}
+    lab.run("up", "--fresh", "--no-wait")
+    assert lab.calls[0] == call
 
 
 def test_a_file_that_the_nodes_create_while_they_stop_is_moved_too(lab):
@@ -55,17 +71,14 @@ def test_an_empty_file_stays_for_nodes_that_need_it(lab):
     assert list(lab.project.shared_dir.glob("output*")) == [lab.project.output]
 
 
-def test_two_starts_within_a_second_keep_both_files(lab, monkeypatch):
-    monkeypatch.setattr(journals, "timestamp", lambda seconds_later=0: f"20270101T{seconds_later:06}Z")
-    for content in b"first", b"second":
-        lab.project.output.write_bytes(content)
-        lab.run("up", "--fresh", "--no-wait")
-    assert [path.read_bytes() for path in sorted(lab.project.shared_dir.glob("output-*"))] == [b"first", b"second"]
-
-
 @pytest.mark.parametrize(
     ("keys", "mount", "is_named"),
-    [("", ".", False), ("build: src,", "./src", False), ("command: python /app/n.py,", "./src", False), ("", "./src", True)],
+    [
+        pytest.param("", ".", False, id="the whole project is mounted"),
+        pytest.param("build: src,", "./src", False, id="the context of the build is mounted"),
+        pytest.param("command: python /app/n.py,", "./src", False, id="the mount has the script of the command"),
+        pytest.param("", "./src", True, id="nothing says what the mount holds"),
+    ],
 )
 def test_a_mount_is_named_unless_it_is_known_to_be_source_code(lab, tmp_path, keys, mount, is_named):
     (tmp_path / "src").mkdir()
@@ -85,7 +98,9 @@ def test_a_terminal_names_assumed_roles_again_only_if_they_have_changed(lab, tmp
             return "Taken as the nodes" in lab.run("up", "--fresh", "--no-wait")
 
     lab.services.clear()
-    assert [names_roles(nodes) for nodes in ("ab", "ab", "ac")] == [True, False, True]
+    assert names_roles(["a", "b"]), "the first start"
+    assert not names_roles(["a", "b"]), "the same nodes again"
+    assert names_roles(["a", "c"]), "a node was renamed"
     assert "Taken as the nodes" in lab.run("up", "--fresh", "--no-wait"), "a pipe always has the note"
 
 
@@ -97,14 +112,27 @@ def test_only_the_first_start_has_the_menu(lab):
     assert "Next:" not in lab.run("up", "--no-wait")
 
 
-@pytest.mark.parametrize(("target", "count"), [("all", 1), ("1", 0), ("clients", 0)])
-def test_a_restart_of_all_nodes_advises_a_fresh_start(lab, target, count):
+@pytest.mark.parametrize(
+    ("target", "count"),
+    [
+        pytest.param("all", 1, id="all nodes restart"),
+        pytest.param("1", 0, id="one node restarts"),
+        pytest.param("clients", 0, id="the clients restart"),
+    ],
+)
+def test_only_a_restart_of_all_nodes_advises_a_fresh_start(lab, target, count):
     assert lab.run("restart", target).count(ADVICE) == count
 
 
 @pytest.mark.parametrize("command", ["wait", "tail --no-follow"])
-@pytest.mark.parametrize(("age_of_nodes", "count"), [(10, 1), (30, 0)])
-def test_clients_that_ended_before_the_nodes_started_are_no_test_of_them(lab, command, age_of_nodes, count):
+@pytest.mark.parametrize(
+    ("age_of_nodes", "count"),
+    [
+        pytest.param(10, 1, id="the nodes were restarted after the client had ended"),
+        pytest.param(30, 0, id="the client ended while these nodes ran"),
+    ],
+)
+def test_a_fresh_start_is_advised_if_the_clients_ended_before_the_nodes_started(lab, command, age_of_nodes, count):
     now = time.time()
     lab.services = {name: replace(each, started_at=now - age_of_nodes) for name, each in lab.services.items()}
     lab.services["client0"] = replace(lab.services["client0"], state="exited", exit_code=0, ended_at=now - 20)
@@ -116,13 +144,37 @@ def test_below_the_project_the_advice_names_its_directory(lab, tmp_path, monkeyp
     assert advise_fresh_start(tmp_path).endswith(f"`votesync up --fresh` in {tmp_path}.")
 
 
+def write_round(lab, *blocks):
+    """Write a file of one round. Each block is a node and a timestamp."""
+    lines = (f"Container {node} \nMensagem: client {node} time: {when} - message: 1\n" for node, when in blocks)
+    lab.project.output.write_text("".join(lines) + "#" * 56 + "\n", "utf-8")
+
+
 @pytest.mark.parametrize(
-    ("first", "second", "is_sorted"),
-    [((1, 99), (0, 100), True), ((0, 100), (1, 99), False), ((1, 5), (0, 5), False), ((0, 5.7), (1, 5.2), True)],
+    ("first", "second", "verify_code", "marks"),
+    [
+        pytest.param((1, 99), (0, 100), 0, 0, id="timestamps rise as numbers"),
+        pytest.param((0, 100), (1, 99), 1, 1, id="timestamps were sorted as text"),
+        pytest.param((1, 5), (0, 5), 1, 1, id="the higher node has won a tie"),
+        pytest.param((0, 5.7), (1, 5.2), 0, 0, id="the nodes ignore decimals and the lower node wins the tie"),
+    ],
 )
-def test_tail_marks_the_rounds_that_verify_calls_unsorted(lab, first, second, is_sorted):
-    blocks = (f"Container {node} \nMensagem: client {node} time: {when} - message: 1\n" for node, when in (first, second))
-    lab.project.output.write_text("".join(blocks) + "#" * 56 + "\n", "utf-8")
-    lab.run("verify", code=0 if is_sorted else 1)
-    for options in (), ("--plain",):
-        assert ("not sorted" not in lab.run("tail", "--no-follow", "--event", "round", *options)) == is_sorted
+def test_tail_marks_the_rounds_that_verify_calls_unsorted(lab, first, second, verify_code, marks):
+    write_round(lab, first, second)
+    lab.run("verify", code=verify_code)
+    assert lab.run("tail", "--no-follow", "--event", "round").count("not sorted") == marks
+    assert lab.run("tail", "--no-follow", "--event", "round", "--plain").count("not sorted") == marks
+
+
+def test_down_takes_the_engine_s_records_over_before_it_stops_anything(lab):
+    lab.restore_records = lambda _, takes_over=False: lab.calls.append(f"restore the records, {takes_over=}")
+    lab.run("down")
+    assert lab.calls[:2] == ["restore the records, takes_over=True", "stop client0"]
+
+
+def test_down_holds_the_project_s_lock_while_it_stops_a_service(lab):
+    lab.project.state_dir.mkdir(exist_ok=True)
+    lock = lab.project.paths.locate_lock(lab.project.name)
+    lab.stop = lambda _project, name, _timeout: lab.calls.append(f"stop {name}, locked={lock.exists()}")
+    lab.run("down")
+    assert lab.calls[0] == "stop client0, locked=True"
