@@ -33,6 +33,7 @@ COMMITS = {
     "0.12.0": "f8e57ff",
     "0.13.0": "edd60bc",
     "0.14.0": "f29388f",
+    "0.15.0": "5e5c6ee",
 }
 LAST_RELEASE = list(COMMITS)[-1]
 
