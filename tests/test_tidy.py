@@ -1,8 +1,11 @@
 """The form of the code: short functions and modules, and honest tests. The directions of imports are in pyproject.toml."""
 
 import ast
+import graphlib
 import re
 from collections.abc import Iterable, Iterator
+
+import grimp
 
 from tests.support.sources import CODE, none, sources
 from tests.support.unlogged import MAY_SUPPRESS, find_unlogged_calls, find_unlogged_errors
@@ -37,6 +40,12 @@ def test_modules_are_short_and_have_a_docstring():
     every = [*CODE, *TESTS]
     none((one.name for one in every if one.text.count("\n") > LONGEST_MODULE), f"longer than {LONGEST_MODULE} lines:")
     none((one.name for one in every if one.text.strip() and not ast.get_docstring(one.tree)), "no module docstring:")
+
+
+def test_no_imports_form_a_circle_even_inside_functions():
+    graph = grimp.build_graph("node_runtime", "votesync", "votesync_cli", exclude_type_checking_imports=True, cache_dir=None)
+    imports = {module: graph.find_modules_directly_imported_by(module) - {module} for module in graph.modules}
+    assert set(graphlib.TopologicalSorter(imports).static_order()) == graph.modules  # a CycleError names the circle
 
 
 def test_tests_of_the_core_neither_sleep_nor_mock():

@@ -3,7 +3,9 @@
 from dataclasses import replace
 
 from node_runtime.net.faults.rules import FaultController, LinkFaults
+from votesync_cli.cluster.engines import swarm
 from votesync_cli.cluster.engines.base import Engine, LogLine, ServiceState
+from votesync_cli.cluster.project.journal_place import SwarmFacts
 from votesync_cli.errors import CommandFailed
 
 
@@ -133,3 +135,24 @@ class MemoryEngine(Engine):
         sender = self.links[project.nodes[node].name]
         others = [(other.id, self.links[other.name]) for other in project.nodes if other.id != node]
         return {other for other, links in others if sender.plan_delays(other, 0) and not links.drops_from(node, 0)}
+
+
+class MemorySwarm(MemoryEngine):
+    """A swarm with these `services`. Its hosts have journals if `has_journals`, from before a recovery if `is_older`."""
+
+    name = "swarm"
+    capabilities = swarm.CAPABILITIES
+
+    def __init__(self, *, has_journals=False, services=(), is_older=False):
+        super().__init__()
+        self.services = {each.service: each for each in services}
+        self.has_journals = has_journals
+        self.is_older = is_older
+
+    def has_remote_journals(self, project):
+        return self.has_journals
+
+    def inspect_hosts(self, project):
+        return SwarmFacts(
+            has_journals=self.has_remote_journals(project), has_services=bool(self.services), is_older=self.is_older
+        )

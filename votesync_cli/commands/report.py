@@ -13,6 +13,7 @@ import typer
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.compose.file import template_file
+from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption
 from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import Inconclusive
@@ -28,6 +29,7 @@ from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.votelog.recording import Recording
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.run_outcome import add_outcome
+from votesync_cli.operations.stale_copy import HostsFile, check_hosts_file
 from votesync_cli.operations.verification import CheckOptions, check_run
 from votesync_cli.result import CommandResult
 from votesync_cli.verify.history import Histories
@@ -69,8 +71,9 @@ def report(
     """
     overrides = EvidenceOverrides(history, votes).validated()
     subject = find_evidence_source(global_options, run, needs_votes=votes is None, gives_verdict=True)
+    hosts = check_hosts_file(global_options, subject) if isinstance(subject, ComposeProject) else HostsFile()
     with open_run_evidence(global_options, subject, overrides, wait_seconds=ROUND_END_WAIT_SECONDS) as run_evidence:
-        model = compute_report(run_evidence)
+        model = compute_report(run_evidence, may_be_stale=hosts.check_copy(run_evidence.size))
     if html is None and markdown is None and not global_options.json:
         is_archive = run is not None and run.is_file()
         has_own_votes = run is None and votes is not None
@@ -87,9 +90,10 @@ def report(
     return CommandResult((*shown.story, *build_headline(shown)[1:]), list(model.to_json()))
 
 
-def compute_report(run_evidence: RunEvidence) -> RunReport:
+def compute_report(run_evidence: RunEvidence, *, may_be_stale: bool = False) -> RunReport:
     """Read the evidence, check the file, and compute the report. Raises: Inconclusive if there is nothing at all, OSError."""
     run_evidence, verdict, histories = _check_for_report(run_evidence)
+    verdict = replace(verdict, may_be_stale=may_be_stale) if verdict else None
     reader = RunReader(run_evidence)
     run_evidence = reader.evidence
     index = reader.index_votes()

@@ -46,7 +46,7 @@ def top(global_options: GlobalOptions, once: OnceOption = False, interval: Inter
       votesync top --once
     """
     timeout = max(2.0, interval)
-    with open_project(global_options) as (engine, project):
+    with open_project(global_options, only_reads=once or not global_options.interactive) as (engine, project):
         if once or not (sys.stdout.isatty() or global_options.json):  # one screen, also for a pipe
             yield take_cluster_snapshot(engine, project, HISTORY_SECONDS, timeout)
             return
@@ -76,7 +76,7 @@ def who(global_options: GlobalOptions, timeout: TimeoutOption = 2.0) -> CommandR
     Examples:
       votesync who
     """
-    with open_project(global_options) as (engine, project):
+    with open_project(global_options, only_reads=True) as (engine, project):
         if not project.node_kind.is_built_in:
             nodes = query_node_statuses(engine, project, timeout)
             if not any(node.report.reports_turns for node in nodes):  # only nodes that are built on votesync's have turns

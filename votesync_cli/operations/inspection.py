@@ -45,7 +45,7 @@ def list_services(global_options: GlobalOptions) -> ServiceList:
     Raises: VotesyncError.
     """
     project = read_project_or_empty(global_options)
-    with open_engine(global_options, project) as engine:
+    with open_engine(global_options, project, only_reads=True) as engine:
         others = () if project.services else engine.list_other_containers(project)
         observed = engine.observe(project)
     declared = {service.name: service.has_declared_id for service in (*project.services, *project.switched_off)}
@@ -58,7 +58,7 @@ def query_cluster(global_options: GlobalOptions, timeout: float = STATUS_TIMEOUT
 
     Raises: VotesyncError.
     """
-    with open_project(global_options) as (engine, project):
+    with open_project(global_options, only_reads=True) as (engine, project):
         observed = engine.observe_with_hashes(project)
         if not observed:
             diagnose_project(engine, project, observed=observed).require(Intent.WAIT)

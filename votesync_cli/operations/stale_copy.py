@@ -11,7 +11,9 @@ from node_runtime.file_system import file_size
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine
-from votesync_cli.cluster.project import uploads
+from votesync_cli.cluster.engines.journal_facts import find_journal_place
+from votesync_cli.cluster.project import journals, uploads
+from votesync_cli.cluster.project.journal_place import Place
 from votesync_cli.cluster.project.ownership import require_own_state
 from votesync_cli.cluster.project.project_files import relative_to_cwd, translate_os_errors
 from votesync_cli.cluster.project.services import ComposeProject
@@ -29,22 +31,25 @@ class HostsFile(NamedTuple):
     is_copy_unconfirmed: bool = False
     is_other_log: bool = False  # the copy is not of the log that they have now
 
+    def check_copy(self, copied: int) -> bool:
+        """Return whether a copy of this many bytes may be stale. Warn if the hosts have more."""
+        if copied < self.size:
+            print_warning(f"The swarm's file has {self.size:,} bytes, but only {copied:,} could be copied here.")
+        return self.is_copy_unconfirmed or copied < self.size
+
 
 def check_hosts_file(global_options: GlobalOptions, project: ComposeProject) -> HostsFile:
     """Ask other hosts for the size of their files, if they have the cluster. Warn if they cannot confirm the copy here."""
     name = None if global_options.engine == "auto" else global_options.engine
     name = name or selection.find_engine(project)
-    if name is None and not uploads.find_local_journals(project):
-        for other in sorted(project.paths.list_recorded_projects()) if project.has_copies else ():
-            if selection.find_capabilities(selection.recorded_engine(replace(project, name=other))).has_remote_files:
+    if name is None and project.has_copies and not uploads.find_local_journals(project):
+        for other in sorted(project.paths.list_recorded_projects()):
+            if journals.runs_on_swarm(replace(project, name=other)):
                 print_warning(f"This is only what was copied to this machine. For the cluster on the swarm, add -p {other}.")
                 return HostsFile(is_copy_unconfirmed=True)
-        name = selection.find_last_engine(project)
-    elif name is None and project.paths.swarm.exists():  # up to 0.14.0, a start on a swarm left the old journals here
-        name = selection.find_last_engine(project)
-    if name is None or not selection.find_capabilities(name).has_remote_files:
-        return HostsFile()
-    return compare_with_hosts(project, lambda: selection.connect_engine(name))
+    if name == "swarm" or (name is None and find_journal_place(project) is Place.HOSTS):
+        return compare_with_hosts(project, lambda: selection.connect_engine("swarm"))
+    return HostsFile()
 
 
 def compare_with_hosts(project: ComposeProject, connect: Callable[[], Engine]) -> HostsFile:
@@ -54,9 +59,10 @@ def compare_with_hosts(project: ComposeProject, connect: Callable[[], Engine]) -
     try:
         require_own_state(project)
         with contextlib.closing(connect()) as engine:
-            size = engine.measure_remote_output(project)
-            if size is None and selection.recorded_engine(project) is None and not engine.has_remote_journals(project):
+            place = find_journal_place(project, engine)
+            if place is Place.FOREIGN or (place in {Place.HERE, Place.WAITING} and not journals.runs_on_swarm(project)):
                 return HostsFile()  # as after `down -v`: this machine has all that is left
+            size = engine.measure_remote_output(project)
             if size and not _has_same_end(engine, project, min(size, copied)):
                 print_warning(f"{copy} differs from the swarm's file, which is used instead. Was the cluster restored?")
                 return HostsFile(size, is_other_log=True)

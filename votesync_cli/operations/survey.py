@@ -5,6 +5,7 @@ Nodes check their own journals when they start, so the journals are read only if
 
 from __future__ import annotations
 
+import contextlib
 import os
 from collections.abc import Collection, Sequence
 from dataclasses import replace
@@ -19,14 +20,16 @@ from votesync_cli.chaos.inject import read_stored_faults
 from votesync_cli.cluster.deploy.recreation import Cause, find_recreations
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, NodeStatus, ServiceState, State
+from votesync_cli.cluster.engines.journal_facts import find_journal_place
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.project import journals, ownership, recovery, uploads
 from votesync_cli.cluster.project.compose.file import authorship, read_text
+from votesync_cli.cluster.project.journal_place import Place
 from votesync_cli.cluster.project.node_kinds import names_custom_node
 from votesync_cli.cluster.project.project_files import describe_broken_link, find_broken_link, relative_to_cwd
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.cluster.project.state import EngineChange, Intent, ProjectDiagnosis, Survey, decide_state
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import VotesyncError
 from votesync_cli.majority import is_majority
 from votesync_cli.operations.draft import read_last_run_settings
@@ -71,9 +74,11 @@ def diagnose_project(
     if engine.capabilities.has_remote_files:
         return decide_state(_survey_for_hosts(survey, engine, project, observed, remains))
     if not observed and project.node_kind.is_built_in:
-        if remains is None and uploads.are_all_waiting(project):  # `up` takes them back
+        place = find_journal_place(project)
+        if remains is None and place is Place.WAITING:  # `up` takes the journals back
             return decide_state(survey)
-        survey = _survey_former_hosts(survey, engine, project)
+        if place is Place.HOSTS:
+            survey = _survey_former_hosts(survey, engine, project)
     return decide_state(_survey_journals(survey, engine, project, observed, remains, thorough=thorough))
 
 
@@ -82,7 +87,7 @@ def warn_of_unfit_journals(project: ComposeProject) -> set[Literal["votesync", "
 
     Returns the programs whose `up` can continue it. No engine is asked, and no journal is read beyond its state file.
     """
-    if selection.find_capabilities(selection.recorded_engine(project)).has_remote_files:
+    if journals.runs_on_swarm(project):
         return {"votesync"}
     diagnosis = decide_state(replace(_survey_files(project, ()), available=len(project.nodes)))
     members = journals.count_present_members(project)
@@ -213,19 +218,13 @@ def _reaches_majority(node: NodeStatus) -> bool:
 
 
 def _survey_former_hosts(survey: Survey, engine: Engine, project: ComposeProject) -> Survey:
-    """Add what a swarm still has, if the project has run on one last."""
-    last = selection.find_last_engine(project)
-    if last is None or not selection.find_capabilities(last).has_remote_files:
-        return survey
-    has_local_journals = bool(uploads.find_local_journals(project))
-    if has_local_journals and not project.paths.swarm.exists():  # they were restored, and not left behind by 0.14.0 or older
-        return survey
+    """Add whether the swarm still has the journals that the project has left there."""
+    has_only_copies = survey.has_journals and not uploads.find_local_journals(project)
     change = EngineChange(
-        is_to_hosts=False,
-        local_engine=engine.name,
-        hosts_have_journals=selection.has_journals_on_engine(last, project),
-        has_only_copies=survey.has_journals and not has_local_journals and not uploads.are_all_waiting(project),
+        is_to_hosts=False, local_engine=engine.name, hosts_have_journals=None, has_only_copies=has_only_copies
     )
+    with suppress_and_log(VotesyncError), contextlib.closing(selection.connect_engine("swarm")) as swarm:
+        change = replace(change, hosts_have_journals=find_journal_place(project, swarm) is Place.HOSTS)
     return replace(survey, engine_change=change)
 
 
@@ -237,16 +236,11 @@ def _survey_for_hosts(
         return _survey_journals(survey, engine, project, observed, remains, thorough=True)
     last = selection.find_last_engine(project)
     has_local_journals = bool(uploads.find_local_journals(project))
-    is_on_hosts = bool(observed) or engine.has_remote_journals(project)
-    if is_on_hosts:
-        unread = replace(survey, file_size=0, lost=(), has_majority=True)  # the copies on this machine may be partial
-        is_recovered_here = (has_local_journals or not observed) and engine.has_older_generation(project)
-        # Versions up to 0.14.0 left the old state files here when they started a cluster on a swarm.
-        has_started_it = selection.recorded_engine(project) is not None if observed else project.paths.swarm.exists()
-        needs_reading = is_recovered_here or (has_local_journals and not (last == engine.name and has_started_it))
-    else:
-        unread = survey
-        needs_reading = not uploads.are_all_waiting(project) and (survey.has_journals or remains is not None)
+    place = find_journal_place(project, engine)
+    is_on_hosts = place not in {Place.HERE, Place.WAITING}
+    unread = replace(survey, file_size=0, lost=(), has_majority=True) if is_on_hosts else survey  # copies may be partial
+    has_data = survey.has_journals or remains is not None
+    needs_reading = place in {Place.BOTH, Place.FOREIGN} or (place is Place.HERE and has_data)
     if not needs_reading or not project.node_kind.is_built_in or survey.is_recovery_unfinished:
         return unread
     from votesync_cli.operations.recovery.remains import read_remains  # imported late: most starts read no journal

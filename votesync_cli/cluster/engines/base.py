@@ -18,6 +18,7 @@ from votesync_cli.advice import format_command, format_retry
 from votesync_cli.cluster.engines.capabilities import Capabilities
 from votesync_cli.cluster.engines.node_report import NodeReport, decode_report
 from votesync_cli.cluster.engines.open_ports import OpenPorts, PortWait
+from votesync_cli.cluster.project.journal_place import SwarmFacts
 from votesync_cli.cluster.project.node_names import NodeNames
 from votesync_cli.cluster.project.services import BUILT_IN, ComposeProject, Mount, NodeKind, Port, Role, Service
 from votesync_cli.errors import CommandFailed, TimedOut
@@ -276,9 +277,9 @@ class Engine(Protocol):
         """Return whether other hosts are recorded to have journals of the project, even if it has no services."""
         return False
 
-    def has_older_generation(self, project: ComposeProject) -> bool:
-        """Return whether the journals on other hosts are known to be from before the project's last recovery."""
-        return False
+    def inspect_hosts(self, project: ComposeProject) -> SwarmFacts | None:
+        """Return what other hosts have under the project's name, or None if the engine has only this machine."""
+        return None
 
     def discard_remote_data(self, project: ComposeProject, names: Collection[str] | None = None) -> Sequence[str]:
         """Erase the data that these services (default: all) have on other hosts, so that `create` starts them empty.

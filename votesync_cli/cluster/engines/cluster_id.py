@@ -2,6 +2,9 @@
 
 An identity belongs to a directory. A project that is moved takes it along, and a copy gets a new one. The copy remembers the
 original's, and has it again when it is restored in the original's place (docs/internals/project-states.md).
+
+A swarm's cluster can be operated from many directories, so its access files may name many identities, and its nodes check none.
+The exception is a backup that was restored as a *separate* cluster: it has one identity, which its other directories adopt.
 """
 
 from __future__ import annotations
@@ -11,6 +14,7 @@ import secrets
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from pathlib import Path
+from typing import Any
 
 from node_runtime.file_system import is_same_path
 from node_runtime.state_paths import StatePaths
@@ -19,7 +23,7 @@ from votesync_cli.cluster.project.compose.images import is_generated_name
 from votesync_cli.cluster.project.path_text import decode_path, encode_resolved_path
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.debug_log import suppress_and_log
 
 
 def read_cluster_id(project: ComposeProject, observed: Sequence[ServiceState] = ()) -> str | None:
@@ -54,24 +58,49 @@ def record_cluster_id(project: ComposeProject, observed: Sequence[ServiceState] 
 
     Raises: EnvironmentFault.
     """
-    cluster_id = read_cluster_id(project, observed) or secrets.token_hex(8)
+    _write_identity(project, read_cluster_id(project, observed) or secrets.token_hex(8))
+
+
+def mark_as_separate(project: ComposeProject, cluster_id: str | None = None) -> None:
+    """Record that the project is a separate cluster, and its identity if it has one already. Raises: EnvironmentFault."""
+    write_file(project.paths.cluster_id, json.dumps(_read_record(project.directory) | {"separate": True}) + "\n")
+    if cluster_id is not None:
+        _write_identity(project, cluster_id)
+
+
+def is_separate(project: ComposeProject) -> bool:
+    """Return whether the project's cluster was restored as a separate one."""
+    return _read_record(project.directory).get("separate") is True
+
+
+def is_other_identity(project: ComposeProject, swarm_id: str | None) -> bool:
+    """Return whether a swarm's cluster with this identity, or without any, cannot be the project's."""
+    return is_separate(project) if swarm_id is None else read_cluster_id(project) not in {None, swarm_id}
+
+
+def _write_identity(project: ComposeProject, cluster_id: str) -> None:
     here = encode_resolved_path(project.directory)
     identities = _read_identities(project.directory)
     if list(identities.items())[-1:] == [(here, cluster_id)]:
         return  # a full disk does not stop an `up` that has nothing to do
     identities.pop(here, None)
-    write_file(project.paths.cluster_id, json.dumps({"id": cluster_id, "directory": here, "earlier": identities}) + "\n")
+    record = _read_record(project.directory) | {"id": cluster_id, "directory": here, "earlier": identities}
+    write_file(project.paths.cluster_id, json.dumps(record) + "\n")
+
+
+def _read_record(directory: Path) -> dict[str, Any]:
+    with suppress_and_log(OSError, ValueError, TypeError):  # clients and nodes also work without an identity
+        return {**json.loads(StatePaths.of(directory).cluster_id.read_bytes())}
+    return {}
 
 
 def _read_identities(directory: Path) -> dict[str, str]:
     """Return the identity that the project in a directory has had in each directory, the latest last."""
-    try:
-        stored = json.loads(StatePaths.of(directory).cluster_id.read_bytes())
+    stored = _read_record(directory)
+    with suppress_and_log(KeyError, TypeError):
         identities = {**stored.get("earlier", {}), stored["directory"]: stored["id"]}
         return {str(path): str(cluster_id) for path, cluster_id in identities.items()}
-    except (OSError, ValueError, KeyError, TypeError, AttributeError):  # clients and nodes also work without one
-        log_suppressed_error()
-        return {}
+    return {}
 
 
 def cluster_id_variables(project: ComposeProject) -> dict[str, str]:

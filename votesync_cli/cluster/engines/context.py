@@ -12,12 +12,14 @@ from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine, ServiceState, no_such_service_error
 from votesync_cli.cluster.engines.existing import describe_other_containers, find_existing_services
+from votesync_cli.cluster.engines.journal_facts import find_journal_place
 from votesync_cli.cluster.engines.log_files import lines_from_chunks
 from votesync_cli.cluster.engines.other_cluster import check_assumed_roles
 from votesync_cli.cluster.project.compose import file as files
 from votesync_cli.cluster.project.compose.missing_nodes import NoNodeService
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, ComposeSources, find_sources
 from votesync_cli.cluster.project.compose_reading import find_current_compose
+from votesync_cli.cluster.project.journal_place import Place
 from votesync_cli.cluster.project.loading import load_project
 from votesync_cli.cluster.project.ownership import require_own_state
 from votesync_cli.cluster.project.services import ComposeProject, Service
@@ -25,7 +27,7 @@ from votesync_cli.cluster.project.spec import BASE_IMAGE_VARIABLE, DEFAULT_BASE_
 from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import CheckFailed, CommandFailed, EnvironmentFault, UsageError, VotesyncError
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.progress import print_note, print_progress
+from votesync_cli.progress import print_note, print_progress, print_warning
 from votesync_cli.result import plural
 
 
@@ -170,10 +172,11 @@ def read_project_or_empty(global_options: GlobalOptions, *, for_removal: bool = 
 
 
 @contextlib.contextmanager
-def open_engine(global_options: GlobalOptions, project: ComposeProject) -> Iterator[Engine]:
+def open_engine(global_options: GlobalOptions, project: ComposeProject, *, only_reads: bool = False) -> Iterator[Engine]:
     """Connect to the engine that runs this project, and close it when the block ends.
 
-    Raises: CheckFailed if its `.votesync` is another project's, or is only partly restored; EnvironmentFault.
+    Raises: CheckFailed if its `.votesync` is another project's, or is only partly restored, or if the engine's cluster is
+    another directory's, unless the command `only_reads`; EnvironmentFault.
     """
     require_own_state(project)
     if os.path.exists(project.paths.restore):
@@ -185,17 +188,32 @@ def open_engine(global_options: GlobalOptions, project: ComposeProject) -> Itera
     ):
         print_progress(f"Project {project.name} has no cluster, but {others[0]} has one in this directory: add -p {others[0]}.")
     with contextlib.closing(selection.select(global_options.engine or "auto", project)) as engine:
+        # The engines of this machine know from which directory each service was started, and see no others.
+        if engine.capabilities.has_remote_files and find_journal_place(project, engine) is Place.FOREIGN:
+            problem = f"The swarm has another cluster named {project.name} than the one whose messages are in this directory."
+            if not only_reads:
+                raise CheckFailed(problem, _advise_on_foreign_cluster(global_options, project))
+            print_warning(f"{problem} This is about the swarm's cluster.")
         yield engine
 
 
+def _advise_on_foreign_cluster(global_options: GlobalOptions, project: ComposeProject) -> str:
+    way = "choose another name with -p NAME"
+    if global_options.project is None and os.environ.get("COMPOSE_PROJECT_NAME"):
+        way = "unset COMPOSE_PROJECT_NAME in your shell"
+    elif (last := selection.find_last_engine(project)) in selection.AUTOMATIC:
+        way = f"use --engine {last}, or {way}"
+    return f"To operate the swarm's cluster, go to its directory. For the cluster of this directory, {way}."
+
+
 @contextlib.contextmanager
-def open_project(global_options: GlobalOptions) -> Iterator[tuple[Engine, ComposeProject]]:
+def open_project(global_options: GlobalOptions, *, only_reads: bool = False) -> Iterator[tuple[Engine, ComposeProject]]:
     """Read the project and connect to its engine. Yield both.
 
     Raises: UsageError, ComposeFileError, EnvironmentFault.
     """
     project = read_project(global_options)
-    with open_engine(global_options, project) as engine:
+    with open_engine(global_options, project, only_reads=only_reads) as engine:
         try:
             if not project.paths.members.exists() and engine.restore_records(project):
                 project = read_project(global_options)

@@ -211,13 +211,6 @@ def record_last_engine(project: ComposeProject, name: str) -> None:
     write_file(project.paths.locate_last_engine_record(project.name), name + "\n")
 
 
-def has_journals_on_engine(name: str, project: ComposeProject) -> bool | None:
-    """Return whether the hosts of the engine of this name have the project's current journals; None if it does not answer."""
-    with suppress_and_log(VotesyncError), contextlib.closing(connect_engine(name)) as engine:
-        return engine.has_remote_journals(project) and not engine.has_older_generation(project)
-    return None
-
-
 def other_projects(project: ComposeProject) -> list[str]:
     """Return the other projects that run from this directory. After a rename of the directory, the old name is among them.
 

@@ -199,6 +199,13 @@ def mark_recovered(project: ComposeProject, identities: Mapping[str, str]) -> No
         write_file(find_markers_dir(project) / name, text)
 
 
+def runs_on_swarm(project: ComposeProject) -> bool:
+    """Return whether the directory has started the project's services on a swarm, and has not removed them."""
+    with suppress_and_log(OSError):
+        return project.paths.locate_engine_record(project.name).read_bytes().strip() == b"swarm"
+    return False
+
+
 def is_fresh(node: Service) -> bool:
     """Return whether a node has never used its data directory. An unreadable directory counts as used."""
     if node.data_dir is None:

@@ -119,6 +119,12 @@ def read_last_used_file(project: ComposeProject) -> Path | None:
     return None if claim is None else _transfer_path(claim.files[0], claim.directory, project.directory)
 
 
+def load_project_in_old_place(project: ComposeProject) -> ComposeProject | None:
+    """Return the project that is now in the directory from which this one was moved or copied, if there is one."""
+    claim = _read_claim(project.state_dir / OWNER_FILE)
+    return None if claim is None or is_same_path(claim.directory, project.directory) else _load_claim(claim)
+
+
 def list_data_paths(project: ComposeProject) -> list[Path]:
     """Return the directories and files that votesync writes for a project. A directory comes before its content.
 

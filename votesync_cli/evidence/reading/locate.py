@@ -137,7 +137,7 @@ def open_vote_source(global_options: GlobalOptions, run: Path | None) -> Iterato
         yield find_recorded_evidence(subject)
         return
     assert isinstance(subject, ComposeProject)
-    with open_engine(global_options, subject) as engine:
+    with open_engine(global_options, subject, only_reads=True) as engine:
         if any(service.role == "node" for service in engine.observe(subject)):
             yield ExistingCluster(engine, subject)
         elif list_kept_logs(subject):

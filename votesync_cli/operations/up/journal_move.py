@@ -7,7 +7,9 @@ from collections.abc import Iterator
 
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine
+from votesync_cli.cluster.engines.journal_facts import find_journal_place
 from votesync_cli.cluster.project import uploads
+from votesync_cli.cluster.project.journal_place import Place
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import VotesyncError
@@ -22,23 +24,23 @@ def move_journals(engine: Engine, project: ComposeProject) -> Iterator[None]:
     If the block fails before any host has a journal, they stay on this machine and its engine. Raises: VotesyncError.
     """
     is_remote = engine.capabilities.has_remote_files
-    is_leaving = is_remote and bool(uploads.find_local_journals(project)) and not engine.has_remote_journals(project)
+    has_journals = bool(uploads.find_local_journals(project))
+    is_leaving = is_remote and has_journals and find_journal_place(project, engine) in {Place.HERE, Place.WAITING}
     if (is_leaving or not is_remote) and uploads.are_all_waiting(project):
         uploads.take_back_journals(project)
     if not is_leaving:
         yield
         return
     print_progress(f"Moving the journals of {plural(len(uploads.find_local_journals(project)), 'node')} to the swarm's hosts")
-    if not engine.observe(project):
-        for line in engine.discard_remote_data(project):  # an earlier attempt may have left older journals in the volumes
-            print_progress(line)
+    for line in engine.discard_remote_data(project):  # an earlier attempt may have left older journals in the volumes
+        print_progress(line)
     last_engine = selection.find_last_engine(project) or "docker"  # plain Compose records nothing
     uploads.stage_journals(project)
     try:
         yield
     except VotesyncError:
         with suppress_and_log(VotesyncError):  # the first error matters more, and the next `up` finds them either way
-            if not engine.observe(project) and not engine.has_remote_journals(project) and uploads.are_all_waiting(project):
+            if find_journal_place(project, engine) is Place.WAITING:
                 uploads.take_back_journals(project)
                 selection.record_engine(project, None)
                 selection.record_last_engine(project, last_engine)

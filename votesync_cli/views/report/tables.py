@@ -82,6 +82,8 @@ def build_headline(model: RunReport) -> tuple[str, str]:
         word += f", {plural(len(verdict.unchecked), 'rule')} not checked"
     elif word == "PASS" and verdict.unchecked_bytes:
         word += f", {plural(verdict.unchecked_bytes, 'byte')} not checked"
+    if verdict.may_be_stale and verdict.is_brief and not verdict.is_empty:  # only then the sentence does not say it
+        return word, f"{verdict.sentence} This copy of the swarm's file may be stale."
     return word, verdict.sentence
 
 

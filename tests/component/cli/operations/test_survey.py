@@ -10,16 +10,15 @@ from node_runtime.net.faults.store import save_faults
 from tests.support.cli import votesync
 from tests.support.memory_engine import MemoryEngine
 from tests.support.projects import generated
-from tests.support.sketches import DATA, become_ordinary_user, client_state, make_files, node_state, sketch_project
+from tests.support.sketches import DATA, become_ordinary_user, make_files, node_state, sketch_project
 from tests.support.stopped_cluster import OUTPUT, file_with, has_run
 from votesync_cli.chaos import inject
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.engines.context import read_project
 from votesync_cli.cluster.project.compose.file import render
-from votesync_cli.cluster.project.node_kinds import EDITED, LINKED
+from votesync_cli.cluster.project.node_kinds import LINKED
 from votesync_cli.cluster.project.recovery import RecoveryDir
-from votesync_cli.cluster.project.services import BUILT_IN
 from votesync_cli.cluster.project.spec import ClusterSpec
 from votesync_cli.cluster.project.state import Intent, ProjectState
 from votesync_cli.errors import CheckFailed
@@ -108,20 +107,15 @@ def test_a_stopped_node_keeps_a_fault_that_is_repeated_without_it(project, stopp
 
 
 @pytest.mark.smoke
-@pytest.mark.parametrize(("exists", "state"), [(True, "other engine"), (None, "new")])
-def test_another_engine_counts_only_if_it_has_services(tmp_path, monkeypatch, exists, state):
-    monkeypatch.setattr(selection, "exists_on_engine", lambda *_: exists)
-    assert diagnose_project(MemoryEngine(), sketch_project(tmp_path)).state.label == "new"
-    make_files(tmp_path, ".votesync/engine-lab=local")
-    assert diagnose_project(MemoryEngine(), sketch_project(tmp_path)).state.label == state
-
-
-@pytest.mark.smoke
-@pytest.mark.parametrize(("kind", "observed"), [(BUILT_IN, [client_state(0)]), (EDITED, [])])
-def test_no_former_swarm_is_asked_about_a_cluster_that_is_here_or_has_no_journals(tmp_path, monkeypatch, kind, observed):
-    monkeypatch.setitem(selection.ENGINES, "swarm", lambda: pytest.fail("the swarm was asked"))
-    make_files(tmp_path, ".votesync/last-engine-lab=swarm")
-    assert diagnose_project(MemoryEngine(), sketch_project(tmp_path, 2, kind), observed=observed).state.label == "new"
+@pytest.mark.parametrize(
+    ("nodes", "state"),
+    [pytest.param(2, "other engine", id="its nodes still exist"), pytest.param(0, "new", id="its nodes are gone")],
+)
+def test_the_recorded_engine_hinders_another_one_only_if_it_has_services(tmp_path, monkeypatch, nodes, state):
+    project = sketch_project(tmp_path)
+    monkeypatch.setitem(selection.ENGINES, "local", lambda: MemoryEngine(project, project.nodes[:nodes]))
+    selection.record_engine(project, "local")
+    assert diagnose_project(MemoryEngine(), project).state.label == state
 
 
 @pytest.mark.smoke
@@ -134,7 +128,13 @@ def test_up_updates_the_generation_only_in_a_compose_file_that_is_as_generated(t
 
 @pytest.mark.smoke
 @pytest.mark.parametrize(
-    ("links", "state"), [([], "other implementation"), ([ServiceState("links", "links", 0, "exited")], "stopped")]
+    ("links", "state"),
+    [
+        pytest.param([], "other implementation", id="built-in nodes ran last"),
+        pytest.param(
+            [ServiceState("links", "links", 0, "exited")], "stopped", id="the user's nodes ran last, with their links"
+        ),
+    ],
 )
 def test_nodes_with_links_may_have_written_journals_like_the_built_in_ones(tmp_path, links, state):
     make_files(tmp_path, f"{FIRST}/state=VSST")

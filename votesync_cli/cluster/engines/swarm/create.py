@@ -15,6 +15,7 @@ from typing import Any
 
 from docker.types import ConfigReference, SecretReference
 
+from votesync_cli.cluster.engines.cluster_id import cluster_id_variables, is_separate
 from votesync_cli.cluster.engines.docker.create import SECOND
 from votesync_cli.cluster.engines.docker.labels import votesync_labels
 from votesync_cli.cluster.engines.swarm import labels
@@ -62,6 +63,7 @@ def _environment(project: ComposeProject, service: Service, placement: Placement
     variables |= {name: value for name, value in service.environment.items() if name not in _ONE_HOST_VARIABLES}
     if service.role == "node":
         variables["START_IF"] = "data/state"
+        variables |= cluster_id_variables(project) if is_separate(project) else {}
     return variables | {
         "CLUSTER": project.cluster,
         "BIND": "0.0.0.0",
@@ -142,6 +144,7 @@ def _labels(project: ComposeProject, service: Service, placement: Placement) -> 
         labels.PROJECT: project.name,
         labels.SERVICE: service.name,
         **votesync_labels(service),
+        **labels.make_identity_label(project),
         labels.SETTINGS: hash_settings(service),
         labels.PORT: str(placement.port),
         labels.AUTHORITY: placement.authority,

@@ -66,7 +66,7 @@ class SwarmService:
             authority=str(service_labels.get(labels.AUTHORITY, "")),
             problem=problem,
             container=container_id[:12] or None,
-            record=_read_record(container),
+            record=_read_record(container) | {key: value for key, value in service_labels.items() if key == labels.CLUSTER_ID},
             settings_hash=str(service_labels.get(labels.SETTINGS, "")),
             is_on_manager=host is not None and host.is_manager,
             has_lost_host=host is None or host.availability != "active",

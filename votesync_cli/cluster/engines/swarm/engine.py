@@ -47,8 +47,9 @@ from votesync_cli.cluster.engines.swarm.supervisors import Supervisors, local_di
 from votesync_cli.cluster.engines.swarm.volumes import VolumeReader
 from votesync_cli.cluster.engines.tunnels import start_tunnel
 from votesync_cli.cluster.project.certificates import authority_of
+from votesync_cli.cluster.project.journal_place import SwarmFacts
 from votesync_cli.cluster.project.node_kinds import is_runtime_command
-from votesync_cli.cluster.project.recovery import current_generation, generation_of
+from votesync_cli.cluster.project.recovery import generation_of
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import node_service_name
 from votesync_cli.debug_log import suppress_and_log
@@ -113,7 +114,7 @@ class SwarmEngine(Engine):
         if project.name not in with_keys:
             for name in with_keys or owners.keys() & {project.name}:
                 print_note(f"The swarm has a cluster named {name}. If you mean it, add --engine swarm -p {name}.")
-        return project.name in with_keys
+        return project.name in with_keys and not self.inspect_hosts(project).has_other_identity
 
     def restore_records(self, project: ComposeProject, *, takes_over: bool = False) -> bool:
         return preflight.restore_records(self.manager, self.supervisors, project, takes_over=takes_over)
@@ -121,10 +122,8 @@ class SwarmEngine(Engine):
     def has_remote_journals(self, project: ComposeProject) -> bool:
         return bool(self.manager.list_markers(project))
 
-    def has_older_generation(self, project: ComposeProject) -> bool:
-        records = preflight.read_records(self.manager, project, self.supervisors.list_services(project).values())
-        generations = [int(record[labels.GENERATION]) for record in records if labels.GENERATION in record]
-        return bool(generations) and max(generations) < current_generation(project)
+    def inspect_hosts(self, project: ComposeProject) -> SwarmFacts:
+        return preflight.inspect_hosts(self.manager, project, self.supervisors.list_services(project).values())
 
     def describe_placement(self, project: ComposeProject) -> Mapping[str, str]:
         return placement.describe_placement(self.manager, self.supervisors, project)
@@ -423,4 +422,5 @@ class SwarmEngine(Engine):
             client_address=f"{service.address}:{service.client_port}" if service.client_port else None,
             host=service.host or None,
             problem=problem,
+            cluster_id=service.record.get(labels.CLUSTER_ID),
         )

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from votesync_cli.cluster.engines.cluster_id import is_separate, read_cluster_id
 from votesync_cli.cluster.project.services import ComposeProject
 
 # Labels that only votesync sets start with `io.votesync.`; those that an operator may set on a host, with `votesync.`.
@@ -26,6 +27,7 @@ MEMBER_REMOVED = "io.votesync.left"  # on a Docker config object: a member was r
 RECORD = "io.votesync.record"  # on a Docker config object: what a removed node ran with, in the following labels
 FIRST = "io.votesync.first"  # the number of nodes that the cluster began with
 GENERATION = "io.votesync.generation"
+CLUSTER_ID = "io.votesync.cluster-id"  # only for a cluster that was restored as a separate one
 TOKENS = "io.votesync.tokens"  # the names of the secrets with the tokens
 KEY = "io.votesync.key"  # the name of the secret with the key
 # On the swarm, if votesync changed how often hosts report to the managers: "<original> <requested>", in nanoseconds.
@@ -78,6 +80,12 @@ class Host:
 def swarm_filter(project: ComposeProject) -> dict[str, list[str]]:
     """Return the filter for all that the project has in the swarm."""
     return {"label": [f"{PROJECT}={project.name}"]}
+
+
+def make_identity_label(project: ComposeProject) -> dict[str, str]:
+    """Return the label with the identity of a separate cluster, and nothing for any other cluster."""
+    identity = read_cluster_id(project)
+    return {CLUSTER_ID: identity} if identity and is_separate(project) else {}
 
 
 def placement_label(project: ComposeProject, service: str) -> str:

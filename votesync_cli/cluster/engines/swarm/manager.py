@@ -217,6 +217,7 @@ class SwarmManager:
         The managers keep the marker, whatever happens to the node's host.
         """
         marker_labels = {kind: project.name, labels.SERVICE: name, labels.AUTHORITY: authority_of(project).fingerprint} | record
+        marker_labels |= labels.make_identity_label(project)
         config_name = labels.file_name(project, kind.rpartition(".")[2], f" {name}{record or ''}".encode())
         self._create_once(f"mark {name}", lambda: self._api.create_config(config_name, name.encode(), labels=marker_labels))
 

@@ -12,9 +12,9 @@ from typing import BinaryIO, NamedTuple
 from node_runtime.file_system import ignore_refusal
 from node_runtime.protocol.blocks import KEPT_PREFIX, SEPARATOR
 from votesync_cli.cluster.engines.polling import query_in_parallel
-from votesync_cli.cluster.engines.selection import recorded_engine
 from votesync_cli.cluster.engines.swarm.connection import SupervisorConnection
 from votesync_cli.cluster.engines.swarm.supervisors import Supervisors
+from votesync_cli.cluster.project.journals import runs_on_swarm
 from votesync_cli.cluster.project.project_files import (
     HISTORY_DIR,
     file_starts_with,
@@ -51,7 +51,7 @@ def remote_files(connection: SupervisorConnection) -> list[RemoteFile]:
 
 def has_other_cluster_here(project: ComposeProject) -> bool:
     """Return whether the directory has journals of its own, and has not started the swarm's services."""
-    return bool(find_local_journals(project)) and recorded_engine(project) != "swarm"
+    return bool(find_local_journals(project)) and not runs_on_swarm(project)
 
 
 def measure_output(supervisors: Supervisors, project: ComposeProject) -> int | None:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Mapping
 
 from votesync_cli.advice import format_command, format_retry, quote_word
+from votesync_cli.cluster.engines import cluster_id
 from votesync_cli.cluster.engines.swarm import labels
 from votesync_cli.cluster.engines.swarm.deployed import SwarmService
 from votesync_cli.cluster.engines.swarm.manager import SwarmManager
@@ -13,6 +14,7 @@ from votesync_cli.cluster.project import journals, recovery
 from votesync_cli.cluster.project.certificates import authority_of
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.file import read_text
+from votesync_cli.cluster.project.journal_place import SwarmFacts
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import node_service_name
@@ -46,6 +48,24 @@ def read_records(manager: SwarmManager, project: ComposeProject, services: Itera
     return records + [{labels.AUTHORITY: each.authority, **each.record} for each in services if each.role == "node"]
 
 
+def inspect_hosts(manager: SwarmManager, project: ComposeProject, services: Collection[SwarmService]) -> SwarmFacts:
+    """See `Engine.inspect_hosts`. Markers are read only if the nodes do not tell, since the managers may have no majority."""
+    records: list[Mapping[str, str]] = [each.record for each in services if each.role == "node"]
+    if not records or cluster_id.is_other_identity(project, _find_identity(records)):
+        records = [*read_records(manager, project, services)]
+    generations = [int(record[labels.GENERATION]) for record in records if labels.GENERATION in record]
+    return SwarmFacts(
+        has_journals=bool(records),
+        has_services=bool(services),
+        is_older=bool(generations) and max(generations) < recovery.current_generation(project),
+        has_other_identity=bool(records) and cluster_id.is_other_identity(project, _find_identity(records)),
+    )
+
+
+def _find_identity(records: Iterable[Mapping[str, str]]) -> str | None:
+    return next((record[labels.CLUSTER_ID] for record in records if labels.CLUSTER_ID in record), None)
+
+
 def restore_records(manager: SwarmManager, supervisors: Supervisors, project: ComposeProject, *, takes_over: bool) -> bool:
     """See `Engine.restore_records`."""
     nodes = [service for service in supervisors.list_services(project).values() if service.role == "node"]
@@ -64,6 +84,9 @@ def restore_records(manager: SwarmManager, supervisors: Supervisors, project: Co
         if has_other_size or (first == recorded and count > len(project.nodes) and not project.members_changed):
             problem = f"The cluster has {plural(count, 'node')}, which {project.file.name} does not describe."
             raise CheckFailed(problem, f"Run {format_command(f'up --nodes {count}')}.")
+    identity = _find_identity(records)
+    if identity and not has_other_cluster and cluster_id.read_cluster_id(project) is None:
+        cluster_id.mark_as_separate(project, identity)  # so the nodes keep it when this directory recreates them
     generation = max(int(records[-1].get(labels.GENERATION, 0)), recovery.current_generation(project))
     if has_other_cluster or (first, generation) == (recorded, recovery.current_generation(project)):
         return False

@@ -12,10 +12,11 @@ from docker.errors import APIError
 from node_runtime import tls
 from tests.support.cli import votesync
 from tests.support.projects import generated
+from tests.support.sketches import make_files
 from tests.support.stopped_cluster import OUTPUT, has_run
 from votesync_cli.cluster.deploy.exits import explain_timeout
 from votesync_cli.cluster.deploy.plan import effective_operations, plan
-from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines import cluster_id, selection
 from votesync_cli.cluster.engines.docker.sdk_errors import DockerUnusable
 from votesync_cli.cluster.engines.swarm import labels
 from votesync_cli.cluster.engines.swarm.connection import connect_supervisor
@@ -28,8 +29,6 @@ from votesync_cli.cluster.project import journals, recovery, uploads
 from votesync_cli.cluster.project.certificates import authority_of
 from votesync_cli.cluster.project.state import Intent, ProjectState
 from votesync_cli.errors import CheckFailed, EnvironmentFault, TimedOut
-from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations.stale_copy import check_hosts_file
 from votesync_cli.operations.survey import diagnose_project
 from votesync_cli.operations.up.journal_move import move_journals
 from votesync_cli.operations.up.planned_backend import refuse_outage
@@ -347,7 +346,7 @@ def test_journals_that_leave_for_a_swarm_cannot_vote_here_and_come_back_after_a_
     assert selection.find_last_engine(project) == "local"
 
 
-@pytest.mark.parametrize("uploaded", [1, 3])
+@pytest.mark.parametrize("uploaded", [1, 3], ids=["it was lost during the move", "it was lost after the move"])
 def test_a_new_swarm_does_not_start_on_the_copies_of_a_lost_one(engine, local_project, uploaded):
     uploads.stage_journals(local_project)
     for node in local_project.nodes[:uploaded]:
@@ -386,7 +385,9 @@ def test_only_the_keys_of_a_project_that_has_run_on_a_swarm_lead_there(tmp_path)
     assert selection.find_last_engine(project) == "swarm"
 
 
-@pytest.mark.parametrize(("last", "failed"), [("swarm", "local"), ("local", "swarm")])
+@pytest.mark.parametrize(
+    ("last", "failed"), [("swarm", "local"), ("local", "swarm")], ids=["leaving a swarm", "moving to a swarm"]
+)
 def test_after_a_failed_start_the_swarm_is_asked_for_the_journals(local_project, last, failed):
     selection.record_last_engine(local_project, last)
     selection.record_engine(local_project, failed)
@@ -402,9 +403,45 @@ def test_the_copy_of_a_swarm_that_runs_under_another_name_says_so(tmp_path):
     assert "For the cluster on the swarm, add -p other" in votesync(tmp_path, "file").stderr
 
 
-@pytest.mark.parametrize("last", ["local", "swarm"])
-def test_journals_that_were_left_behind_do_not_confirm_a_swarms_copy(local_project, tmp_path, monkeypatch, last):
-    monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/none")
-    local_project.paths.swarm.mkdir()
-    selection.record_last_engine(local_project, last)
-    assert check_hosts_file(GlobalOptions(), local_project).is_copy_unconfirmed == (last == "swarm")
+def test_report_calls_the_copy_of_an_unreachable_swarm_stale(tmp_path):
+    votesync(tmp_path, "generate", "--nodes", "1", "--engine", "swarm", "-p", "lab")
+    make_files(tmp_path, ".votesync/engine-lab=swarm", f"shared_data/node_0/output.txt={OUTPUT.decode()}")
+    done = votesync(tmp_path, "report", "-p", "lab", "--html", "page.html", DOCKER_HOST=f"unix://{tmp_path}/off")
+    assert "This copy may be stale" in done.stdout
+    assert "may be stale" in (tmp_path / "page.html").read_text()
+
+
+# --- the identity ---
+
+
+def read_node_identities(swarm):
+    containers = [service["Spec"]["TaskTemplate"]["ContainerSpec"] for service in swarm.objects["services"].values()]
+    return {variable for container in containers for variable in container["Env"] if variable.startswith("CLUSTER_ID=")}
+
+
+@pytest.mark.smoke
+def test_an_ordinary_cluster_accepts_the_access_files_of_all_its_directories(swarm, engine, tmp_path):
+    project = describe(tmp_path)
+    cluster_id.record_cluster_id(project)
+    start(engine, project)
+    assert read_node_identities(swarm) == set()
+
+
+@pytest.mark.smoke
+def test_a_separate_cluster_keeps_its_identity_when_another_directory_starts_it(swarm, engine, tmp_path):
+    trial = describe(tmp_path / "trial", clients=3)
+    cluster_id.mark_as_separate(trial, "7e57")
+    start(engine, trial)
+    stop(engine, trial)
+    settings_and_keys = back_up(trial)
+    engine.restore_records(settings_and_keys)
+    start(engine, settings_and_keys)
+    assert read_node_identities(swarm) == {"CLUSTER_ID=7e57"}
+
+
+@pytest.mark.smoke
+def test_a_trial_does_not_take_the_original_for_its_own_although_it_has_the_keys(engine, project):
+    trial = back_up(project)
+    cluster_id.mark_as_separate(trial, "7e57")
+    assert engine.inspect_hosts(trial).has_other_identity
+    assert not engine.has_cluster(trial)

@@ -1,0 +1,92 @@
+"""On every engine, a command changes a cluster only from that cluster's own directory, whatever name it is given."""
+
+import pytest
+
+from tests.hosts.lab import Lab
+
+pytestmark = [pytest.mark.xdist_group("hosts"), pytest.mark.long]
+
+# In another directory, each of these may fail, or act on that directory's own cluster.
+COMMANDS = [
+    "send intruder --timeout 5",
+    "bench --for 1s",
+    "fault delay 50ms",
+    "chaos --for 1s",
+    "pause 0",
+    "kill 0",
+    "stop all",
+    "start all",
+    "restart all",
+    "replace 0",
+    "up",
+    "down",
+    "recover --yes",
+    "up --fresh",
+    "down -v",
+]
+
+
+def describe_node(lab):
+    """Return what any of the commands would change."""
+    (row,) = lab.rows("ps")
+    status = lab.rows("status")[0]
+    return [row["state"], row["pid"], row["container"], status["term"], status["written"], status["faults"]]
+
+
+def try_commands(other, original, engine):
+    before = describe_node(original)
+    for command in COMMANDS:
+        done = other.run(*command.split(), "-p", original.directory.name, "--engine", engine, code=None)
+        print(f"{command}: exit code {done.returncode}. {done.stderr[-300:]}")
+        assert describe_node(original) == before, command
+
+
+@pytest.fixture(params=["local", "docker", "swarm"])
+def engine(request, lab, tmp_path):
+    """The engine on which `lab` runs. Its backup has the message "before", and lacks the message "after"."""
+    lab.votesync("up", "--engine", request.param, "--nodes", "1", "--clients", "0")
+    lab.votesync("send", "before")
+    lab.votesync("backup", str(tmp_path / "saved.tar.gz"))
+    lab.votesync("send", "after")
+    return request.param
+
+
+@pytest.mark.parametrize("has_run", [False, True], ids=["just restored", "after up and down"])
+def test_a_trial_does_not_change_the_original(three, lab, engine, tmp_path, has_run):
+    trial = Lab(three, tmp_path)
+    trial.votesync("restore", "../saved.tar.gz", "-p", trial.directory.name)
+    if has_run:
+        trial.votesync("up", "--publish", "31600")
+        trial.votesync("down")
+    try_commands(trial, lab, engine)
+    lab.votesync("down")
+    trial.run("down", "-v", "-p", lab.directory.name, code=None)
+    lab.votesync("up")
+    assert lab.votesync("file", "--messages").split() == ["before", "after"]
+
+
+def test_the_directory_that_was_moved_away_does_not_change_the_restored_cluster(three, lab, engine, tmp_path):
+    lab.votesync(*(["down", "-v"] if engine == "swarm" else ["down"]))
+    moved = Lab(three, tmp_path)
+    lab.directory.replace(moved.directory)
+    lab.directory.mkdir()
+    lab.votesync("restore", "../saved.tar.gz")
+    lab.votesync("up")
+    try_commands(moved, lab, engine)
+    for command in "pause 0", "unpause 0", "kill 0", "restart all", "stop all", "up", "send own", "down -v":
+        lab.votesync(*command.split())
+    assert lab.votesync("file", "--messages").split() == ["before", "own"]
+
+
+@pytest.mark.parametrize("engine", ["swarm"], indirect=True)
+def test_a_trial_on_the_originals_ports_refuses_its_access_file(three, lab, engine, tmp_path):
+    (tmp_path / "team.votesync").write_text(lab.votesync("access"))
+    lab.votesync("down")
+    trial = Lab(three, tmp_path)
+    trial.votesync("restore", "../saved.tar.gz", "-p", trial.directory.name)
+    try:
+        trial.votesync("up")
+        trial.fail("send", "--access", "../team.votesync", "--timeout", "10", "paid")
+        assert trial.read_from_nodes() == ["before"]
+    finally:
+        trial.votesync("down", "-v")
