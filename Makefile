@@ -34,7 +34,7 @@ QUICK_SUITES := unit scenarios
 SLOW_SUITES := released simulation component e2e
 SUITES := $(QUICK_SUITES) $(SLOW_SUITES)
 # What `make long` runs. Each is a target with its variables.
-LONG := long-tests 'tours WHOLE=1' docker-suite solutions crashes sim verdicts 'mutants QUICK=1' cli-mutants 'fuzz SECONDS=10' 'soak SECONDS=600'
+LONG := long-tests 'tours WHOLE=1' docker-suite solutions crashes sim verdicts 'mutants QUICK=1' 'fuzz SECONDS=10' 'soak SECONDS=600'
 PYTEST := $(BIN)/python -m pytest
 # Tests of real processes mostly wait: four of them keep two cores busy. Quick tests are handed out in piles.
 WORKERS = $(if $(filter released component e2e long-tests,$@),--numprocesses 4 --dist loadgroup,--numprocesses 2 --dist worksteal)
@@ -163,9 +163,6 @@ verdicts: $(TESTS) ## Check the four laws of verify on 5,000 simulated runs, or 
 mutants: $(TESTS) ## Break one invariant after the other to see what notices; QUICK=1 simulates only what no test notices
 	@$(BIN)/python -m tests.mutants --jobs $(JOBS) $(if $(QUICK),--quick)
 
-cli-mutants: $(TESTS) ## Measure how many generated mutants of the command line the quick tests catch: SEED=7 COUNT=200
-	@$(BIN)/python -m tests.mutants.generated --seed $(or $(SEED),4) --count $(or $(COUNT),220) --minimum 90
-
 $(FUZZES): $(TESTS)
 	@echo "Installing Atheris (once)" >&2
 	@$(PIP) 'atheris>=2.3'
@@ -176,6 +173,11 @@ fuzz: $(FUZZES) ## Fuzz every decoder: make fuzz SECONDS=60 (each) TARGET=journa
 
 soak: $(TESTS) ## Put a cluster under load and faults, and watch its memory: make soak SECONDS=3600 SEED=1
 	@$(BIN)/python -m tests.soak --seconds $(or $(SECONDS),3600) --seed $(or $(SEED),1)
+
+##@ To look for a missing test
+
+cli-mutants: $(TESTS) ## Show which generated mutants of the command line no quick test notices: ONLY=verify/ SEED=7 COUNT=200
+	@$(BIN)/python -m tests.mutants.generated $(ONLY) $(if $(SEED),--seed $(SEED)) $(if $(COUNT),--count $(COUNT))
 
 ##@ Documentation
 

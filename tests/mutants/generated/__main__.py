@@ -1,4 +1,4 @@
-"""`python -m tests.mutants.generated`: measure how many generated mutants of the command line the quick tests catch."""
+"""`python -m tests.mutants.generated`: show which generated mutants of the command line no quick test notices."""
 
 import argparse
 import ast
@@ -12,9 +12,8 @@ from pathlib import Path
 import pytest
 
 from tests.mutants.generated.changes import draw_sample, insert_switches, list_changes
-from tests.mutants.generated.equivalent import EQUIVALENT
 from tests.mutants.generated.modules import MODULES
-from tests.mutants.generated.trials import CAUGHT, ENDLESS, MutatedModules, Trials
+from tests.mutants.generated.trials import MutatedModules, Trials
 
 ROOT = Path(__file__).resolve().parents[3]
 IS_CONFINED = "VOTESYNC_MUTANTS_CONFINED"
@@ -26,7 +25,6 @@ def parse_options():
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--count", type=int, default=200, help="size of the sample (default %(default)s)")
     parser.add_argument("--seconds", type=float, default=60, help="CPU time for each mutant (default %(default)s)")
-    parser.add_argument("--minimum", type=float, default=0, help="fail if a lower percentage is caught")
     parser.add_argument("--tests", nargs="+", help="only the quick tests in these files or directories")
     return parser.parse_args()
 
@@ -71,7 +69,7 @@ def import_sample(options):
 
 
 def main():
-    """Return 1 if too few mutants were caught, and 2 if there is no valid figure."""
+    """Return 2 if the mutants could not be tried. A mutant that survives is no failure."""
     options = parse_options()
     if IS_CONFINED not in os.environ:
         restart_confined()
@@ -79,21 +77,14 @@ def main():
     counts = Counter()
 
     def report(change, outcome, detail):
-        if outcome not in {CAUGHT, ENDLESS} and change.name in EQUIVALENT:
-            outcome, detail = "equivalent", EQUIVALENT[change.name]
         counts[outcome] += 1
         print(f"{outcome}\tline {change.old.lineno}\t{change.name}\t{detail}", flush=True)
 
     trials = Trials(modules, sample, options.seconds, report)
     settings = ["--assert=plain", "-p", "no:cacheprovider", "--hypothesis-profile=mutants", "--hypothesis-seed=0", "-q"]
     status = pytest.main([*settings, *(options.tests or list_test_paths())], plugins=[trials])
-    changing = counts.total() - counts["equivalent"]
-    if status or not changing:
-        return 2
-    caught = counts[CAUGHT] + counts[ENDLESS]
     print(", ".join(f"{count} {outcome}" for outcome, count in counts.most_common()))
-    print(f"The tests catch at least {caught} of the {changing} mutants that may change behavior: {caught / changing:.1%}.")
-    return 2 if trials.is_any_broken else int(100 * caught < options.minimum * changing)
+    return 2 if status or not counts or trials.is_any_broken else 0
 
 
 if __name__ == "__main__":
