@@ -17,6 +17,7 @@ import shutil
 import signal
 import socket
 import subprocess
+import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -26,7 +27,6 @@ from pathlib import Path
 from node_runtime.file_system import is_inside, is_same_path, remove_tree
 from node_runtime.net import admin_client
 from node_runtime.net.faults.store import FAULTS_FILE
-from node_runtime.state_paths import LOCAL_STATE_FILE
 from votesync_cli.advice import format_command, format_retry
 from votesync_cli.cluster.engines import log_files
 from votesync_cli.cluster.engines.base import (
@@ -50,6 +50,7 @@ from votesync_cli.cluster.engines.local.ports import (
     check_open_file_limit,
     find_copy_on_port,
 )
+from votesync_cli.cluster.engines.local.processes import find_log_directory
 from votesync_cli.cluster.engines.local.state import (
     DamagedStateFile,
     LocalState,
@@ -485,12 +486,9 @@ def _is_misplaced(project: ComposeProject, record: ServiceRecord) -> bool:
 
 
 def _logs_to_other_project(project: ComposeProject, pid: int) -> bool:
-    """Return whether a process's project was moved away, and this one has taken its path. Only Linux tells that quickly."""
-    with suppress_and_log(OSError):
-        directory = Path(f"/proc/{pid}/fd/1").readlink().parent
-        is_engine_dir = directory.is_absolute() and (directory / LOCAL_STATE_FILE).exists()
-        return is_engine_dir and not is_same_path(directory, _engine_dir(project))
-    return False
+    """Return whether a process's project was moved away, and this project has taken its path. Only Linux tells that quickly."""
+    directory = find_log_directory(pid) if sys.platform == "linux" else None
+    return directory is not None and not is_same_path(directory, _engine_dir(project))
 
 
 def _observe_unrecorded(project: ComposeProject, lifecycle: Lifecycle, name: str) -> ServiceState:

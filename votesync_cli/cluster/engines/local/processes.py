@@ -17,6 +17,7 @@ import psutil
 
 from node_runtime.file_system import is_same_path
 from node_runtime.platform import RESOURCE_ERRORS
+from node_runtime.state_paths import LOCAL_STATE_FILE
 from votesync_cli.advice import format_command
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import EnvironmentFault
@@ -166,12 +167,15 @@ def service_of(process: MarkedProcess) -> str:
     return process.marker.rsplit("|", 2)[1]
 
 
-def find_log_directories(process: MarkedProcess) -> list[Path]:
-    """Return where the open logs with the name of a process's service are now. The system follows a file that is moved."""
+def find_log_directory(pid: int) -> Path | None:
+    """Return the engine's directory in which a process's log is now, or None. The system follows a file that is moved."""
     with suppress_exited(), suppress_and_log(psutil.AccessDenied):
-        files = [Path(file.path) for file in psutil.Process(process.pid).open_files()]
-        return [file.parent for file in files if file.name == f"{service_of(process)}.log"]
-    return []
+        if psutil.LINUX:  # psutil would look at each socket of the process too
+            logs = [Path(f"/proc/{pid}/fd/{descriptor}").resolve() for descriptor in (1, 2)]
+        else:
+            logs = [Path(file.path) for file in psutil.Process(pid).open_files() if file.fd in (1, 2)]
+        return next((log.parent for log in logs if (log.parent / LOCAL_STATE_FILE).exists()), None)
+    return None
 
 
 def _read_marker(process: psutil.Process) -> tuple[str, bool]:

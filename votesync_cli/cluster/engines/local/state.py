@@ -19,7 +19,7 @@ from typing import Any
 from node_runtime.file_system import is_same_path
 from node_runtime.state_paths import LOCAL_STATE_FILE
 from votesync_cli.advice import format_command, format_retry
-from votesync_cli.cluster.engines.local.processes import find_log_directories, find_marked_processes, make_marker
+from votesync_cli.cluster.engines.local.processes import find_log_directory, find_marked_processes, make_marker
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, file_error, translate_os_errors
 from votesync_cli.cluster.project.services import Role
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
@@ -95,9 +95,8 @@ def _is_copied(state: LocalState, directory: Path) -> bool:
     if os.path.exists(Path(state.directory).parent.parent):  # the original's `.votesync` remains after `down`
         return True
     for process in find_marked_processes(make_marker(state.directory, "", "")):
-        for log_directory in find_log_directories(process):
-            if os.path.exists(log_directory / LOCAL_STATE_FILE):
-                return not is_same_path(log_directory, directory)
+        if log_directory := find_log_directory(process.pid):
+            return not is_same_path(log_directory, directory)
     return False
 
 
