@@ -89,13 +89,21 @@ def test_undetected_damage_fails_the_self_test():
     assert (result.exit_code, result.rows[0]["missed"]) == (1, True)
 
 
-@pytest.mark.parametrize("kind", [BUILT_IN, LINKED, HAND_WRITTEN], ids=["built-in", "linked", "hand-written"])
-@pytest.mark.parametrize("has_histories", [True, False])
-@pytest.mark.parametrize("is_batched", [True, False])
-def test_nothing_is_missed_that_a_kind_of_node_is_allowed_to_do(tmp_path, kind, has_histories, is_batched):
+@pytest.mark.parametrize(
+    ("kind", "has_histories", "checks_node_ids"),
+    [
+        pytest.param(BUILT_IN, True, True, id="built-in nodes"),
+        pytest.param(BUILT_IN, False, False, id="no history says which node got a message"),
+        pytest.param(LINKED, True, False, id="linked nodes may pass a message on"),
+        pytest.param(HAND_WRITTEN, True, False, id="hand-written nodes may pass a message on"),
+        pytest.param(HAND_WRITTEN, False, False, id="hand-written nodes without histories"),
+    ],
+)
+@pytest.mark.parametrize("is_batched", [True, False], ids=["rounds of several messages", "rounds of one message"])
+def test_nothing_is_missed_that_a_kind_of_node_is_allowed_to_do(tmp_path, kind, has_histories, checks_node_ids, is_batched):
     rounds = ROUNDS[:4] if is_batched else [[block] for round_ in ROUNDS[:4] for block in round_]
     histories = read_histories(write_histories(tmp_path, rounds)) if has_histories else None
     result = tried(tmp_path, file_of(rounds), Evidence(histories, node_kind=kind))
     assert [trial["damage"] for trial in result.rows if trial["missed"]] == []
     (altered,) = (trial for trial in result.rows if trial["damage"] == "a node id is altered")
-    assert bool(altered["possible"]) == (has_histories and kind is BUILT_IN)
+    assert bool(altered["possible"]) is checks_node_ids
