@@ -86,7 +86,7 @@ class StatePaths:
         return {path.name.removeprefix(_ENGINE_PREFIX) for path in self.root.glob(f"{_ENGINE_PREFIX}*")}
 
     def list_engine_records(self) -> list[Path]:
-        """Return for each project the file that names its engine, whether it has services or not."""
+        """Return for each project the file that names its engine, whether the project has services or not."""
         records: dict[str, Path] = {}
         for prefix in (_LAST_ENGINE_PREFIX, _ENGINE_PREFIX):
             records |= {path.name.removeprefix(prefix): path for path in self.root.glob(f"{prefix}*")}

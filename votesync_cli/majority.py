@@ -1,6 +1,6 @@
 """The command line's arithmetic of majorities. Half of the voters is no majority, and a learner does not count.
 
-The checker has its own, so that a mistake here changes no verdict. So has the node, whose source students edit.
+The checker has its own arithmetic, so that a mistake here changes no verdict. So has the node, whose source students edit.
 """
 
 from __future__ import annotations

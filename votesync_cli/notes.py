@@ -38,7 +38,7 @@ class Note:
     `problem` is a clause for the last line of `verify`, if the note is a sign of a mistake in a program.
     A note `is_about_run` if it tells how the services and their messages stand, and not what the file has.
     One that `explains_pause` says why nothing is written, and takes the place of general advice.
-    One that `is_in_outcome` is left out where the outcome of the run is shown.
+    A note that `is_in_outcome` is left out where the outcome of the run is shown.
     """
 
     sentence: str

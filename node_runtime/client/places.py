@@ -148,7 +148,7 @@ def _read_local_engine_state(path: Path) -> ClusterLocation | None:
         if not is_same_path(data_dir.parent, StatePaths.of(path).data) or not is_same_path(data_dir.parents[2], path):
             return None  # the directory may be a copy, which has the state file of the original, or a link to it
         if any(find_other_owner(int(node["PORT"]), state_files[0].parent) for node in nodes):
-            return None  # it may be a backup in the place of an original that runs elsewhere now
+            return None  # the directory may be a backup in the old place of its original, which has the ports now
         identity = {"cluster": nodes[0]["CLUSTER"], "cluster_id": nodes[0].get("CLUSTER_ID")}
         commands = [service["command"] for service in services if service["role"] == "node"]
         tell_id = all("CLUSTER_ID" in node for node in nodes) and all("node_runtime" in command for command in commands)

@@ -372,7 +372,7 @@ class Session:
             self._restart_numbers(reply.last_seq)
         self._invoked = max(self._invoked, self.acked_seq)
         if reply.last_seq >= self.acked_seq or (self.last_rejection and self.last_rejection[0] != "gap"):
-            self.last_rejection = None  # a new connection does not close a gap
+            self.last_rejection = None  # a new connection does not close a gap in the numbers
         self._obstacles.clear()
         if self._writer is not None and (reply.is_in_use or reply.last_seq > self._invoked):
             self._is_name_shared = True

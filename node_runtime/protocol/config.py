@@ -145,7 +145,7 @@ class NodeConfig:
     generation: int = 0  # how often the cluster was recovered after the loss of its majority
     cluster_id: str | None = None  # distinguishes this cluster from others of the same name, such as its copies
     open_reads: bool = False  # whether clients at any address may read without a token; otherwise only those on loopback may
-    addresses: Mapping[NodeId, Address] | None = None  # of the present members; those in the log may be of another engine
+    addresses: Mapping[NodeId, Address] | None = None  # of the present members; the log may have another engine's addresses
     local_engine_dir: str | None = None  # the state file there has the only addresses that this node dials (invariant 122)
     fresh_peers: Mapping[NodeId, Address] | None = None  # the first members of a new cluster, if they differ from `peers`
 

@@ -143,7 +143,7 @@ def _preview(project: ComposeProject, remains: Remains) -> CommandResult:
 def _recover(global_options: GlobalOptions, engine: Engine, project: ComposeProject) -> CommandResult:
     require_movable_journals(project)
     stop_all(engine, project, engine.observe(project))
-    remains, _ = _read_recoverable(engine, project)  # again, now that nothing changes any more
+    remains, _ = _read_recoverable(engine, project)  # read again, now that no node changes its journal
     print_progress(f"Writing the journals of {plural(len(project.nodes), 'new node')}")
     plan, salvage = prepare_recovery(engine, project, remains)
     project = install_recovery(global_options, engine, project, plan)

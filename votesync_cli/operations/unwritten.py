@@ -52,7 +52,7 @@ def save_unwritten_messages(engine: Engine, project: ComposeProject) -> None:
 def find_acknowledged_size(survivors: Sequence[Survivor], voters: Collection[int]) -> int:
     """Return how much of the file may have been acknowledged: what is known to be decided, or a majority may have had."""
     ends = sorted(survivor.last.end for survivor in survivors if survivor.is_readable and survivor.node in voters)
-    if len(ends) <= count_minority(len(voters)):  # the lost journals are a majority, and may have had anything
+    if len(ends) <= count_minority(len(voters)):  # the lost journals are a majority, and may have had any round
         return max((survivor.last.end for survivor in survivors), default=0)
     return max(ends[count_minority(len(voters))], *(survivor.last_decided.end for survivor in survivors))
 

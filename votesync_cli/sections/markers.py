@@ -19,7 +19,7 @@ from decimal import Decimal
 from itertools import pairwise, zip_longest
 from typing import NamedTuple
 
-# Java and Go print a float with an exponent, and leave out only zeros. C and C++ round it to 6 or 7 digits, which is no time.
+# Java and Go print a float with an exponent, and leave out only zeros. C and C++ keep 6 or 7 digits, too few for a time.
 _WITH_EXPONENT = r"\d[.,]\d{7,}[eE]\+?\d{1,3}"
 _WITH_COMMA = r"\d{10},\d++(?![.,]\d)"
 _TIME = rf"{_WITH_EXPONENT}|(?P<comma>{_WITH_COMMA})|\d{{10,19}}(?:\.\d+)?"
@@ -29,7 +29,7 @@ _NAME_END = re.compile(r"(_|(?<!-)-|^RE)$")  # REENTER is another spelling of RE
 _BARE_MARKER = re.compile(r"^\s*(ENTER|LEAVE)\b|(?<![A-Z])(ENTER|LEAVE)\b\D{0,40}\d")
 _MILLISECOND = 1000
 _SECOND = 1_000_000
-_SECTIONS_FOR_PROOF = 20  # random numbers rise in so many sections once in a million runs
+_SECTIONS_FOR_PROOF = 20  # random numbers rise from ENTER to LEAVE in this many sections only once in a million runs
 # The number of digits of a Unix time shows its unit.
 _MICROSECONDS_PER_UNIT = {10: Decimal(_SECOND), 13: Decimal(_MILLISECOND), 16: Decimal(1), 19: Decimal("0.001")}
 
@@ -43,7 +43,7 @@ class Marker(NamedTuple):
     resolution: int
     prefix: str  # such as `CS_` in `CS_ENTER`, or `REPLY` in `sent REPLYENTER`
     line: str
-    has_comma: bool = False  # after its whole seconds
+    has_comma: bool = False  # a comma follows the whole seconds of the time
 
     @property
     def spelling(self) -> str:
@@ -69,8 +69,8 @@ def find_markers(node: int, text: str) -> Iterator[Marker]:
 def has_decimal_commas(markers: Sequence[Marker], *, needs_proof: bool) -> bool:
     """Return whether the numbers after the commas run like a clock. `1797553545,5002` may also name a port or a message.
 
-    A clock never goes back, and advances within a second. The proof is that it does so too often for chance, and that it starts
-    over, which a counter does not.
+    A clock never goes back, and advances within a second. With `needs_proof`, the numbers have to advance in too many sections
+    for chance, and to start over with a new second, which a counter does not.
     """
     with_comma = [marker for marker in markers if marker.has_comma]
     steps = [step for own in split_by_node(with_comma) for step in pairwise(own)]

@@ -28,7 +28,7 @@ def _may_work(node: NodeStatus) -> bool:
 
 
 def explain_missing_majority(nodes: Sequence[NodeStatus]) -> str:
-    """Return that no majority works, with the advice of `status`. Return nothing if one may work."""
+    """Say that no majority works, with the advice of `status`. Return nothing if a majority may work."""
     if not lacks_majority(nodes):
         return ""
     advice = advise_on_cluster(nodes) or f"See {format_command('status')}."

@@ -47,7 +47,7 @@ class StepTable:
         self._spinner = Spinner("line" if console.options.ascii_only else "dots", style="yes")
         self._entries: dict[tuple[str, str], _Entry] = {}
         self._activity = ""
-        self._shared_kinds = {"client"}  # each has one row
+        self._shared_kinds = {"client"}  # all steps of such a kind share one row
 
     def add(self, step: Step) -> None:
         """Record a step. One about the whole cluster is shown below the rows, until the next one replaces it."""
@@ -169,7 +169,7 @@ def show_steps(options: GlobalOptions, *, is_brief: bool = False, has_rows: bool
 
     def add(step: Step) -> None:
         table.add(step)
-        if (step.kind != "cluster" or not has_rows) and console.is_interactive:  # it is not with TTY_INTERACTIVE=0
+        if (step.kind != "cluster" or not has_rows) and console.is_interactive:  # TTY_INTERACTIVE=0 turns the display off
             live.start()  # not earlier: ssh may ask for a passphrase while the engine is connected
 
     with restore_on_signals(sys.stderr, lambda: leave_display(live)), redirect_steps(add):

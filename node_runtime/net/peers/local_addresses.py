@@ -35,7 +35,7 @@ class LocalAddresses:
 
     def find_address(self, node: NodeId) -> Address | None:
         """Return where a node listens for its peers, or None if the project has no such node now."""
-        with contextlib.suppress(*_READ_ERRORS):  # no port changes while the file is unusable, which the commands report
+        with contextlib.suppress(*_READ_ERRORS):  # no command changes a port while the state file is unusable
             self._read_changes()
         return self._addresses.get(node)
 

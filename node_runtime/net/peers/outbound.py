@@ -60,7 +60,7 @@ class LinkContext:
     early_peers: set[NodeId]  # peers whose last hello used the early version of the protocol
     peers: set[NodeId]  # all other nodes that this one knows of
     is_member: MemberTest
-    local_addresses: LocalAddresses | None  # on the local engine, they replace the `addresses` of each link
+    local_addresses: LocalAddresses | None  # on the local engine, these addresses replace the `addresses` of each link
     lookup_slots: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(LOOKUPS_PER_PAUSE))
 
 
@@ -232,7 +232,7 @@ class PeerLink:
         return ANY_JOURNAL not in (journal, self._expected_journal) and journal != self._expected_journal
 
     def _list_addresses(self) -> tuple[Address, ...]:
-        """Return where to look for the peer. On the local engine, any other port may be that of a copy (invariant 122)."""
+        """Return where to look for the peer. On the local engine, any other port may be a copied project's (invariant 122)."""
         local = self.context.local_addresses
         if local is None:
             return self.addresses
@@ -265,7 +265,7 @@ class PeerLink:
                 continue
             journal = pair[0].journal
             if self._is_replaced(journal):
-                # It may be the node that was replaced, or its successor, of which this node has not heard yet.
+                # The peer may be the node that was replaced, or a successor of which this node has not heard yet.
                 problem = f"the node at {address} has another journal than the list of members names"
                 _abort_all(pair)
                 self._record_error(ConnectionRefusedError(problem))

@@ -104,7 +104,7 @@ class ServiceState:
     log_offset: int = 0
     restarts: int = 0
     is_address_assumed: bool = False  # the port of `client_address` is neither declared nor seen in use
-    has_lost_port: bool = False  # it is stopped, and its port for clients now leads to a copy of the project
+    has_lost_port: bool = False  # the node is stopped, and its port for clients now leads to a copy of the project
 
     @property
     def may_use_other_files(self) -> bool:
@@ -219,7 +219,7 @@ class Engine(Protocol):
 
     @contextlib.contextmanager
     def prepare_next_cluster(self, project: ComposeProject) -> Iterator[None]:
-        """Build or pull the images for a new cluster, and return a context in which to remove the old one without them."""
+        """Build or pull the images for a new cluster, and return a context in which removing the old cluster keeps them."""
         yield
 
     def prepare_images(self, project: ComposeProject, *, dry_run: bool = False) -> Mapping[str, str]:
@@ -319,7 +319,7 @@ class Engine(Protocol):
         return {}
 
     def read_remote_file(self, project: ComposeProject, name: str, path: str, offset: int, minimum: int) -> bytes:
-        """Return one of these files from `offset` on: at least `minimum` bytes, unless it ends before."""
+        """Return a service's file on another host from `offset` on: at least `minimum` bytes, unless the file ends before."""
         return b""
 
     def read_remote_output(self, project: ComposeProject, offset: int, wait: float) -> bytes:

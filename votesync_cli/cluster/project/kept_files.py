@@ -67,7 +67,7 @@ def _find_other_lines(paths: Sequence[Path], file: Path) -> list[bytes] | None:
 
 
 def _subtract_lines(kept: bytes, nearby: bytes) -> list[bytes]:
-    """Return the lines that `kept` has more often than `nearby`. It may begin and end in the middle of a line."""
+    """Return the lines that `kept` has more often than `nearby`. `kept` may begin and end in the middle of a line."""
     lines = [line for line in kept.splitlines() if line.strip(b"\0")]
     missing = Counter(lines)
     if lines and not kept.endswith((b"\n", b"\r")) and lines[-1] in nearby:

@@ -19,7 +19,7 @@ def list_peer_addresses(project: ComposeProject) -> dict[int, Address]:
 def make_address_variables(project: ComposeProject, service: Service) -> dict[str, str]:
     """Return what an engine adds to a node's environment, so that it finds the members that PEERS lacks.
 
-    The log has the addresses with which they were added, which may be those of another engine. The variable is not in the
+    The log has the addresses with which members were added, perhaps on another engine. The variable is not in the
     compose file, because every change of the members would then recreate all nodes.
     """
     if service.role != "node" or not project.members_changed:
@@ -33,7 +33,7 @@ def has_direct_peers(project: ComposeProject, node: Service) -> bool:
     """Return whether a node's PEERS name only present and former nodes of the project, and no proxy or other machine."""
     try:
         peers = parse_peers("PEERS", node.environment.get("PEERS", ""))
-    except ConfigError:  # its command may set the variable
+    except ConfigError:  # the node's command may set PEERS
         log_suppressed_error()
         return False
     present = list_peer_addresses(project)

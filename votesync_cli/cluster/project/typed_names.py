@@ -30,7 +30,7 @@ def require_one_meaning(
 ) -> None:
     """Raise UsageError if a word such as `node1` fits the `names` of another service than the one that is `numbered` so.
 
-    Users count from 1 and ids from 0, so `node1` may be meant as `Node-01`. With a space, it is what the displays print.
+    Users count from 1 and ids from 0, so `node1` may be meant as `Node-01`. But `node 1` is an id, as in the displays.
     The `values` of a service's variables count if no name fits, since its program may print one as its name.
     """
     if " " not in text and (parsed := parse_display_name(text)):

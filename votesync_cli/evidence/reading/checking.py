@@ -149,7 +149,7 @@ def read_for_checker(run_evidence: RunEvidence, *, keep_logs: bool = False) -> E
         notes.append(Note(f"No vote logs: {error.message}"))
         log_suppressed_error()
     if run_evidence.is_live and not (run_evidence.node_kind.is_built_in or votes.event_count):
-        notes = [note for note in notes if note.sentence not in run_evidence.notes]  # these name the sources of vote logs
+        notes = [note for note in notes if note.sentence not in run_evidence.notes]  # those notes are about vote logs
     if votes.unusable:
         count = plural(votes.unusable.total(), "event")
         notes.append(Note(f"Left out: {count} of the vote logs with a missing or invalid field: {', '.join(votes.unusable)}."))

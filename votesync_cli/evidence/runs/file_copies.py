@@ -57,7 +57,7 @@ def _require_room(project: ComposeProject) -> None:
 
 
 def _choose_mode(original: os.stat_result, copy: os.stat_result) -> int:
-    """Return the permissions of the original. If the copy has another group, that gets only what everybody has."""
+    """Return the permissions of the original. If the copy has another group, that group gets only what everybody has."""
     mode = original.st_mode & 0o777
     return mode if copy.st_gid == original.st_gid else mode & 0o707 | (mode & 0o007) << 3
 
@@ -74,7 +74,7 @@ def release_large_copy(project: ComposeProject) -> None:
 def _remove_drafts(directory: Path) -> None:
     """Remove the unfinished copies of commands that were killed."""
     for draft in directory.glob(".*.new"):
-        with suppress_and_log(FileNotFoundError, PermissionError):  # it is finished by now, or another user's
+        with suppress_and_log(FileNotFoundError, PermissionError):  # the draft is finished by now, or is another user's
             with draft.open("r+b") as stream:
                 is_abandoned = platform.try_lock(stream.fileno())
             if is_abandoned:

@@ -296,7 +296,7 @@ def record_run(
         project = _read_recorded_project(project, run)
         observed = ()  # that file may name more services
     if end:
-        release_spare_copy(project)  # the record may need its room
+        release_spare_copy(project)  # the run's evidence may need the disk space of that copy
     with project_files.hold_lock(run.path / store.LOCK, LOCK_WAIT, f"Run {run.name} is being recorded"):
         run = store.read_run(run.path) or run  # another program may have changed it
         for leftover in run.path.glob(f"{store.STAGING_PREFIX}*"):

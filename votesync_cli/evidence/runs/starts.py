@@ -16,7 +16,7 @@ class Start:
     """One start of services. The names of the fields are the keys in `run.json`."""
 
     size: int  # of the file just before; 0 if the start has emptied it
-    digest: str  # from `_hash_end`, which shows whether a file still has that place
+    digest: str  # a hash of the last bytes before `size`, which shows whether a file still has those bytes
     nodes: tuple[str, ...] = ()  # the started nodes that may run other code than before
     replaced: tuple[str, ...] = ()  # those of them that were recreated
     keeps_nodes: bool = True  # other nodes kept running, or kept their code

@@ -103,7 +103,7 @@ def serve_page(app: ASGIApp, server_socket: socket.socket, on_exit: Callable[[],
     class Server(uvicorn.Server):
         async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
             if on_exit:
-                await asyncio.to_thread(on_exit)  # here, because SIGTERM ends the process as soon as the server has stopped
+                await asyncio.to_thread(on_exit)  # not later: SIGTERM ends the process as soon as the server has stopped
             await super().shutdown(sockets)
 
     # The application has no lifespan handler, and a second Ctrl-C would end uvicorn's task for it with a traceback.

@@ -311,7 +311,7 @@ class LocalEngine(Engine):
         lifecycle = self._load_lifecycle(project, strict=True)
         record = lifecycle.get_record(name)
         lifecycle.require_state(name, "running")
-        if "add" in request:  # nodes before 0.15.0 dial the address that it puts into the log
+        if "add" in request:  # nodes before 0.15.0 dial the address that this request puts into the log
             request = json.loads(address_rewriter(lifecycle.state.ports)(json.dumps(request)))
         try:
             return admin_client.send_request(record.environment["DATA_DIR"], request, timeout)
@@ -326,7 +326,7 @@ class LocalEngine(Engine):
     def _keep_ports(self, project: ComposeProject, lifecycle: Lifecycle) -> PortMap:
         """Return the ports that stay as they are.
 
-        A stopped project that was moved or copied recreates all its services, so it keeps only those that it can reserve.
+        A stopped project that was moved or copied recreates all its services, so it keeps only the ports that it can reserve.
         """
         state = lifecycle.state
         if not state.records:
@@ -367,7 +367,7 @@ class LocalEngine(Engine):
         return descriptors
 
     def _reserve_idle_ports(self, project: ComposeProject, lifecycle: Lifecycle, name: str) -> None:
-        """Reserve the ports of a service that does not run, if possible, because the others keep dialing them.
+        """Reserve the ports of a service that does not run, if possible, because the other services keep dialing them.
 
         Raises: EnvironmentFault if they would reach a copy of the project there (invariant 123).
         """

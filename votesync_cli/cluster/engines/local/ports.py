@@ -91,7 +91,7 @@ def find_copy_on_port(state: LocalState, port: int) -> Path | None:
     if owner is None:
         return None
     other = _load_other_state(owner)
-    if not other.records:  # it was removed or moved, or it is another user's
+    if not other.records:  # the other project was removed or moved, or belongs to another user
         return None if is_port_free(port) else owner
     has_same_name = bool(_list_cluster_names(state) & _list_cluster_names(other))
     return owner if has_same_name and _has_port(other, port) else None
