@@ -116,7 +116,7 @@ def test_a_cluster_runs_on_a_windows_drive(machine, engine):
     machine.run(machine.folder, SESSION.format(engine=engine))
 
 
-@pytest.mark.parametrize("error", ["EPERM", "EOPNOTSUPP"])
+@pytest.mark.parametrize("error", ["EPERM", pytest.param("EOPNOTSUPP", marks=pytest.mark.long)])
 def test_a_cluster_runs_on_nfs_without_any_optional_call(machine, error):
     machine.mount("bindfs", *NFS)
     script = SESSION.format(engine="local") + "votesync recover --yes --engine local"

@@ -1,13 +1,15 @@
 """What worked with the releases since 0.6.0 still works on projects that users have changed. The release is the oracle.
 
 These tests start no container: they compare the plan of `up`, and what Compose makes of the files before and after it.
-Every change is compared with the last release, and a sample with the others. `make long` compares all with all.
+Every key is compared with the last release, and a sample with the releases that wrote another file. `make long` compares all
+with all.
 """
 
 import json
 import shutil
 import subprocess
 from functools import cache
+from itertools import product
 
 import pytest
 
@@ -16,6 +18,7 @@ from tests.released.replay import HERE
 from tests.released.user_projects import CHANGES, LAST_RELEASES, OPTIONS, VALUES, list_projects
 from tests.released.versions import LAST_RELEASE, ROOT, code_of
 from tests.support.cli import python, votesync
+from tests.support.long import long_except
 from votesync_cli.cluster.project.compose.parser import CLUSTER_SERVICE
 
 VARIABLES = {"COMPOSE_PROJECT_NAME": "lab", "COMPOSE_PROFILES": "lab", "OWN_IMAGE": "mine:1", "OWN_USER": "1234:1234"}
@@ -23,8 +26,13 @@ VARIABLES["OWN_CONTEXT"] = "./mine"
 DRY_RUN = "up", "--engine", "local", "--dry-run", "--json", *OPTIONS
 # "many keys" has most keys at once. The releases differ in their builds, and in what they make of an edited file.
 SAMPLE = "many keys", "own build", "comment"
+SAMPLED_RELEASES = "0.6.0", "0.7.0", "0.8.0", LAST_RELEASE  # the generated services have had the same keys since 0.9.0
+FOR_EVERY_CHANGE = {
+    *product(SAMPLED_RELEASES, SAMPLE),
+    *((LAST_RELEASE, change) for change in CHANGES if change not in CHANGES["many keys"]),
+}
 TABLE = [
-    pytest.param(release, change, marks=() if release == LAST_RELEASE or change in SAMPLE else pytest.mark.long)
+    pytest.param(release, change, marks=() if (release, change) in FOR_EVERY_CHANGE else pytest.mark.long)
     for release in LAST_RELEASES
     for change in (*CHANGES, "comment")
 ]
@@ -166,7 +174,8 @@ def today(tmp_path_factory):
     return call_cluster(ROOT, tmp_path_factory.mktemp("calls"))
 
 
-@pytest.mark.parametrize("release", LAST_RELEASES)
+# The releases without an entry in DIFFERENT_CALLS answer like the last one.
+@pytest.mark.parametrize("release", long_except(LAST_RELEASES, *DIFFERENT_CALLS, LAST_RELEASE))
 def test_cluster_treats_arguments_as_the_release_did(today, release, tmp_path):
     """A call writes the same messages. It succeeds if it did, and raises the same error if that was one of votesync's."""
     different = {}

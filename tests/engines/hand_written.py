@@ -48,7 +48,11 @@ PROJECTS = {
     "nothing special": ({}, {}, COPY_NODE),
 }
 # The other engines differ only in who creates the containers, and in which builder they have.
-NAMES = list(PROJECTS) if ENGINE == "docker" else ["names and networks", "nothing special"]
+# On Docker, Compose creates them for every project, so one with nothing special adds no case there.
+if ENGINE == "docker":
+    NAMES = [name for name in PROJECTS if name != "nothing special"]
+else:
+    NAMES = ["names and networks", "nothing special"]
 
 
 @pytest.fixture

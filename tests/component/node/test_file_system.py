@@ -61,6 +61,12 @@ def test_a_link_that_leaves_a_directory_has_a_relative_path_but_is_not_inside(to
     assert is_inside(top / "alias/out/new", top / "copy")
 
 
+@pytest.mark.parametrize("number", [errno.EPERM, errno.EOPNOTSUPP], ids=["forbidden", "not supported"])
+def test_a_file_system_may_refuse_an_optional_call(number):
+    with ignore_refusal():
+        raise OSError(number, "refused")
+
+
 @pytest.mark.parametrize("number", [errno.ENOSPC, errno.EIO])
 def test_a_full_or_failing_disk_is_no_refusal(number):
     with pytest.raises(OSError, match="the disk"), ignore_refusal():

@@ -11,6 +11,7 @@ import subprocess
 import pytest
 
 from tests.e2e.docker.docker_cluster import LABEL, Cluster, count_fewest_running, docker, find_installed_compose, networks, wipe
+from tests.support.long import long_except
 from tests.support.waiting import until
 
 NODES = ("cluster_sync_1", "cluster_sync_2", "cluster_sync_3")
@@ -49,6 +50,13 @@ INTERFERENCES = {
 }
 # After these, no majority works with the project's files. After any other, two of the three nodes run during all of `up`.
 WITHOUT_MAJORITY = {"remove the network", "replace the network", "down", "delete shared_data", "replace shared_data"}
+# These are left to `make long`, because a cheaper test shows the same.
+REPEATED = {
+    "kill",  # the tour of each engine
+    "disconnect",  # the same tour
+    "restart",  # it leaves nothing to do, as in test_a_second_up_finds_nothing_to_do_and_builds_nothing
+    "down",  # it leaves no container, as before the first `up` of this module
+}
 
 
 def inspect(*names):
@@ -100,7 +108,7 @@ def lab(shared_lab):
     shared_lab.remove_guest()
 
 
-@pytest.mark.parametrize("name", INTERFERENCES)
+@pytest.mark.parametrize("name", long_except(INTERFERENCES, *INTERFERENCES.keys() - REPEATED))
 def test_up_leads_to_a_working_cluster(lab, name):
     output = lab.directory / "shared_data/output.txt"
     written_before = output.read_text()

@@ -1,8 +1,8 @@
 """Today's `up` takes over a running project that a release has written and a user has changed. The release is the oracle.
 
 Whichever tool has started it, the same services run afterwards, a majority of the nodes runs all the time, the user's images
-keep their names, and neither a second `up` nor Compose changes anything. For every change, each kind of project is started
-with the last release. `make long` starts it with each release since 0.7.0, and with both tools.
+keep their names, and neither a second `up` nor Compose changes anything. For every change, each distinct kind of project is
+started with the last release. `make long` starts all kinds with each release since 0.7.0, and with both tools.
 """
 
 import json
@@ -29,8 +29,11 @@ from votesync_cli.cluster.engines.docker.images.build_context import image_name
 
 SERVICES = *NODES, "client_1"
 STARTED_BY_COMPOSE = {"edited keys", "prebuilt image", "own build", "named standalone image"}
+# These kinds repeat "ours and RUN", "ours and ENV in our repository" and "edited keys".
+REPEATED_KINDS = {"ours and ENV", "ours and RUN in our repository", "overridden keys"}
+DISTINCT_KINDS = [kind for kind in KINDS if kind not in REPEATED_KINDS]
 FOR_EVERY_CHANGE = [
-    *((kind, LAST_RELEASE, "compose" if kind in STARTED_BY_COMPOSE else "up") for kind in KINDS),
+    *((kind, LAST_RELEASE, "compose" if kind in STARTED_BY_COMPOSE else "up") for kind in DISTINCT_KINDS),
     ("edited keys", "0.6.0", "compose"),  # all projects share one tag
     ("build argument", "0.7.0", "up"),  # one service builds for all
 ]

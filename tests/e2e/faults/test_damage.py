@@ -115,7 +115,7 @@ def test_invariants_20_21_a_damaged_journal_is_recovered_or_the_node_stops_with_
     trio.compare()
 
 
-@pytest.mark.parametrize("place", [0.0, 0.5, 0.95])
+@pytest.mark.parametrize("place", mostly_long([0.0, 0.5, 0.95], keep=1))
 def test_a_manipulated_output_is_detected_and_prevents_a_start(trio, place):
     trio.start(VICTIM)
     trio.agree()

@@ -63,7 +63,7 @@ def peak(pid: int) -> int:
     return next(int(line.split()[1]) * 1024 for line in lines if line.startswith("VmHWM"))
 
 
-@pytest.mark.parametrize("count", [3, 7])
+@pytest.mark.parametrize("count", [3, pytest.param(7, marks=pytest.mark.long)])
 def test_invariant_65_large_messages_poured_into_every_node_end_none(tmp_path, count):
     """It prints how much the nodes took, for docs/reference/limits.md."""
     with Nodes(tmp_path, count) as nodes:

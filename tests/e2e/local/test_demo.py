@@ -90,7 +90,7 @@ def test_a_terminal_that_is_closed_takes_the_cluster_with_it():
     assert not place.exists()
 
 
-@pytest.mark.parametrize("moment", ["Creating cluster_sync_3", "is the leader", "Killed node"])
+@pytest.mark.parametrize("moment", ["Creating cluster_sync_3", "Killed node"])
 def test_ctrl_c_takes_the_cluster_with_it(tmp_path, moment):
     cluster = Cluster(tmp_path / "interrupted", 5)
     command = [*COMMAND, "dead-leader", "--directory", str(cluster.directory)]

@@ -6,7 +6,6 @@ import signal
 import pytest
 
 from node_runtime.client.history import read_events
-from tests.support.long import mostly_long
 from tests.support.waiting import until
 
 
@@ -80,7 +79,8 @@ def test_a_paused_leader_is_replaced_and_steps_down_when_it_wakes_up(busy):
     until(lambda: busy.has_caught_up(leader) and busy.status(leader)["role"] == "follower", "the old one follows")
 
 
-@pytest.mark.parametrize("harm", mostly_long(["none", "torn", "half", "gone"], keep=1))
+@pytest.mark.parametrize("harm", ["none", "torn", "half", "gone"])
+@pytest.mark.long
 def test_all_nodes_may_be_killed_and_the_file_is_repaired(five, harm):
     five.start_clients()
     for pid in [five.pid(node) for node in range(5)]:

@@ -3,7 +3,7 @@
 import pytest
 
 
-@pytest.mark.parametrize("nodes", [1, 2, 3, 5, 7, 9])
+@pytest.mark.parametrize("nodes", [1, 2, 9])  # most other tests start three or five nodes
 def test_a_cluster_of_any_size_works(make_cluster, nodes):
     cluster = make_cluster(f"size{nodes}", nodes)
     cluster.up("--messages", "10")

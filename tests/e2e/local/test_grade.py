@@ -235,7 +235,11 @@ def test_a_node_behind_a_script_is_killed_and_starts_again(tmp_path):
 
 @pytest.mark.parametrize(
     ("mistake", "outcome"),
-    [("needs-five-nodes", "does not start"), ("bare-ok", "breaks the contract"), ("overwrites", "breaks a promise")],
+    [
+        ("needs-five-nodes", "does not start"),
+        ("bare-ok", "breaks the contract"),
+        pytest.param("overwrites", "breaks a promise", marks=pytest.mark.long),
+    ],
 )
 def test_json_says_how_a_node_failed(tmp_path, mistake, outcome):
     assert graded(tmp_path, faulty(mistake), "one-client", "--timeout", "3", code=1)[2]["outcome"] == outcome
