@@ -77,11 +77,11 @@ def test_only_the_nodes_that_the_cluster_works_with_are_recreated_one_at_a_time(
     assert steps == [recreate(node) for node in working]
 
 
-def continue_update(answers, *, wait=True, is_upgrade=False):
+def continue_update(answers, *, wait=True, is_upgrade=False, check_alive=lambda _: None):
     """Update nodes 0 and 1 after node 3. Return the groups in which they were recreated."""
     groups = []
     steps = [recreate(0), recreate(1)]
-    monitor = script_monitor(answers, wait=wait, check_alive=lambda _: None, deadline=0)
+    monitor = script_monitor(answers, wait=wait, check_alive=check_alive, deadline=0)
     rollout = SimpleNamespace(monitor=monitor, done=[recreate(3)], execute=groups.append)
     rolling_update.roll_update(rollout, steps, is_upgrade=is_upgrade)
     return [[steps.index(step) for step in group] for group in groups]
@@ -101,6 +101,22 @@ def continue_update(answers, *, wait=True, is_upgrade=False):
 )
 def test_the_next_node_is_updated_when_all_members_have_caught_up(answers, groups):
     assert continue_update(answers) == groups
+
+
+def test_an_update_does_not_wait_for_a_node_that_has_exited():
+    def report_exit(_):
+        raise CommandFailed("cluster_sync_4 has exited.", "Read its log.")
+
+    with pytest.raises(CommandFailed, match="has exited"):
+        continue_update("ok ok ok silent", check_alive=report_exit)
+
+
+def test_the_timeout_of_an_update_begins_again_for_each_node():
+    deadlines = []
+    monitor = script_monitor("ok ok ok", deadline=60)
+    rollout = SimpleNamespace(monitor=monitor, done=[], execute=lambda _: deadlines.append(monitor.deadline))
+    rolling_update.roll_update(rollout, [recreate(0), recreate(1)])
+    assert deadlines[0] < deadlines[1]
 
 
 @pytest.fixture

@@ -7,6 +7,7 @@ import os
 import shutil
 import time
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -386,6 +387,20 @@ def test_a_journal_or_a_log_that_cannot_be_copied_is_listed_as_missing(lab, tmp_
 def test_a_run_takes_at_most_a_quarter_of_the_free_space_and_one_gib(tmp_path, monkeypatch, total, free, room):
     set_disk(monkeypatch, total, free)
     assert CopyBudget.default(tmp_path).bytes == room
+
+
+def test_the_files_of_other_hosts_are_fetched_before_and_after_they_are_measured(lab, tmp_path):
+    engine = MemoryEngine()
+    extent.measure_extent(lab, engine, tmp_path / "history", lab.output)
+    assert engine.calls == ["fetch lab", "fetch lab"]
+
+
+def test_a_recording_says_when_the_runs_have_grown_large(lab, monkeypatch, progress):
+    monkeypatch.setattr(recorder, "size_notice", partial(recorder.size_notice, limit=1))
+    open_run(lab)
+    open_run(lab)
+    recorder.record_run(MemoryEngine(), lab)
+    assert "runs prune" in progress[0]
 
 
 def test_a_copy_that_is_behind_need_not_have_what_was_acknowledged(lab, tmp_path):
