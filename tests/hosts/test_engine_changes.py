@@ -1,6 +1,9 @@
 """A project moves between this machine and a swarm. Its messages are read from the nodes, never from a copy."""
 
+import os
 import shutil
+import subprocess
+import sys
 
 import pytest
 
@@ -42,3 +45,38 @@ def test_a_backup_is_continued_after_all_hosts_were_lost(lab, options):
     backup.votesync("recover", "--yes", *options)
     assert "on the swarm engine" in backup.votesync("up", *(("--engine", "swarm") if options else ()))
     assert backup.read_from_nodes() == ["before"]
+
+
+# Runs the command line, and kills it when a function of the swarm engine returns for the first time.
+KILL_AFTER = """
+import os, runpy, sys, threading
+function = sys.argv.pop(1)
+def watch(frame, event, _):
+    if event == "return" and frame.f_code.co_qualname == function:
+        os.kill(os.getpid(), 9)
+threading.setprofile(watch)
+runpy.run_module("votesync_cli", run_name="__main__")
+"""
+
+
+@pytest.mark.parametrize(
+    "function",
+    [
+        pytest.param("_upload", id="the host has the first file"),
+        pytest.param("upload_journal", id="the host has the whole journal"),
+        pytest.param("SwarmManager.add_marker", id="the swarm has recorded the journal"),
+        pytest.param("delete_upload", id="this machine has given the journal up"),
+    ],
+)
+def test_a_second_up_finishes_a_move_that_was_killed(three, lab, function):
+    lab.votesync("up", "--engine", "local", "--nodes", "1", "--clients", "0")
+    lab.votesync("send", "before")
+    lab.votesync("down")
+    move = "up", "--engine", "swarm", "--publish", "31500"
+    with three.as_operator():
+        command = [sys.executable, "-c", KILL_AFTER, function, *move, "--timeout", "600"]
+        killed = subprocess.run(command, cwd=lab.directory, env=os.environ | {"DOCKER_HOST": three.engine(1)}, check=False)
+    assert killed.returncode == -9
+    lab.votesync(*move)
+    assert lab.read_from_nodes() == ["before"]
+    assert not (lab.directory / ".votesync/recovery").exists()

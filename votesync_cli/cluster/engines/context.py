@@ -180,7 +180,9 @@ def open_engine(global_options: GlobalOptions, project: ComposeProject, *, only_
     """
     require_own_state(project)
     if os.path.exists(project.paths.restore):
-        raise CheckFailed("This project is only partly restored.", "Run `restore` again here, with the same archive.")
+        raise CheckFailed(
+            "This project is only partly restored.", "Run the same `restore` command again here, with its options."
+        )
     if (
         global_options.project is None
         and selection.recorded_engine(project) is None

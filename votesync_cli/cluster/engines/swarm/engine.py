@@ -265,7 +265,7 @@ class SwarmEngine(Engine):
         with self.supervisors.connect(project, name) as link:
             if link.ask("look").header["state"] != "created" or service is None or service.role != "node":
                 link.ask("start", timeout=10.0)
-            elif name in self.manager.list_markers(project):
+            elif self.first_starts.has_lost_journal(project, name, link):
                 hint = f"Put a new one in its place: {format_command(f'replace {service.id}')}."
                 raise CommandFailed(f"{name} cannot start: {JOURNAL_LOST}.", hint)
             else:
@@ -392,7 +392,7 @@ class SwarmEngine(Engine):
                 with self.supervisors.connect(project, service.service) as link:
                     info = link.ask("look").header
                     state = info["state"]
-                    if state == "created" and self.first_starts.has_had_journal(project, service.service):
+                    if state == "created" and self.first_starts.has_lost_journal(project, service.service, link):
                         info = link.ask("look").header  # ask again: its first start may have just completed
                         state = info["state"]
                         if state == "created":

@@ -24,6 +24,10 @@ JOURNAL_LOST = "its journal is gone, and a node that has forgotten its votes mus
 _START_TIMEOUT = 180.0  # seconds for a host to start a container
 
 
+def _has_journal(link: SupervisorConnection) -> bool:
+    return any(file.name == "data/state" for file in remote_files(link))
+
+
 class FirstStarts:
     """Performs and tracks the first start of each node."""
 
@@ -39,10 +43,10 @@ class FirstStarts:
             start.result()
         self._pool.shutdown()
 
-    def has_had_journal(self, project: ComposeProject, name: str) -> bool:
-        """Return whether a node has had a journal, in which case an empty volume means that the journal was lost."""
+    def has_lost_journal(self, project: ComposeProject, name: str, link: SupervisorConnection) -> bool:
+        """Return whether a node has had a journal, and its volume no longer has one."""
         is_starting = name in self._futures and not self._futures[name].done()
-        return not is_starting and name in self._manager.list_markers(project)
+        return not is_starting and name in self._manager.list_markers(project) and not _has_journal(link)
 
     def mark_former_members(self, project: ComposeProject) -> None:
         """Record which initial members have left a resized cluster whose journals are about to be uploaded."""
@@ -55,7 +59,7 @@ class FirstStarts:
     def start(self, project: ComposeProject, name: str, link: SupervisorConnection) -> None:
         """Start a node for the first time: as an initial member, or as a joining node if it takes a removed member's id."""
         joins = name in self._manager.list_markers(project, labels.MEMBER_REMOVED)
-        if not joins:
+        if not joins and name not in self._manager.list_markers(project):  # an interrupted start may have uploaded it
             recovery.upload_journal(project, name, link)
         self._manager.add_marker(project, name)  # recorded first: from now on, an empty volume means a lost journal
         recovery.delete_upload(project, name)
@@ -73,7 +77,7 @@ class FirstStarts:
         """Remove the marker of a node that this program started and that exited before it could vote. No journal is lost."""
         if name in self._futures:
             with self._supervisors.connect(project, name) as link:
-                if all(file.name != "data/state" for file in remote_files(link)):
+                if not _has_journal(link):
                     self._manager.remove_markers(project, [name])
 
     def _start_when_reachable(self, project: ComposeProject, name: str, run: str) -> None:
