@@ -115,6 +115,7 @@ $(CHECKS_SCRIPTS): | $(RUNS)
 
 scripts: $(CHECKS_SCRIPTS) ## Lint and type-check the page's JavaScript, which needs Node.js (FIX=1 also formats it)
 	@cd templates/page && "$(SCRIPT_BIN)/biome" check --error-on-warnings $(if $(FIX),--write) .
+	@cd docs/site && "$(SCRIPT_BIN)/biome" check --error-on-warnings --indent-style=space --line-width=128 $(if $(FIX),--write) *.js
 	@"$(SCRIPT_BIN)/tsc" --project templates/page
 
 unit: ## Run one suite (the others: make released, scenarios, simulation, component, e2e)

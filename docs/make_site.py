@@ -1,7 +1,8 @@
 """`make docs`: builds the manual as a site with a search, in build/docs/site. A broken link fails the build.
 
 The site has the layout of the repository, and every file that its pages link to, so the links work in both places. A source
-file or a directory gets a page that shows it. The navigation follows the sections of docs/README.md.
+file or a directory gets a page that shows it. The navigation follows the sections of docs/README.md. docs/site has what
+we change about the theme: its search, and the layout of code and tables.
 """
 
 from __future__ import annotations
@@ -11,20 +12,30 @@ import re
 import shutil
 import subprocess
 import sys
+from collections import defaultdict
 from pathlib import Path
 from typing import Any
+from urllib.parse import urljoin
 
 ROOT = Path(__file__).resolve().parents[1]
 INDEX = Path("docs", "README.md")
+ASSETS = ROOT / "docs" / "site"
 IMAGE_SUFFIXES = {".png", ".svg"}
 SOURCE_PAGE_SETTINGS = "---\nhide: [navigation, toc]\nsearch:\n  exclude: true\n---\n"
 # Code is matched first, so that nothing in it is taken for a link.
 CODE_OR_LINK = re.compile(r'```.*?```|`[^`]*`|(?:(?<=\]\()|(?<=src="))(?!\w+:)(?P<path>[^)"\s#]+)', re.DOTALL)
+HEADING = re.compile(r'<h[2-6] id="([^"]+)"')
+LINK = re.compile(r'<a href="([^"]+)">(.*?)</a>', re.DOTALL)
+FIRST_CELL = re.compile(r"<tr>\s*<td>(.*?)</td>")
 SETTINGS = {
     "site_name": "votesync",
     "docs_dir": "pages",
     "use_directory_urls": False,
     "validation": {"invalid_links": True, "invalid_link_anchors": True},
+    "extra_css": ["assets/layout.css"],
+    "extra_javascript": ["assets/tables.js"],
+    # It splits a query into the words that a page highlights. Short ones are left out: "in" would mark a part of "engine".
+    "plugins": [{"search": {"separator": r"\s+(?:\w{1,3}\s+)*"}}],
     "theme": {
         "font": False,  # the default fonts come from another host
         "features": ["navigation.tabs", "navigation.footer", "content.code.copy", "search.highlight"],
@@ -116,15 +127,42 @@ def list_navigation(root: Path) -> list[dict[str, Any]]:
     return tabs
 
 
+def collect_labels(pages: dict[str, str]) -> dict[str, set[str]]:
+    """Return what each section of some HTML pages explains: the first cells of its tables, and the texts of the links to it."""
+    labels = defaultdict(set)
+    for page, html in pages.items():
+        article = html.partition("<article")[2].partition("</article>")[0]
+        parts = ["", *HEADING.split(article)]
+        for anchor, section in zip(parts[::2], parts[1::2], strict=True):
+            labels[f"{page}#{anchor}".rstrip("#")].update(FIRST_CELL.findall(section))
+        for target, text in LINK.findall(article):
+            labels[urljoin(page, target)].add(text)
+    return labels
+
+
+def replace_search(site: Path) -> None:
+    """Put our search in the place of the theme's worker, whose ranking has no settings, and add labels to its index."""
+    (worker,) = site.glob("assets/javascripts/workers/search.*.js")
+    (site / "assets" / "search.js").replace(worker)
+    index = json.loads((site / "search.json").read_text("utf-8"))
+    pages = {item["location"].partition("#")[0] for item in index["items"]}
+    labels = collect_labels({page: (site / page).read_text("utf-8") for page in pages})
+    for item in index["items"]:
+        item["labels"] = sorted(labels[item["location"]])
+    (site / "search.json").write_text(json.dumps(index), "utf-8")
+
+
 def main() -> int:
     """Build the site, and return the exit code."""
     build = ROOT / "build" / "docs"
     if build.exists():
         shutil.rmtree(build)
     write_pages(ROOT, build / "pages")
+    shutil.copytree(ASSETS, build / "pages" / "assets")
     (build / "mkdocs.yml").write_text(json.dumps({**SETTINGS, "nav": list_navigation(ROOT)}), "utf-8")
     code = subprocess.run([sys.executable, "-m", "zensical", "build", "--strict"], cwd=build, check=False).returncode
     if code == 0:
+        replace_search(build / "site")
         print("To read the site, run: python3 -m http.server --bind 127.0.0.1 --directory build/docs/site")
     return code
 
