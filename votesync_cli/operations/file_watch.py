@@ -143,7 +143,7 @@ class FileWatch:
             print_warning(f"{text} To send the messages again, {advise_on_sending(project)}.")
 
 
-def describe_older_lines(project: ComposeProject) -> str:
+def describe_continued_file(project: ComposeProject) -> str:
     """Return the sentence for `FileWatch.has_older_lines`."""
     return f"{project.output.name} continues an earlier run."
 

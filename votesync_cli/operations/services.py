@@ -20,7 +20,7 @@ from votesync_cli.cluster.project.typed_names import join_display_names, parse_d
 from votesync_cli.errors import CommandFailed, UsageError, VotesyncError, nearest
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations.file_watch import FileWatch, describe_older_lines
+from votesync_cli.operations.file_watch import FileWatch, describe_continued_file
 from votesync_cli.operations.restart import prepare_start
 from votesync_cli.operations.sidecars import warn_of_sidecars
 from votesync_cli.progress import print_note, print_progress
@@ -120,7 +120,7 @@ def apply_action(global_options: GlobalOptions, command: str, nodes: Sequence[st
                 del outcomes[service.service]
                 errors[service.service] = explain_exit(engine, project, service, command)
     if action.starts and not errors and watch.has_older_lines:
-        print_note(f"{describe_older_lines(project)}\n{advise_fresh_start(project.directory)}")
+        print_note(f"{describe_continued_file(project)}\n{advise_fresh_start(project.directory)}")
     if not errors and not any(outcomes.values()):
         raise CommandFailed(f"There is nothing to {command}.", f"See {format_command('ps')}.")
     return _report_outcomes(project, command, filter(None, outcomes.values()), list(errors.values()), typed)

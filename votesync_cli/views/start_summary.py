@@ -18,7 +18,7 @@ from votesync_cli.cluster.deploy.readiness import agreed_leader
 from votesync_cli.cluster.engines.base import EXITED_STATES, NodeStatus
 from votesync_cli.cluster.project.services import DECLARE_CLIENT_HINT, OUTPUT_FILE, ComposeProject
 from votesync_cli.debug_log import log_suppressed_error
-from votesync_cli.operations.file_watch import describe_older_lines
+from votesync_cli.operations.file_watch import describe_continued_file
 from votesync_cli.operations.up.compose_backend import describe_outdated_job, describe_outdated_service
 from votesync_cli.operations.up.steps import StartResult
 from votesync_cli.result import CommandResult, Said, Table, plural
@@ -90,7 +90,7 @@ def _advise_on_own_nodes(started: StartResult) -> list[str]:
     if started.edit_note or _keeps_programs(started):
         reasons.append(started.edit_note or _OLD_CODE)
     if started.has_older_lines:
-        reasons.append(describe_older_lines(started.project))
+        reasons.append(describe_continued_file(started.project))
     if (ended := _list_ended_clients(started)) and not started.has_begun_again:
         reasons.append(_describe_ended_clients(ended))
     return [*reasons, advise_fresh_start(started.project.directory)] if reasons else []
