@@ -39,6 +39,7 @@ class Note:
     A note `is_about_run` if it tells how the services and their messages stand, and not what the file has.
     One that `explains_pause` says why nothing is written, and takes the place of general advice.
     A note that `is_in_outcome` is left out where the outcome of the run is shown.
+    The note that reports a stall has `stalled_seconds`: for how long the file has not grown.
     """
 
     sentence: str
@@ -49,6 +50,7 @@ class Note:
     explains_pause: bool = False
     table: ServiceTable | None = None
     is_in_outcome: bool = False
+    stalled_seconds: float = 0.0
 
     def __str__(self) -> str:
         table = f"\n{self.table}" if self.table else ""

@@ -30,6 +30,7 @@ _CHAINED = ("During handling of the above exception", "The above exception was t
 _GROUP_MARGIN = re.compile(r"^ +\| ")  # in front of the errors in a Python exception group, as from `asyncio.TaskGroup`
 TRACEBACK = "Traceback (most recent call last):"
 _LIBRARY_FRAME = re.compile(r"/lib(?:64)?/python|\\Lib\\|-packages/|<frozen |node:|node_modules/|at (?:java|jdk|sun)\.")
+_THREAD_FRAME = re.compile(r'[/\\](?:threading|socketserver)\.py"')  # these only lead to the user's function
 # Scenarios kill nodes and close connections, and no node has a keyboard, so correct nodes print these too.
 _HARMLESS_ERRORS = (
     "BrokenPipeError",
@@ -105,6 +106,8 @@ def _list_lines_around(lines: Sequence[str], index: int) -> tuple[str, ...]:
     while start > 0 and lines[start - 1].startswith(" "):
         start -= 1
     if start > 0 and lines[start - 1].endswith(TRACEBACK):
+        frames = (number for number in range(start, index) if lines[number].lstrip().startswith('File "'))
+        start = next((number for number in frames if not _THREAD_FRAME.search(lines[number])), start)
         return (TRACEBACK, *_shorten_stack(lines[start:index], ERROR_LINES - 2), lines[index])
     end = index + 1
     while end < len(lines) and lines[end].startswith((" ", "\t")):

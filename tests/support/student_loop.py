@@ -17,7 +17,7 @@ def check_short_loop(workspace):
     screen = "\n".join(lines)
     print(screen)
     assert "3 of 3 clients finished" in screen
-    assert "--fresh" not in screen
+    assert "To test the current code" not in screen
     assert [path.read_bytes() for path in workspace.output.parent.glob("output-*.txt")] == [old_file]
     assert workspace.output.read_bytes().count(b"Mensagem") == old_file.count(b"Mensagem")
     assert [run["state"] for run in workspace.rows("runs")] == ["kept", "open"]

@@ -14,12 +14,12 @@ from typing import Annotated
 
 import typer
 
-from votesync_cli.advice import advise_for
+from votesync_cli.advice import advise_for, format_command, quote_word
 from votesync_cli.cluster.project.compose.sources import OVERRIDES
 from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption
 from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import EnvironmentFault, UsageError
-from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, EvidenceOverrides, EvidenceSource
+from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, EvidenceOverrides, EvidenceSource, StandaloneFile
 from votesync_cli.evidence.reading.finders import open_run_evidence
 from votesync_cli.evidence.reading.locate import find_evidence_source, find_other_project
 from votesync_cli.global_options import GlobalOptions
@@ -67,7 +67,7 @@ def verify(
 
     The exit code is 1 for a violation, and 3 if the project's file is empty or missing. It is 4 if the file cannot be read, or
     if there is neither a file nor a project. Otherwise it is 0, even if the run hangs or other nodes wrote the file.
-    For nodes of your own, the last lines say what the run has shown; with --json, that is the field `outcome`.
+    For nodes of your own, a terminal says what the run has shown; with --json, that is the field `outcome`.
 
     Some rules need evidence from your programs (docs/guides/assignment.md). For one-writer, each node prints and flushes
     `ENTER <Unix time>` before it writes, and `LEAVE <Unix time>` afterwards, both with microseconds. For no-loss, no-duplicate,
@@ -109,6 +109,9 @@ def verify(
             log_suppressed_error()
     if is_for_program:
         return replace(_move_details_to_stderr(report), is_strict=strict)
+    if isinstance(subject, StandaloneFile) and subject.compose_error:
+        command = format_command(f"verify {quote_word(str(subject.path))}")
+        report = replace(report, failed_start=subject.compose_error, next_step=f"To check the file as it is, run {command}.")
     return replace(report, is_strict=strict, is_brief=True)
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import sys
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -12,7 +13,7 @@ import typer
 
 from node_runtime.client.history import read_events
 from node_runtime.protocol.config import LoadConfig, has_default_rate
-from votesync_cli.advice import add_project_flags, format_command
+from votesync_cli.advice import add_project_flags, advise_fresh_start, format_command
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, ServiceState, no_such_service_error
 from votesync_cli.cluster.engines.context import last_lines, open_project
 from votesync_cli.cluster.engines.idle_clients import describe_untested_nodes
@@ -21,8 +22,10 @@ from votesync_cli.cluster.engines.polling import POLL_INTERVAL, poll_for, query_
 from votesync_cli.cluster.project.services import DECLARE_CLIENT_HINT, ComposeProject, Service, describe_other_services
 from votesync_cli.commands.options import parse_timeout
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
-from votesync_cli.errors import Inconclusive, TimedOut
+from votesync_cli.errors import CommandFailed, Inconclusive, TimedOut
+from votesync_cli.evidence.reading.earlier_starts import describe_failed_start
 from votesync_cli.evidence.reading.file_growth import FileGrowth
+from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.evidence.reading.missing_file import describe_rollback
 from votesync_cli.evidence.reading.watching import RunWatch
 from votesync_cli.global_options import GlobalOptions
@@ -52,9 +55,9 @@ def wait(global_options: GlobalOptions, timeout: TimeoutOption = None, idle: Idl
 
     Examples:
       votesync wait --timeout 60 && votesync verify
-      votesync wait --idle 15     for clients that never exit; `verify` explains a hang
+      votesync wait --idle 15     for clients that never exit
     """
-    with open_project(global_options) as (engine, project):
+    with open_project(global_options, only_reads=True) as (engine, project):
         can_send = project.node_protocol == "json"  # nodes with another protocol may crash on `send`
         if idle is None and not project.clients and project.other_services:
             raise Inconclusive(
@@ -67,6 +70,8 @@ def wait(global_options: GlobalOptions, timeout: TimeoutOption = None, idle: Idl
                 f"Send messages with {format_command('send')}." if can_send else DECLARE_CLIENT_HINT,
             )
         deadline = float("inf") if timeout is None else time.monotonic() + timeout
+        if sys.stdout.isatty() and not global_options.json and not project.node_kind.is_built_in:
+            _report_failed_start(engine, project)
         with show_steps(global_options, has_rows=False):
             clients = await_clients(engine, project, deadline, idle)
         failed = [client.service for client in clients if _has_failed(client)]
@@ -82,6 +87,15 @@ def wait(global_options: GlobalOptions, timeout: TimeoutOption = None, idle: Idl
             return summary
         rest = f", with {plural(running, 'client')} still running" if running else ""
         return replace(summary, page=(f"{project.output.name} has not grown for {idle:g}s{rest}.", *summary.page[1:]))
+
+
+def _report_failed_start(engine: Engine, project: ComposeProject) -> None:
+    """Say what `verify` says if the user's current code could not be started. Raises: CommandFailed if no service is left."""
+    with suppress_and_log(PermissionError):  # a container may keep its files private
+        if cause := describe_failed_start(find_project_evidence(project, engine)):
+            if not engine.observe(project):
+                raise CommandFailed(f"Not tested. {cause}", describe_rollback(project) or advise_fresh_start(project.directory))
+            print_progress(f"Not tested. {cause}")
 
 
 def _count_resent_messages(client: Service) -> int:

@@ -6,18 +6,18 @@ from collections.abc import Iterable
 from dataclasses import replace
 from math import inf
 
-from votesync_cli.advice import advise_fresh_start, format_command
+from votesync_cli.advice import advise_fresh_start, format_command, format_fresh_chaos
 from votesync_cli.cluster.deploy.failures import has_crashed, has_ended, has_finished
 from votesync_cli.cluster.engines.idle_clients import advise_on_sending
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import Inconclusive
-from votesync_cli.evidence.reading.earlier_starts import describe_older_lines, describe_untested_code
+from votesync_cli.evidence.reading.earlier_starts import describe_failed_start, describe_older_lines, describe_untested_code
 from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.reading.missing_file import advise_on_missing_output, has_no_messages
 from votesync_cli.evidence.reading.stall import describe_run, is_running_client
 from votesync_cli.notes import Note
 from votesync_cli.verify.check import Evidence
-from votesync_cli.verify.outcome import RunState, decide_outcome
+from votesync_cli.verify.outcome import Outcome, RunState, decide_outcome, decide_outcome_so_far
 from votesync_cli.verify.unanswered import find_unanswered
 from votesync_cli.verify.verdict import Report, add_notes
 
@@ -36,7 +36,8 @@ def explain_missing_file(error: Inconclusive, run_evidence: RunEvidence, evidenc
     hint = "" if _is_explained(notes, run_evidence) and project and has_no_messages(project) else error.hint
     explained = MissingFile("\n".join((error.message, *map(str, notes))), hint)
     report = Report(str(run_evidence.file), size=0, blocks=0, rounds=0, sessions=0, seconds=0.0, verdicts=())
-    report = add_notes(replace(report, unanswered=len(unanswered)), Note(error.message, is_about_run=True), *notes)
+    report = replace(report, unanswered=len(unanswered), failed_start=describe_failed_start(run_evidence))
+    report = add_notes(report, Note(error.message, is_about_run=True), *notes)
     # A run may have been recorded without its file, although the nodes wrote one.
     explained.report = add_outcome(report, run_evidence, evidence) if project else report
     return explained
@@ -71,6 +72,8 @@ def add_outcome(report: Report, run_evidence: RunEvidence, evidence: Evidence, *
         return report
     state = _read_state(report, run_evidence)
     outcome, sentence = decide_outcome(report, state)
+    outcome_so_far, sentence_so_far = decide_outcome_so_far(report, state)
+    report = replace(report, outcome_so_far=outcome_so_far.value, sentence_so_far=sentence_so_far)
     older_lines = "" if state.untested_code else describe_older_lines(report, run_evidence, evidence)
     project = run_evidence.project if can_advise else None
     advice = ""
@@ -78,9 +81,18 @@ def add_outcome(report: Report, run_evidence: RunEvidence, evidence: Evidence, *
         advice = advise_fresh_start(project.directory)
     elif project and report.is_empty:
         advice = _advise_on_empty_file(report, run_evidence, project)
-    if any(note.sentence.endswith(advice) for note in report.findings):
+    elif project and outcome_so_far is Outcome.NO_MISTAKE and _was_calm(run_evidence):
+        step = "If the clients are done, test" if state.stalled_seconds else "Test"
+        command = format_fresh_chaos("--kinds pause")
+        advice = f"The run was calm, so a wrong vote can pass by luck. {step} with slow nodes:\n  {command}"
+    if not report.failed_start and any(note.sentence.endswith(advice) for note in report.findings):
         advice = ""
     return replace(report, outcome=outcome.value, outcome_sentence=sentence, older_lines=older_lines, next_step=advice)
+
+
+def _was_calm(run_evidence: RunEvidence) -> bool:
+    """Return whether no run that has written the file was tested by `chaos`."""
+    return not any(part.run and part.run.chaos for part in run_evidence.file_history.parts)
 
 
 def _advise_on_empty_file(report: Report, run_evidence: RunEvidence, project: ComposeProject) -> str:
@@ -103,7 +115,7 @@ def _read_state(report: Report, run_evidence: RunEvidence) -> RunState:
         running_clients=[each.service for each in clients if not has_ended(each)],
         stopped_clients=[each.service for each in clients if each.exit_code and not has_crashed(each)],
         crashed=[each.service for each in services if has_crashed(each)],
-        is_stalled=any(note.table for note in report.findings),
+        stalled_seconds=max((note.stalled_seconds for note in report.findings), default=0.0),
         is_past=run_evidence.has_recorded_services,
         untested_code=describe_untested_code(report, run_evidence),
     )

@@ -17,7 +17,7 @@ from votesync_cli.cluster.project.node_source import find_source_edits
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import Inconclusive
 from votesync_cli.evidence.reading.checking import add_earlier_failures, check_with_own_votes, read_for_checker
-from votesync_cli.evidence.reading.earlier_starts import describe_lost_beginning
+from votesync_cli.evidence.reading.earlier_starts import describe_failed_start, describe_lost_beginning
 from votesync_cli.evidence.reading.evidence import (
     NO_OVERRIDES,
     ROUND_END_WAIT_SECONDS,
@@ -33,7 +33,6 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.notes import Note, Weight
 from votesync_cli.operations.run_outcome import add_outcome, describe_caveat, explain_missing_file
 from votesync_cli.operations.stale_copy import HostsFile, check_hosts_file
-from votesync_cli.progress import print_warning
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.edited_source import explain_failure
 from votesync_cli.verify.normalize import normalized_file
@@ -91,10 +90,8 @@ def verify_run(
     hosts = check_hosts_file(global_options, subject) if isinstance(subject, ComposeProject) else HostsFile()
     with open_run_evidence(global_options, subject, overrides, options.target, ROUND_END_WAIT_SECONDS) as found:
         report, run_evidence, evidence, run_verdict = check_run(found, options)
-    is_behind = options.target is None and run_evidence.size < hosts.size
-    if is_behind:
-        print_warning(f"The swarm's file has {hosts.size:,} bytes, but only {run_evidence.size:,} could be copied here.")
-    report = replace(report, may_be_stale=hosts.is_copy_unconfirmed or is_behind)
+    may_be_stale = hosts.check_copy(run_evidence.size) if options.target is None else hosts.is_copy_unconfirmed
+    report = replace(report, may_be_stale=may_be_stale)
     if is_about_run:
         report = add_earlier_failures(report, run_verdict)
     elif run_evidence.run is not None and run_verdict.word == "FAIL" and not report.failed:
@@ -119,7 +116,7 @@ def _check_and_explain(run_evidence: RunEvidence, options: CheckOptions) -> tupl
                 report, evidence = check_with_own_votes(text, evidence, progress)
             except Inconclusive as error:  # the nodes may hang before they have written anything
                 raise explain_missing_file(error, text, evidence) from error
-        report = replace(report, file=str(run_evidence.file))
+        report = replace(report, file=str(run_evidence.file), failed_start=describe_failed_start(run_evidence))
         if report.failed and (text.file.is_file() or not text.file.exists()):  # a pipe cannot be read again
             edits = find_source_edits(_find_source_dir(run_evidence))
             can_restore = evidence.is_project and not run_evidence.is_remote

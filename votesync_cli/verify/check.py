@@ -14,12 +14,11 @@ from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.same_entry import is_same_entry
 from votesync_cli.cluster.project.services import BUILT_IN, NodeKind
 from votesync_cli.notes import Note, Weight
-from votesync_cli.result import plural
 from votesync_cli.sections.reader import PrintedSections
 from votesync_cli.verify.client_starts import ClientStarts
 from votesync_cli.verify.findings import EarlierBlockQuery, RuleResult, Violations, count_lines, locate_block, locate_offset
 from votesync_cli.verify.history import Histories
-from votesync_cli.verify.mistakes import MAX_BLOCKS, MAY_BE_MISSING, SentMessages, find_mixed_blocks
+from votesync_cli.verify.mistakes import MAX_BLOCKS, MAY_BE_MISSING, ClientTally, SentMessages, find_mixed_blocks
 from votesync_cli.verify.promises import JOURNALS, RULES
 from votesync_cli.verify.reader import NO_TRAILING_SPACE, BlockBatch, FileEnd, Malformed, read_blocks
 from votesync_cli.verify.rules_copies import check_copies
@@ -112,7 +111,7 @@ class _Checker:
         self._votes = VotesChecker(evidence.votes) if evidence.votes else None
         self._notes = list(evidence.notes)
         self._allows_no_space = evidence.node_kind.is_hand_written or (evidence.is_bare and not evidence.histories)
-        self._missing_spaces = 0
+        self._tally = ClientTally()
         self._has_mixed_blocks = False
 
     def run(
@@ -143,8 +142,9 @@ class _Checker:
             last_round=self._votes.last_round if self._votes else 0,
             repairs=self._list_repairs(end.size),
             whole_lines=end.torn_line - 1,
+            message_counts=tuple(self._tally.messages.values()),
         )
-        return add_notes(report, *self._notes)
+        return add_notes(report, *self._notes, *self._tally.describe_constant_times())
 
     def _list_repairs(self, size: int) -> tuple[FileRepair, ...]:
         """Return the logged repairs. Those that are shown get their lines, if they are in the first `size` bytes."""
@@ -163,6 +163,8 @@ class _Checker:
         checkers = (self._framing, self._order, self._sessions, self._histories, self._votes)
         consumers: list[Callable[[BlockBatch], None]] = [checker.feed for checker in checkers if checker is not None]
         consumers.extend(observers)
+        if self._evidence.may_be_custom:
+            consumers.append(self._tally.feed)
         for item in read_blocks(self._file, size, progress):
             if isinstance(item, BlockBatch):
                 for consume in consumers:
@@ -177,16 +179,12 @@ class _Checker:
     def _add_malformed(self, malformed: Malformed) -> bool:
         """Return whether a line is a violation. The space after `Container 1` cannot be seen in the assignment."""
         if malformed.reason == NO_TRAILING_SPACE and self._allows_no_space:
-            self._missing_spaces += 1
             return False
         self._framing.add_malformed(malformed)
         return True
 
     def _explain_framing(self) -> None:
-        """Say which spaces were not required, and whether lines are malformed because nodes wrote at the same time."""
-        if self._missing_spaces:
-            lines = plural(self._missing_spaces, "`Container` line")
-            self._notes.append(Note(f"The space at the end is missing in {lines}. Only `grade` requires it."))
+        """Say whether lines are malformed because nodes wrote at the same time."""
         if not self._evidence.may_be_custom or not self._file.seekable():
             return
         if mixed := find_mixed_blocks(self._file, self._framing.lone_headers):

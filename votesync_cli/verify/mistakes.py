@@ -1,18 +1,18 @@
 """Names the mistakes of a user's program that its file alone shows: mixed, repeated and missing messages.
 
-These functions read the file again, and only if the first pass has seen a sign of the mistake. They change no verdict.
+Most of these functions read the file again, and only if the first pass has seen a sign of the mistake. They change no verdict.
 """
 
 from __future__ import annotations
 
 import re
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 from typing import BinaryIO
 
 from node_runtime.protocol.formatting import format_list
-from votesync_cli.notes import Note
+from votesync_cli.notes import Note, Weight
 from votesync_cli.result import plural
 from votesync_cli.verify.client_starts import ClientStarts
 from votesync_cli.verify.findings import join_names, locate_block, parse_number, printable_text
@@ -25,11 +25,43 @@ MAX_BLOCKS = 100_000  # the messages of a larger file are not kept in memory
 MAY_BE_MISSING = "messages may be missing"
 _MAX_QUOTED_LINES = 10
 _MICROSECOND_DIGITS = 16  # of a Unix time
+_SECOND_DIGITS = 10
 # Several `Container` lines in a row and, soon after them, a `Mensagem` line that follows no `Container` line.
 _MIXED_BLOCKS = re.compile(
     rb"((?:Container \d+ ?\r?\n){2,}+)(?:(?:Container |Mensagem: |#).*\n){0,40}?(?:Mensagem: |#).*\nMensagem: .*"
 )
 _MIXED_HINT = "Either there is no mutual exclusion, or a node releases the lock before it has flushed or closed the file."
+
+
+class ClientTally:
+    """Counts the messages and the different times of each client during the first pass, unless the file is large."""
+
+    def __init__(self) -> None:
+        self.messages = Counter[bytes]()
+        self._times: set[tuple[bytes, bytes]] = set()  # each with its client
+        self._blocks = 0
+
+    def feed(self, batch: BlockBatch) -> None:
+        """Count the blocks that name their client."""
+        self._blocks += len(batch)
+        if self._blocks > MAX_BLOCKS:
+            self.messages.clear()
+            return
+        self.messages.update(filter(None, batch.sessions))
+        self._times.update(zip(batch.sessions, batch.times, strict=True))
+
+    def describe_constant_times(self) -> Iterator[Note]:
+        """Yield a note if a client has given all its messages the same time."""
+        time_counts = Counter(name for name, _ in self._times)
+        names = []
+        for name, time in self._times:
+            minimum = 2 if len(time) > _SECOND_DIGITS else 10  # a few messages may be sent within one second
+            if time_counts[name] == 1 and self.messages[name] >= minimum:
+                names.append(name)
+        if names:
+            first, *others = map(printable_text, sorted(names))
+            also = f", as with {plural(len(others), 'other client')}" if others else ""
+            yield Note(f"All messages of client {first} have the same time{also}. Take a new time for each.", Weight.DETAIL)
 
 
 def find_mixed_blocks(file: BinaryIO, lone_headers: Iterable[Malformed]) -> Counterexample | None:

@@ -14,6 +14,7 @@ from votesync_cli.result import plural
 from votesync_cli.verify.findings import join_names
 from votesync_cli.verify.promises import RULES
 from votesync_cli.verify.verdict import Report, Status
+from votesync_cli.verify.wording import capitalize
 
 
 class Outcome(StrEnum):
@@ -34,7 +35,7 @@ class RunState(NamedTuple):
     running_clients: Sequence[str] = ()
     stopped_clients: Sequence[str] = ()  # ended by a signal
     crashed: Sequence[str] = ()
-    is_stalled: bool = False  # the file has not grown for a long time
+    stalled_seconds: float = 0.0  # for how long the file has not grown, if that is a long time
     is_past: bool = False  # this is the state in which the run was recorded
     untested_code: str = ""  # a sentence, if the current code has written none of the file
 
@@ -48,7 +49,26 @@ def decide_outcome(report: Report, state: RunState) -> tuple[Outcome, str]:
         failures = [RULES[each.rule].failure if each.rule in RULES else each.detail for each in report.failed]
         return Outcome.MISTAKE, f"Mistake found: {'; '.join(failures)}."
     if reasons:
-        return Outcome.NOT_FINISHED, f"Not finished: {', and '.join(reasons)}. {_describe_progress(report, state)}"
+        return Outcome.NOT_FINISHED, f"{_describe_content(report)} {_describe_progress(report, state, reasons)}"
+    return _judge_messages(report, state)
+
+
+def decide_outcome_so_far(report: Report, state: RunState) -> tuple[Outcome, str]:
+    """Return the same, but judge the messages that are there if the only reason not to is that the run goes on."""
+    outcome, sentence = decide_outcome(report, state)
+    if outcome is Outcome.NOT_FINISHED and not _is_interrupted(report, state):
+        return _judge_messages(report, state)
+    return outcome, sentence
+
+
+def _is_interrupted(report: Report, state: RunState) -> bool:
+    """Return whether a service has ended early, or the run has stopped with an open round or an unanswered message."""
+    has_stopped = state.stalled_seconds or not state.running_clients
+    return bool(state.crashed or state.stopped_clients or (has_stopped and (report.unanswered or report.failed)))
+
+
+def _judge_messages(report: Report, state: RunState) -> tuple[Outcome, str]:
+    """Return the outcome of a file whose messages break no rule."""
     if not report.blocks:
         clients = f"{plural(len(state.finished_clients), 'client')} finished, but " if state.finished_clients else ""
         return Outcome.NOT_TESTED, f"Not tested: {clients}the nodes have written nothing to the file."
@@ -89,18 +109,34 @@ def _list_unfinished(report: Report, state: RunState) -> list[str]:
     return reasons
 
 
-def _describe_progress(report: Report, state: RunState) -> str:
-    """Return how far an unfinished run has come. A client that never exits is no proof of a stall."""
-    if report.failed:
-        return f"The file ends within round {report.rounds + 1:,}, after {plural(report.blocks, 'message')} in all."
+def _describe_content(report: Report) -> str:
+    """Return what the file of an unfinished run has. Only the user knows how many messages were meant."""
     if not report.blocks:
-        return "The nodes have written nothing to the file."
-    content = f"{plural(report.blocks, 'message')} in {plural(report.rounds, 'round')}"
-    text = f"The file {'stops after' if state.is_stalled else 'has'} {content}, and breaks no rule."
-    if state.crashed or state.stopped_clients or report.unanswered or _list_problems(report):
-        return text
-    if state.is_stalled:
-        text += " A client may wait for an answer, or be done without exiting."
+        return "The file has no whole message." if report.size else "The nodes have written nothing to the file."
+    messages = plural(report.blocks, "message")
+    counts = sorted(report.message_counts)
+    if counts[1:] and sum(counts) == report.blocks:
+        each = f"{counts[0]:,}" if counts[0] == counts[-1] else f"{counts[0]:,} to {counts[-1]:,}"
+        messages += f", {each} from each of {len(counts)} clients,"
+    elif counts == [report.blocks]:
+        messages += " of one client"
+    subject = f"{messages} {'is' if report.blocks == 1 else 'are'}"
+    if report.failed:
+        return f"{subject} in the file, which ends within a round."
+    return f"{subject} in {plural(report.rounds, 'round' if _explain_untested_order(report) else 'sorted round')}."
+
+
+def _describe_progress(report: Report, state: RunState, reasons: Sequence[str]) -> str:
+    """Return why a run has not finished. A client that never exits is no proof of a hang."""
+    text = f"Not finished: {', and '.join(reasons)}."
+    pause = f"nothing was written for {state.stalled_seconds:,.0f}s"
+    if _is_interrupted(report, state) or _list_problems(report) or not report.blocks:
+        return f"{text} {capitalize(pause)}." if state.stalled_seconds else text
+    if state.stalled_seconds:
+        clients = "Some clients" if state.finished_clients else "The clients"
+        text = f"{clients} still run, but {pause}. If they have more to send, the run hangs."
+        if state.is_past:
+            text = f"{clients} still ran, but {pause}. If they had more to send, the run hung."
     if reason := _explain_untested_order(report):
         text += f" The order was not tested: {reason}"
     return text
@@ -127,9 +163,9 @@ def _explain_untested_order(report: Report) -> str:
         return f"{subject} has the form `client <name> time: <number> - message: <text>`."
     if not order.has_compared_nothing:
         return ""
-    if report.blocks > report.rounds + bool(any(verdict.rule == "complete" for verdict in report.unchecked)):
+    if report.blocks > report.rounds + bool(any(verdict.rule == "complete" for verdict in (*report.unchecked, *report.failed))):
         return "the messages of each round have the same time, so no times were compared. Check how the clients take the time."
-    return (
-        "each round has only one message, so nothing was compared."
-        " Messages that are sent at once belong in one vote, with a line of # only after the last of them."
-    )
+    text = "each round has only one message, so nothing was compared. That is normal for a lock"
+    if any(verdict.rule == "one-writer" and verdict.status is Status.PASS for verdict in report.verdicts):
+        return f"{text}, which one-writer has tested."
+    return f"{text}. To test a lock, print `ENTER <Unix time>` before each write, and `LEAVE <Unix time>` after it."

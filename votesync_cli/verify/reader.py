@@ -30,6 +30,7 @@ _HEADER = re.compile(rb"Container (\d{1,9}) ?\Z")
 _TORN_HEADER = re.compile(rb"C(o(n(t(a(i(n(e(r( (\d{1,2} ?)?)?)?)?)?)?)?)?)?)?")
 _BODY_PREFIX = b"Mensagem: "
 _SEPARATOR_LINE = SEPARATOR[:-1]
+_WRONG_SEPARATOR = re.compile(rb"#+\Z|\s*([#=*_-])\1\1")  # such as `-----` or `### round 1 ###`
 _NODE_IDS = frozenset(b"%d" % node for node in range(MAX_NODES))
 _VALID_GAPS = frozenset((b"", SEPARATOR))
 
@@ -279,10 +280,13 @@ class _Scanner:
             yield Malformed(self.line, line[:_QUOTED_BYTES], "a `Mensagem` line without its `Container` line")
         elif not line.strip():
             yield Malformed(self.line, line[:_QUOTED_BYTES], "an empty line, which is not a block and not a separator")
-        elif line.startswith(b"#") and not line.strip(b"#"):
-            yield Malformed(self.line, line[:_QUOTED_BYTES], f"a separator has 56 #, but this line has {len(line)}")
         else:
-            yield Malformed(self.line, line[:_QUOTED_BYTES], "not a block and not a separator")
+            reason = "not a block and not a separator"
+            if not line.strip(b"#"):
+                reason = f"a separator has 56 #, but this line has {len(line)}"
+            yield Malformed(self.line, line[:_QUOTED_BYTES], reason)
+            if self.round_line and _WRONG_SEPARATOR.match(line):  # otherwise, `order` and `complete` would fail too
+                self._close_round(self.offset + len(line) + 1)
 
     def _close_round(self, end: int) -> None:
         self._batch.gaps[-1] = SEPARATOR

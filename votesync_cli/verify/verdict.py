@@ -261,6 +261,10 @@ class Report:
         older_lines: A sentence if a part of the file is from an earlier start of the user's nodes, or may be.
         next_step: The advice that follows the outcome; it may be empty.
         may_be_stale: Whether the file is a copy that could not be brought up to date from the hosts of a swarm.
+        message_counts: How many messages each client of the user's nodes has in the file; empty for a large file.
+        failed_start: A sentence if the user's current code could not be started. A terminal then shows no verdict.
+        outcome_so_far: The `outcome` of the messages that are there, if the run merely goes on; otherwise the `outcome`.
+        sentence_so_far: The same in words.
     """
 
     file: str
@@ -293,6 +297,10 @@ class Report:
     older_lines: str = ""
     next_step: str = ""
     may_be_stale: bool = False
+    message_counts: tuple[int, ...] = ()
+    failed_start: str = ""
+    outcome_so_far: str = ""
+    sentence_so_far: str = ""
 
     def __post_init__(self) -> None:
         given = Sentences(*(getattr(self, name) for name in Sentences._fields))
@@ -423,11 +431,36 @@ class Report:
 
 def _list_outcome_fields(report: Report) -> dict[str, Any]:
     rules = [verdict.rule for verdict in report.verdicts if verdict.has_compared_nothing]
-    return pick_attributes(report, "outcome", "outcome_sentence", "older_lines") | {"nothing_compared": rules}
+    fields = pick_attributes(report, "outcome", "outcome_sentence", "outcome_so_far", "sentence_so_far", "older_lines")
+    return fields | {"nothing_compared": rules}
 
 
 def _describe_outcome(report: Report, rows: Sequence[RuleRow]) -> Iterator[PagePart]:
-    """Yield what a terminal shows of a run of the user's nodes: the rules, the notes, the outcome, and what to do next."""
+    """Yield what a terminal shows of a run of the user's nodes: the outcome, what it rests on, and what to do next."""
+    if report.failed_start:
+        yield f"Not tested. {report.failed_start}"
+    elif report.outcome == "not-finished" and not report.is_strict:
+        yield report.outcome_sentence
+        for cause in report.causes:  # only the end of the last round can be missing
+            yield from filter(None, (f"{capitalize(cause.on_terminal or cause.what)}.", Quote(cause.quote), cause.hint))
+        yield from _describe_findings(report)
+    else:
+        yield from _describe_rules(report, rows)
+        yield from _describe_findings(report)
+        if report.failed:
+            yield report.sentence
+        if report.outcome != "mistake":
+            yield report.outcome_sentence
+    advice, _, command = report.next_step.partition("\n  ")
+    yield from filter(None, (report.older_lines, advice))
+    if command:
+        yield FileContent(f"  {command}")  # a command that is wrapped cannot be pasted
+    if report.may_be_stale:
+        yield _STALE_COPY
+
+
+def _describe_rules(report: Report, rows: Sequence[RuleRow]) -> Iterator[PagePart]:
+    """Yield the verdicts on a file of the user's nodes."""
     if report.failed:
         yield from describe_failure([row for row in rows if not row.has_compared_nothing])
         yield from _describe_causes(report)
@@ -436,19 +469,20 @@ def _describe_outcome(report: Report, rows: Sequence[RuleRow]) -> Iterator[PageP
         yield STRICT_HINT
     elif report.size:
         yield from describe_briefly(rows)
+
+
+def _describe_findings(report: Report) -> Iterator[PagePart]:
+    """Yield the notes that add to the outcome. A broken rule or an error has to be fixed before a stall is looked into."""
     notes = [note for note in report.findings if not note.is_in_outcome]
+    if report.outcome == "mistake" or any(note.is_about_run and note.problem and note.separate_quote for note in notes):
+        notes = [replace(note, table=None, quote=note.separate_quote) for note in notes]
+        notes = [note for note in notes if not note.explains_pause or note.stalled_seconds or note.quote]
     yield from _describe_repairs(report)
     if not report.is_empty:
         yield from _describe_notes(notes, is_brief=True)
-    yield from Sentences.of(notes).stall
+    is_duration_said = report.outcome == "not-finished"
+    yield from Sentences.of([note for note in notes if not (note.stalled_seconds and is_duration_said)]).stall
     yield from _show_services(notes)
-    if report.failed and report.outcome != "not-finished":
-        yield report.sentence
-    if report.outcome != "mistake":
-        yield report.outcome_sentence
-    yield from filter(None, (report.older_lines, report.next_step))
-    if report.may_be_stale:
-        yield _STALE_COPY
 
 
 def replace_notes(report: Report, notes: Sequence[Note]) -> Report:

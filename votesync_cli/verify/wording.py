@@ -6,9 +6,8 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from votesync_cli.advice import ProjectFlags, format_command
 from votesync_cli.result import PagePart, Table
-from votesync_cli.verify.promises import HISTORIES, RULES
+from votesync_cli.verify.promises import RULES
 
 NEEDS_INTACT_FILE = "an undamaged file"  # instead of evidence, if that is not what a rule lacks
 NEEDS_KNOWN_FORM = "lines in the form that votesync's nodes write"
@@ -54,7 +53,7 @@ def describe_success(rows: Sequence[RuleRow], unanswered: int, *, is_brief: bool
 
 
 def describe_briefly(rows: Sequence[RuleRow]) -> Iterator[str]:
-    """Yield the rules that the user's nodes pass, those that were checked in part, and one line for all the others."""
+    """Yield the rules that the user's nodes pass, and those that were checked in part."""
     rules_by_label = defaultdict[str, list[str]](list)
     for row in rows:
         if row.status == "PASS":
@@ -62,16 +61,6 @@ def describe_briefly(rows: Sequence[RuleRow]) -> Iterator[str]:
         elif row.checked_part:
             rules_by_label[f"Checked for only {row.checked_part}, for lack of {row.needs}"].append(row.rule)
     yield from (f"{label}: {', '.join(rules)}" for label, rules in rules_by_label.items())
-    needs = {row.rule: row.needs for row in rows if row.status == "NOT CHECKED" and not row.checked_part}
-    evidence = []
-    if history_needs := next((text for rule, text in needs.items() if RULES[rule].needs == HISTORIES), ""):
-        evidence.append("histories" if history_needs == HISTORIES else history_needs)
-    if "one-writer" in needs:
-        evidence.append("ENTER/LEAVE lines")
-    if "majority" in needs and not evidence:
-        evidence.append("vote logs")
-    if evidence:
-        yield f"To check more, add {' and '.join(evidence)} ({format_command('verify --help', ProjectFlags())})."
     yield from (f"{capitalize(row.remark)}." for row in rows if row.remark)
 
 

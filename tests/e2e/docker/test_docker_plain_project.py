@@ -75,7 +75,6 @@ MISTAKES = {
     "twice": Mistake("sync.py", "file.write(f", "file.write((1 + (message[-1] == '1')) * f", (TWICE,), ends=True),
     "no separator": Mistake("sync.py", "if is_last:", "if False:", NO_SEPARATOR, 1, ends=True),
     "another name": Mistake("sync.py", "output.txt", "resultado.txt", OTHER_NAME, 3, ends=True),
-    "no space": Mistake("sync.py", "{ME} \\n", "{ME}\\n", ("The space at the end is missing in 8",), ends=True),
     "no lock": Mistake(
         "sync.py",
         'file.write(f"Container {ME} \\nMensagem: {message}\\n")',
@@ -104,7 +103,6 @@ MISTAKES = {
     ),
     "shell: no separator": Mistake("sync.sh", 'echo "$SEPARATOR"', "true", NO_SEPARATOR, 1, ends=True),
     "shell: another name": Mistake("sync.sh", "output.txt", "resultado.txt", OTHER_NAME, 3, ends=True),
-    "shell: no space": Mistake("sync.sh", '$MEU_ID "', '$MEU_ID"', ("The space at the end is missing in 16",), ends=True),
     "shell: crash": Mistake(
         "sync.sh", '    rm "', '    [ $MEU_ID$number = 22 ] && exit 7\n    rm "', ("sync2 has ended with exit code 7.",), None
     ),

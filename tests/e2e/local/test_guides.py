@@ -12,6 +12,7 @@ from tests.e2e.local.tour import Shell
 from tests.support.assignment import copy_assignment, edit_line
 from tests.support.cli import ROOT
 from tests.support.guides import is_shown, read_examples
+from tests.support.waiting import LIMIT
 
 FAILED = "this command has failed"
 
@@ -120,9 +121,9 @@ def test_the_guide_on_pytest_passes_with_warnings_as_errors(shell, tmp_path):
 @pytest.mark.long
 def test_the_guide_for_students_shows_a_broken_rule_its_fix_and_a_deadlock(shell, tmp_path):
     page = (ROOT / "docs/guides/assignment.md").read_text("utf-8")
-    wrong_order, _, deadlock = re.findall(r"replace `(.*?)` with `(.*?)`", page)
-    headings = "When `verify` fails", "Edit and run again", "When the file stops growing"
-    start, verify, start_over, stall = (example for example in read_examples("assignment.md") if example.heading in headings)
+    wrong_order, sleep, deadlock = re.findall(r"replace `(.*?)` with `(.*?)`", page)
+    headings = "When `verify` fails", "Edit and run again", "Test with slow nodes", "When the file stops growing"
+    start, verify, start_over, pauses, stall = (each for each in read_examples("assignment.md") if each.heading in headings)
     copy_assignment(tmp_path / "lab")
     edit_line(tmp_path / "lab", "WINDOW", "node.py", "WINDOW = 2")  # so that no client misses a round on a busy machine
     node = tmp_path / "lab" / "node.py"
@@ -133,5 +134,8 @@ def test_the_guide_for_students_shows_a_broken_rule_its_fix_and_a_deadlock(shell
     run(shell, verify, fails=True)
     node.write_text(correct, "utf-8")
     run(shell, start_over)
+    node.write_text(correct.replace(*sleep), "utf-8")
+    run(shell, start_over)
+    assert any(is_shown(shell.run(pauses.code, 5 * LIMIT), pauses.shown) for _ in range(5)), "the pauses are random"
     node.write_text(correct.replace(*deadlock), "utf-8")
-    run(shell, stall, fails=True, interrupt_after=r"client_5 +running")
+    run(shell, stall, fails=True, interrupt_after=r"(?s)LAST LINE.*client_5")

@@ -17,6 +17,7 @@ from votesync_cli.notes import ServiceTable, align_table
 from votesync_cli.result import Table, plural
 
 _MAX_NAMES = 5  # in one sentence
+_MIN_LINE_WIDTH = 20  # to which a last line may be shortened
 _COUNTS = ("tried", "failed", "accepted")
 _COLUMNS = ("service", "state", "ports", *_COUNTS, "last line")
 _NOTHING = NetworkCounters(0, 0, 0)
@@ -105,7 +106,8 @@ def _describe_failing(failing: Sequence[ServiceNetwork], networks: Sequence[Serv
         return f"{fact} {first} {describe_hidden(hidden[first])}.{also} Listen on 0.0.0.0 instead."
     if all(each.service.health in {"starting", "unhealthy"} for each in failing):
         return f"{fact} They may be those of the health check, which does not pass."
-    return f"{fact} Compare the hosts and ports that {'they use' if failing[1:] else 'it uses'} with those of the nodes."
+    # A name that does not resolve makes no attempt, so the names are not at fault.
+    return f"{fact} If PORTS lacks the port, no node has opened it. Otherwise, the attempts go to the wrong container."
 
 
 def _find_missing_attempts(networks: Sequence[ServiceNetwork], nodes: Sequence[ServiceNetwork]) -> Finding | None:
@@ -136,17 +138,33 @@ def _name(networks: Sequence[ServiceNetwork], singular: str, plural_form: str) -
     return f"{', '.join(others)} and {last} {plural_form}" if others else f"{last} {singular}"
 
 
-def build_service_table(networks: Sequence[ServiceNetwork], last_lines: Mapping[str, str], width: int) -> ServiceTable:
-    """Return a row for each service, without the empty columns. The last lines are left out if they exceed the `width`."""
+def build_service_table(
+    networks: Sequence[ServiceNetwork], last_lines: Mapping[str, str], width: int, *, has_obstacle: bool = False
+) -> ServiceTable:
+    """Return one line of at most `width` characters for each service, without the empty columns.
+
+    The counts and the ports make room for the last lines, unless the run `has_obstacle` in its connections.
+    """
     rows = [_make_row(each, last_lines.get(each.service.service, "-")) for each in networks]
     columns = [name for name in _COLUMNS if any(row[name] != "-" for row in rows)]
-    if "last line" in columns and max(map(len, align_table(_select_columns(rows, columns)))) > width:
-        columns.remove("last line")
+    optional: list[Sequence[str]] = [] if has_obstacle else [_COUNTS, ["ports"]]
+    if all(row["state"] == "running" for row in rows):
+        optional.insert(0, ["state"])
+    for names in optional:
+        if max(map(len, align_table(_select_columns(rows, columns)))) > width:
+            columns = [name for name in columns if name not in names]
+    room = max(_MIN_LINE_WIDTH, width - align_table(_select_columns(rows, columns))[0].find("LAST LINE"))
+    half = (room - 1) // 2
+    for row in rows:
+        if len(line := row["last line"]) > room:
+            row["last line"] = f"{line[:half]}…{line[-half:]}"
     legend = ""
     if "tried" in columns:
-        legend = "The numbers count TCP connections. Some failures at the start are normal."
-    if any(each.counters and each.service.health for each in networks):
-        legend += " Health checks count too."
+        legend = "The numbers count TCP connections."
+        if not has_obstacle and any(each.counters and each.counters.failed for each in networks):
+            legend += " Some failures at the start are normal."
+        if any(each.counters and each.service.health for each in networks):
+            legend += " Health checks count too."
     return ServiceTable(_select_columns(rows, columns), legend, has_last_lines="last line" in columns)
 
 

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from votesync_cli.cluster.deploy.edited_scripts import describe_edited_script
+from votesync_cli.debug_log import suppress_and_log
+from votesync_cli.errors import UsageError, VotesyncError
 from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.reading.missing_file import describe_rollback
 from votesync_cli.evidence.runs.file_copies import describe_old_file
 from votesync_cli.evidence.runs.recorded_services import has_other_nodes
 from votesync_cli.evidence.runs.store import RUN_FILE
+from votesync_cli.progress import redirect_progress
 from votesync_cli.sections.reader import find_overlaps
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.verdict import Report, Verdict
@@ -66,6 +69,38 @@ def describe_lost_beginning(run_evidence: RunEvidence) -> list[str]:
     return [describe_old_file(run_evidence.file, copy)] if is_lost else []
 
 
+def describe_failed_start(run_evidence: RunEvidence) -> str:
+    """Return a sentence if the user's current code could not be started, so that the file is older. Raises: OSError."""
+    project = run_evidence.project
+    if project is None or project.node_kind.is_built_in:
+        return ""
+    if refusal := _describe_refused_edit(run_evidence):
+        return refusal
+    if not run_evidence.is_growing and describe_rollback(project):
+        is_old = run_evidence.size and all(part.run and not part.is_edited for part in run_evidence.file_history.parts)
+        origin = ", and the file is from an earlier start" if is_old else ""
+        return f"The last start has failed and was rolled back{origin}. Fix the cause of that failure first."
+    runs = run_evidence.file_history.runs
+    if runs and runs[-1].has_failed_update and not _has_unrecorded_start(run_evidence):
+        return "The last start failed before any new code ran, so this is the run before it. Fix that failure first."
+    return ""
+
+
+def _describe_refused_edit(run_evidence: RunEvidence) -> str:
+    """Return why `up` refuses a compose file that was edited since the last start, or "". A refusal leaves no record."""
+    project = run_evidence.project
+    if not (project and run_evidence.engine and run_evidence.file_history.runs):
+        return ""
+    started_at = max((each.started_at or 0 for each in run_evidence.services if not each.restarts), default=0)
+    if any(0 < started_at < file.stat().st_mtime for file in (project.file, *project.overrides)):
+        with suppress_and_log(VotesyncError), redirect_progress(lambda _: None):  # other errors and warnings are for `up`
+            try:
+                run_evidence.engine.check_start(project, needs_hashes=False)
+            except UsageError as error:
+                return f"{error.message} {error.hint}"
+    return ""
+
+
 def describe_untested_code(report: Report, run_evidence: RunEvidence) -> str:
     """Return a sentence if the nodes' current code has written none of the file, or may not have. Raises: OSError."""
     starts = run_evidence.file_history.list_idle_starts()
@@ -74,13 +109,8 @@ def describe_untested_code(report: Report, run_evidence: RunEvidence) -> str:
     may_be_edited = not run_evidence.node_kind.is_built_in or (project is not None and project.source_dir is not None)
     if report.unchecked_bytes or (report.failed and not may_be_edited):
         return ""
-    if project and not (project.node_kind.is_built_in or run_evidence.is_growing) and describe_rollback(project):
-        is_old = report.size and all(part.run and not part.is_edited for part in run_evidence.file_history.parts)
-        origin = ", and the file is from an earlier start" if is_old else ""
-        return f"The last start has failed and was rolled back{origin}. Fix the cause of that failure first."
-    runs = run_evidence.file_history.runs
-    if project and runs and runs[-1].has_failed_update and not _has_unrecorded_start(run_evidence):
-        return "The last start failed before any new code ran, so this is the run before it. Fix that failure first."
+    if report.failed_start:
+        return report.failed_start
     if project and (edit_note := describe_edited_script(project, run_evidence.services)):
         return edit_note
     if any(not start.keeps_nodes for start in starts):

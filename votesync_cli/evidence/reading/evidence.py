@@ -46,6 +46,7 @@ class StandaloneFile(NamedTuple):
     title: str
     path: Path
     notes: tuple[str, ...] = ()
+    compose_error: str = ""  # the mistake in the compose file beside it, if that is the reason
 
 
 EvidenceSource = Path | ComposeProject | StandaloneFile  # a path is the directory of a recorded run

@@ -74,13 +74,8 @@ def find_evidence_source(
     except UsageError as error:
         if needs_votes or not usual_file.is_file() or not _is_unrelated_to_votesync(sources.main):
             raise
-        note = f"No node's output was read. {error.message}"
-        if isinstance(error, RolesNotAssumed):
-            note += f" {error.hint}"
-        elif isinstance(error, NoNodeService) and not error.inactive_nodes:
-            note = f"No service of {sources.main.name} has ID and PEERS, so none is a node, and no node's output was read."
         log_suppressed_error()
-        return StandaloneFile(read_project_name(sources, global_options.project), usual_file, (note,))
+        return _describe_unread_project(error, sources, read_project_name(sources, global_options.project), usual_file)
     if problem := _find_missing_shared_dir(project):
         if needs_votes or not usual_file.is_file() or not _may_write(project, usual_file):
             raise problem
@@ -94,6 +89,18 @@ def find_evidence_source(
     remark = "" if store.has_recorded(last, project.output) else f", whose {OUTPUT_FILE} differs from the current one"
     print_progress(f"The cluster no longer exists. Reading its recorded run {last.name}{remark}.")
     return relative_to_cwd(last.path)
+
+
+def _describe_unread_project(error: UsageError, sources: ComposeSources, name: str, file: Path) -> StandaloneFile:
+    """Return the file of a project that cannot be loaded, with the reason."""
+    note = f"No node's output was read. {error.message}"
+    is_mistake = isinstance(error, ComposeFileError) and not (isinstance(error, NoNodeService) or error.is_left_to_compose)
+    if isinstance(error, RolesNotAssumed):
+        note += f" {error.hint}"
+    elif isinstance(error, NoNodeService) and not error.inactive_nodes:
+        note = f"No service of {sources.main.name} has ID and PEERS, so none is a node, and no node's output was read."
+        is_mistake = any(run.project == name for run in store.all_runs(find_runs_directory(sources)))  # it had nodes then
+    return StandaloneFile(name, file, (note,), f"{error.message} {error.hint}" if is_mistake else "")
 
 
 def find_report_directory(global_options: GlobalOptions, subject: EvidenceSource) -> Path:

@@ -297,6 +297,7 @@ def _describe_stalled_services(pause: Pause) -> list[Note]:
         networks = read_networks(pause.engine, pause.project, services)
     last_lines = _find_last_lines(services, pause.read_output)
     sentences = _list_known_obstacles(pause, running)
+    finding = None
     # What follows from a known cause would be a false lead. An error that is not uncaught may have been handled.
     if not (sentences or pause.has_failures or any(each.error and each.error.is_uncaught for each in errors)):
         if finding := find_obstacle(networks, has_written=_has_written(pause)):
@@ -306,12 +307,11 @@ def _describe_stalled_services(pause: Pause) -> list[Note]:
             sentences += _advise_without_obstacle(pause, networks, last_lines)
         if not pause.is_past and any(each.role == "links" and not has_ended(each) for each in pause.services):
             sentences.append(f"{format_command('fault list')} shows whether a fault that you have injected is still active.")
-    notes = [*describe_failures(errors, pause.names), _describe_duration(pause), *map(make_run_note, sentences)]
+    duration = replace(_describe_duration(pause), stalled_seconds=pause.seconds)
+    notes = [*describe_failures(errors, pause.names), duration, *map(make_run_note, sentences)]
     width = shutil.get_terminal_size((sys.maxsize, 0)).columns
-    return [
-        *notes[:-1],
-        replace(notes[-1], quote=tuple(last_lines.items()), table=build_service_table(networks, last_lines, width)),
-    ]
+    table = build_service_table(networks, last_lines, width, has_obstacle=finding is not None)
+    return [*notes[:-1], replace(notes[-1], quote=tuple(last_lines.items()), table=table)]
 
 
 def _describe_duration(pause: Pause) -> Note:
@@ -346,17 +346,12 @@ def _has_written(pause: Pause) -> bool:
 def _advise_without_obstacle(pause: Pause, networks: Sequence[ServiceNetwork], last_lines: Mapping[str, str]) -> Iterator[str]:
     """Yield where to look if neither the states nor the connections show why the run stops."""
     running = [each for each in networks if not has_ended(each.service)]
-    has_no_new_failures = all(each.counters and not each.growth.failed for each in running)
-    if has_no_new_failures and any(each.counters and each.counters.tried for each in running):
-        yield "No attempt to connect is failing now."
     do_clients_wait = pause.has_waiting_messages or all(each.is_waiting for each in running if each.service.role == "client")
     if do_clients_wait and not pause.has_waiting_messages:
-        fact = "Each running client holds a connection open and sends nothing"
         if _has_written(pause):
-            yield f"{fact}. It may be done without having ended, or wait for an answer."
-            yield "If it waits although its message is in the file, check that its node answers it, with any expected newline."
+            yield "If a client waits, check that its node answers it, with any expected newline."
         else:
-            yield f"{fact}, as when it waits for an answer."
+            yield "Each running client holds a connection open and sends nothing, as when it waits for an answer."
     if do_clients_wait or not _has_written(pause):  # otherwise, the clients may just be done
         yield "If the nodes wait for each other (a deadlock), what they print last shows where."
     silent = [each.service for each in running if each.service.service not in last_lines]

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import time
 from dataclasses import replace
 
@@ -10,7 +11,7 @@ import pytest
 from tests.support.cli import votesync
 from tests.support.printing_nodes import NODE, ROUNDS, TRACEBACK, open_nodes
 from tests.support.verify_builders import blocks, file_of
-from votesync_cli.errors import CommandFailed
+from votesync_cli.errors import CommandFailed, UsageError
 from votesync_cli.evidence.reading import networks
 from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.evidence.runs.starts import Start
@@ -70,57 +71,130 @@ def read_totals(lab, code=0):
     return json.loads(done.stdout.splitlines()[-1])
 
 
+def set_up_run(lab, content, states, seconds_since_write=100):
+    if content is not None:
+        lab.project.output.write_bytes(content)
+        os.utime(lab.project.output, (time.time() - seconds_since_write,) * 2)
+    for service, fields in states.items():
+        change(lab, service, **fields)
+
+
 RUNS = {
-    "correct": (GOOD, {}, 0, "no-mistake", "2 clients finished, and 6 messages are in 3 sorted rounds"),
-    "one number": (GOOD.replace(b": 2\n", b": 1\n").replace(b": 3\n", b": 1\n"), {}, 0, "no-mistake", "not consecutive"),
-    "unsorted": (UNSORTED, CRASHED, 1, "mistake", "a round is not sorted by timestamp"),
-    "no voting": (WITHOUT_VOTING, {}, 0, "order-not-tested", "each round has only one message"),
-    "one time": (file_of([[(0, "0", 7, "1"), (1, "1", 7, "1")]]), {}, 0, "order-not-tested", "have the same time"),
-    "no times": (GOOD.replace(b"time:", b"tempo"), {}, 0, "order-not-tested", "no message has the form"),
-    "stalled": (GOOD, RUNNING, 0, "not-finished", "client1 is still running. The file stops after 6 messages in 3 rounds"),
-    "stalled at once": (None, RUNNING, 3, "not-finished", "client1 is still running. The nodes have written nothing"),
-    "stalled in a round": (blocks(ROUNDS[0][0]), RUNNING, 1, "not-finished", "ends within round 1, after 1 message"),
-    "crashed": (GOOD, CRASHED, 0, "not-finished", "node1 crashed"),
-    "stopped": (GOOD, {"client0": {"exit_code": 143}}, 0, "not-finished", "client0 was stopped"),
-    "no file": (None, {}, 3, "not-tested", "2 clients finished, but the nodes have written nothing"),
-    "empty file": (b"", {}, 3, "not-tested", "2 clients finished, but the nodes have written nothing"),
-    "lost round": (file_of(ROUNDS[::2]), {}, 0, "possible-mistake", "messages may be missing"),
-    "lost client": (file_of([rows[:1] for rows in ROUNDS]), {}, 0, "possible-mistake", "messages of only 1"),
+    "a correct solution": (GOOD, {}, 0, "no-mistake", "2 clients finished, and 6 messages are in 3 sorted rounds"),
+    "the clients always send 1": (re.sub(rb": \d\n", b": 1\n", GOOD), {}, 0, "no-mistake", "not consecutive"),
+    "a lock writes each message alone": (WITHOUT_VOTING, {}, 0, "order-not-tested", "That is normal for a lock"),
+    "all clients send one time": (file_of([[(0, "0", 7, "1"), (1, "1", 7, "1")]]), {}, 0, "order-not-tested", "the same time"),
+    "the messages are translated": (GOOD.replace(b"time:", b"tempo"), {}, 0, "order-not-tested", "no message has the form"),
+    "a client never exits": (GOOD, RUNNING, 0, "not-finished", "If they have more to send, the run hangs."),
+    "a deadlock within a round": (blocks(ROUNDS[0][0]), RUNNING, 1, "not-finished", "ends within a round"),
+    "a node has crashed": (GOOD, CRASHED, 0, "not-finished", "node1 crashed"),
+    "the user has stopped a client": (GOOD, {"client0": {"exit_code": 143}}, 0, "not-finished", "client0 was stopped"),
+    "the nodes never flush": (b"", {}, 3, "not-tested", "2 clients finished, but the nodes have written nothing"),
+    "a round is lost": (file_of(ROUNDS[::2]), {}, 0, "possible-mistake", "messages may be missing"),
+    "one node never writes": (file_of([rows[:1] for rows in ROUNDS]), {}, 0, "possible-mistake", "messages of only 1"),
 }
 
 
-@pytest.mark.parametrize("name", RUNS)
-def test_the_terminal_the_json_and_the_report_have_one_outcome_and_a_fresh_run_is_not_told_to_start_over(lab, name):
-    content, states, code, outcome, words = RUNS[name]
-    if content is not None:
-        lab.project.output.write_bytes(content)
-        os.utime(lab.project.output, (time.time() - 100,) * 2)
-    for service, fields in states.items():
-        change(lab, service, **fields)
+@pytest.mark.parametrize(("content", "states", "code", "outcome", "words"), RUNS.values(), ids=RUNS)
+def test_the_json_the_terminal_and_the_report_have_the_same_outcome(lab, content, states, code, outcome, words):
+    set_up_run(lab, content, states)
     totals = read_totals(lab, code)
     assert totals["outcome"] == outcome
     assert words in totals["outcome_sentence"]
     said = show(lab, code=code)
-    assert said.endswith("violates order (2 messages in 1 round)." if outcome == "mistake" else totals["outcome_sentence"])
-    assert "--fresh" not in said
-    if content is None:
-        assert "`votesync verify` shows" in show(lab, "report", code=3)
-    else:
-        assert show(lab, "report").count(totals["outcome_sentence"]) == 1
+    assert words in said
+    assert ADVICE not in said, "starting over would give the same result"
+    assert words in show(lab, "report")
 
 
-def test_a_correct_run_takes_three_lines_and_a_pipe_keeps_its_table(lab):
+@pytest.mark.parametrize(
+    ("states", "outcome"),
+    [pytest.param(RUNNING, "not-finished", id="a deadlock at once"), pytest.param({}, "not-tested", id="a wrong path")],
+)
+def test_a_run_without_a_file_has_an_outcome_too(lab, states, outcome):
+    set_up_run(lab, None, states)
+    assert read_totals(lab, 3)["outcome"] == outcome
+    assert "nodes have written nothing to the file" in show(lab, code=3)
+    assert "`votesync verify` shows" in show(lab, "report", code=3)
+
+
+def test_a_broken_rule_is_the_last_line_and_gets_no_advice_on_hangs(lab):
+    set_up_run(lab, UNSORTED, RUNNING)
+    said = show(lab, code=1)
+    assert said.endswith("violates order (2 messages in 1 round).")
+    assert "SERVICE" not in said
+    assert "a round is not sorted by timestamp" in show(lab, "report")
+
+
+def list_lines(lab, code=0):
+    done = votesync(
+        lab.project.directory, "verify", "--no-color", code=code, quotes_errors=True, is_terminal=True, COLUMNS="80"
+    )
+    return (done.stderr + done.stdout).splitlines()
+
+
+def test_a_calm_run_without_a_mistake_leads_to_the_test_with_slow_nodes_also_after_down(lab):
     lab.project.output.write_bytes(GOOD)
-    done = votesync(lab.project.directory, "verify", "--no-color", is_terminal=True, COLUMNS="80")
-    assert (done.stderr + done.stdout).splitlines() == [
+    lines = [
         "PASS: framing, order, session-order, complete",
-        "To check more, add histories and ENTER/LEAVE lines (`votesync verify --help`).",
         "No mistake found: 2 clients finished, and 6 messages are in 3 sorted rounds.",
+        "The run was calm, so a wrong vote can pass by luck. Test with slow nodes:",
+        "  votesync up --fresh && votesync chaos --kinds pause",
     ]
+    assert list_lines(lab) == lines
+    lab.remove_all()
+    assert list_lines(lab) == lines
+
+
+def test_a_run_under_chaos_is_not_called_calm(lab):
+    lab.project.output.write_bytes(GOOD)
+    store.write_run(replace(store.current_run(lab.project), chaos=("seed-1",)))
+    assert "calm" not in show(lab)
+
+
+def test_a_pipe_and_strict_keep_the_table_of_all_rules(lab):
+    lab.project.output.write_bytes(GOOD)
     assert lab.run("verify").endswith("passes 4 of 11 rules; 7 were not checked (6 blocks in 3 rounds).")
     assert "agreement NOT CHECKED" in lab.run("verify", "--strict", "--no-color", code=3, is_terminal=True)
-    lab.remove_all()
-    assert show(lab) == " ".join(done.stdout.split())
+
+
+def test_while_clients_run_the_content_of_the_file_comes_first(lab):
+    set_up_run(lab, GOOD, RUNNING)
+    assert show(lab).startswith("6 messages, 3 from each of 2 clients, are in 3 sorted rounds. Some clients still run, but")
+
+
+def test_a_file_that_still_grows_gets_no_word_of_a_hang(lab):
+    set_up_run(lab, GOOD, RUNNING, seconds_since_write=-1000)  # in the future, so that it stays new on a busy machine
+    assert re.findall("hang|deadlock|not grown|SERVICE", show(lab)) == []
+
+
+def test_a_hang_after_an_error_shows_the_user_s_frames_instead_of_the_table(lab):
+    set_up_run(lab, GOOD, RUNNING)
+    frame = ['  File "/usr/lib/python3.12/threading.py", line 1075, in _bootstrap_inner', "    self.run()"]
+    lab.printed["node1"] = ["Exception in thread Thread-1 (serve):", TRACEBACK[0], *frame, *TRACEBACK[1:]]
+    assert list_lines(lab)[-4:] == [
+        "Node 1 printed NameError: name 'x' is not defined",
+        "  node1 | Traceback (most recent call last):",
+        '  node1 |   File "node.py", line 3',
+        "  node1 | NameError: name 'x' is not defined",
+    ]
+
+
+def test_a_client_that_takes_the_time_only_once_is_named(lab):
+    start = 1_797_553_545_000_000
+    lab.project.output.write_bytes(file_of([[(0, "0", start, str(n)), (1, "1", start + n, str(n))] for n in (1, 2)]))
+    assert "All messages of client 0 have the same time. Take a new time for each. No mistake found" in show(lab)
+
+
+@pytest.mark.parametrize("separator", ["#" * 50, "#" * 60, "#" * 56 + " ", "-" * 56, "### end of the round ###"])
+def test_sorted_rounds_with_a_wrong_separator_break_only_framing(lab, separator):
+    lab.project.output.write_bytes(file_of(ROUNDS[::-1]).replace(b"#" * 56, separator.encode()))
+    assert read_totals(lab, 1)["failed"] == ["framing"]
+
+
+def test_a_wrong_separator_does_not_hide_an_unsorted_round(lab):
+    lab.project.output.write_bytes(UNSORTED.replace(b"#" * 56, b"#" * 50))
+    assert read_totals(lab, 1)["failed"] == ["framing", "order"]
 
 
 def test_a_dead_thread_is_not_hidden_by_clients_that_have_finished(lab):
@@ -136,6 +210,31 @@ def test_after_a_start_that_was_rolled_back_the_old_file_tests_nothing(lab, cont
     assert read_totals(lab, code)["outcome"] == "not-tested"
     for said in (show(lab, code=code), lab.run("verify", code=code)):
         assert f"is from an earlier start. Fix the cause of that failure first. {ADVICE}" in said
+    assert show(lab, code=code).startswith("Not tested. The last start has failed")
+
+
+def test_after_a_rollback_wait_says_the_same_as_verify_except_in_a_pipe(lab):
+    roll_back(lab)
+    assert show(lab, "wait", code=1).startswith("votesync: Not tested. The last start has failed and was rolled back.")
+    assert "client0 does not exist" in lab.run("wait", code=1)
+
+
+def test_after_an_edit_that_up_refuses_a_terminal_shows_only_the_refusal(lab):
+    def refuse(*_, **__):
+        raise UsageError("Compose refuses compose.yml.", "Correct the file.")
+
+    lab.project.output.write_bytes(GOOD)
+    lab.check_start = refuse
+    assert show(lab) == f"Not tested. Compose refuses compose.yml. Correct the file. {ADVICE}"
+    os.utime(lab.project.file, (100, 100))
+    assert "No mistake found" in show(lab), "the services were started from this very file"
+
+
+def test_after_an_edit_that_leaves_no_node_only_a_pipe_judges_the_old_file(lab):
+    lab.project.output.write_bytes(GOOD)
+    lab.project.file.write_text("services:\n  node0: {image: a, volume: [./shared_data:/shared]}\n", "utf-8")
+    assert show(lab).startswith("Not tested. compose.yml:1: the file has no node service.")
+    assert "passes 4 of 11 rules" in lab.run("verify")
 
 
 def test_an_open_round_is_a_mistake_once_the_clients_have_finished(lab):
@@ -167,8 +266,8 @@ def test_what_a_failed_start_wrote_is_not_explained_by_the_run_before(lab):
 
 
 @pytest.mark.parametrize("command", ["up --no-wait", "up --fresh --no-wait"])
-@pytest.mark.parametrize("is_removed", [False, True])
-def test_after_a_failed_build_nothing_is_tested_until_one_succeeds(lab, monkeypatch, command, is_removed):
+@pytest.mark.parametrize("is_removed", [False, True], ids=["the old nodes run", "after down"])
+def test_after_a_failed_build_nothing_is_tested_until_one_succeeds(lab, command, is_removed):
     def fail(*_, **__):
         raise CommandFailed("The build has failed.", "Fix it.")
 
@@ -176,13 +275,12 @@ def test_after_a_failed_build_nothing_is_tested_until_one_succeeds(lab, monkeypa
     if is_removed:
         lab.run("down")
     piped = votesync(lab.project.directory, "verify").stdout
-    with monkeypatch.context() as patch:
-        patch.setattr(lab, "prepare", fail)
-        patch.setattr(lab, "prepare_images", fail)
-        patch.setattr(lab, "prepare_next_cluster", fail)
-        assert "The build has failed." in lab.run(*command.split(), code=1)
+    lab.prepare = lab.prepare_images = lab.prepare_next_cluster = fail
+    assert "The build has failed." in lab.run(*command.split(), code=1)
+    del lab.prepare, lab.prepare_images, lab.prepare_next_cluster
     assert read_totals(lab)["outcome"] == "not-tested"
-    assert show(lab).endswith(f"Fix that failure first. {ADVICE}")
+    assert show(lab).startswith("Not tested. The last start failed before any new code ran")
+    assert "Not tested. The last start failed" in show(lab, "wait", code=None)
     assert votesync(lab.project.directory, "verify").stdout == piped
     lab.run(*command.split())
     assert "failure" not in show(lab, code=None)
@@ -211,7 +309,7 @@ def test_a_file_that_these_nodes_have_not_written_tests_nothing(lab, content, co
         assert said.count("--fresh") == 1
 
 
-@pytest.mark.parametrize("start", [{"keeps_nodes": False}, {"starts_clients": True}])
+@pytest.mark.parametrize("start", [{"keeps_nodes": False}, {"starts_clients": True}], ids=["new nodes", "new clients"])
 def test_a_violation_with_one_older_line_says_so(lab, start):
     lab.project.output.write_bytes(blocks(ROUNDS[0][1]))
     record_start(lab, **start)
@@ -219,9 +317,9 @@ def test_a_violation_with_one_older_line_says_so(lab, start):
     assert show(lab, code=1).endswith(f"The first violation of order involves lines from an earlier start. {ADVICE}")
 
 
-@pytest.mark.parametrize("is_recreated", [True, False])
-def test_after_a_start_by_compose_the_lines_may_be_older(lab, is_recreated):
+@pytest.mark.parametrize("state", [{"container": "second"}, {"started_at": 1e10}], ids=["compose up", "compose restart"])
+def test_after_a_start_by_compose_the_lines_may_be_older(lab, state):
     lab.project.output.write_bytes(UNSORTED)
-    change(lab, "node0", **({"container": "second"} if is_recreated else {"started_at": time.time() + 60}))
+    change(lab, "node0", **state)
     assert show(lab, code=1).endswith(f"lines may be from an earlier start. {ADVICE}")
     assert "may be from an earlier start" in read_totals(lab, 1)["older_lines"]

@@ -146,7 +146,7 @@ def test_the_invisible_space_is_not_required_also_after_down(lab):
     running = lab.run("verify")
     lab.remove_all()
     for said in running, lab.run("verify", "--run", "latest"):
-        assert "The space at the end is missing in 2 `Container` lines." in said
+        assert "The space" not in said
 
 
 @pytest.mark.parametrize("options", [(), ("--node", "./node")])

@@ -23,12 +23,9 @@ from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles
 from votesync_cli.evidence.runs.starts import Start
 from votesync_cli.evidence.runs.verdicts import RunVerdict, make_failure_row, read_verdict, write_verdict
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.notes import Note, ServiceTable
 from votesync_cli.operations import run_outcome, verification
 from votesync_cli.operations.stale_copy import HostsFile
 from votesync_cli.operations.verification import CheckOptions, check_run, record_verdict, verify_run
-from votesync_cli.result import Table
-from votesync_cli.verify.verdict import add_notes
 
 pytestmark = pytest.mark.smoke
 
@@ -228,7 +225,7 @@ def test_which_journals_are_evidence(tmp_path, source, is_named, names):
         (
             [node_state(0), FINISHED, client_state(1)],
             "The nodes are still running",
-            ": client_2 is still running. The file has",
+            ": client_2 is still running.",
             0,
         ),
         ([FINISHED, node_state(0, "exited", exit_code=1), node_state(1)], "A node has ended", ": cluster_sync_1 crashed.", 0),
@@ -249,7 +246,7 @@ def test_the_states_of_the_services_decide_whether_a_run_has_finished(
     assert checking.read_for_checker(evidence).unfinished_hint.partition(",")[0] == hint
     report = verify(monkeypatch, evidence)
     assert sentence in report.outcome_sentence
-    assert (report.failed_clients, report.next_step, report.caveat) == (failed_clients, "", "")
+    assert report.failed_clients == failed_clients
 
 
 @pytest.mark.parametrize(
@@ -399,18 +396,6 @@ def test_the_directories_that_a_stored_verdict_leaves_out(tmp_path, source, type
     with advise_for(ProjectFlags(file=typed and tmp_path / typed)):
         found = name_paths(tmp_path, verification.list_private_directories(find_evidence(tmp_path, source)))
     assert (found[:1], set(found)) == (first, names)
-
-
-@pytest.mark.parametrize(
-    ("table", "text"), [(None, "The file has"), (ServiceTable(Table((), ()), "", False), "The file stops after")]
-)
-def test_a_run_has_stalled_if_a_note_shows_where_its_services_stand(tmp_path, table, text):
-    report, run_evidence, evidence, _ = check_run(
-        find_evidence(tmp_path, kind=EDITED, services=[node_state(0), client_state(0)])
-    )
-    assert (
-        text in run_outcome.add_outcome(add_notes(report, Note("Note.", table=table)), run_evidence, evidence).outcome_sentence
-    )
 
 
 def test_the_logs_of_a_recorded_run_need_no_snapshot(tmp_path):

@@ -173,10 +173,10 @@ WITHOUT_SPACE = ROUND.replace(b"Container 0 \n", b"Container 0\n")
         pytest.param({"is_bare": True}, id="a file without a project"),
     ],
 )
-def test_a_missing_space_after_the_node_gets_only_a_note_outside_of_generated_projects(tmp_path, evidence):
+def test_a_missing_space_after_the_node_is_accepted_outside_of_generated_projects(tmp_path, evidence):
     checked = report(tmp_path, WITHOUT_SPACE, **evidence)
     assert checked.failed == ()
-    assert "missing in 1 `Container` line." in checked.notes[0]
+    assert checked.notes == ()
 
 
 def test_a_missing_space_after_the_node_fails_in_a_generated_project(tmp_path):

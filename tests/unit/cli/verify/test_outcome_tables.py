@@ -6,8 +6,7 @@ import pytest
 
 from votesync_cli.notes import FILE_HAS_STOPPED, Note, ServiceTable, Weight
 from votesync_cli.result import Table
-from votesync_cli.verify.outcome import RunState, decide_outcome
-from votesync_cli.verify.promises import RULES
+from votesync_cli.verify.outcome import RunState, decide_outcome, decide_outcome_so_far
 from votesync_cli.verify.verdict import (
     Counterexample,
     Coverage,
@@ -21,7 +20,7 @@ from votesync_cli.verify.verdict import (
 )
 
 PASSED = Verdict("order", Status.PASS, "")
-TRIVIAL = replace(PASSED, has_compared_nothing=True)
+NOTHING_COMPARED = replace(PASSED, has_compared_nothing=True)
 UNCHECKED = Verdict("order", Status.NOT_CHECKED, "", "times", coverage=Coverage(0, 4, "message"))
 PARTLY = replace(UNCHECKED, coverage=Coverage(1, 4, "message"))
 OPEN_ROUND = Verdict("complete", Status.NOT_CHECKED, "")
@@ -29,220 +28,261 @@ NO_HISTORY = Verdict("no-loss", Status.NOT_CHECKED, "")
 EXAMPLE = Counterexample("it is late", (Place(3, "a\nb"), Place(0, "{}", "log"), Place(9, "c", "copy")), ({"é": 1},), "Sort.")
 FAILED = Verdict("order", Status.FAIL, "", violations=1, counterexample=EXAMPLE)
 UNENDED = replace(FAILED, rule="complete")
-RUNNING = {"running_clients": "a"}
+NO_LOSS = Verdict("no-loss", Status.PASS, "")
+RUNNING = RunState(running_clients=["client1"])
+STALLED = RunState(running_clients=["client1"], stalled_seconds=20)
+FINISHED = RunState(finished_clients=["client1", "client2"])
+CRASHED = RunState(crashed=["node1"])
 EMPTY = {"size": 0, "blocks": 0}
+GAP = ("messages may be missing",)
 
 
 def make_report(*verdicts, **fields):
+    """Return the report on four messages of two clients in two rounds. By default, these are sorted."""
     return replace(Report("file", 99, 4, 2, 2, 0.0, verdicts or (PASSED, NO_HISTORY)), **fields)
 
 
-@pytest.mark.parametrize(
-    ("report", "codes"),
-    [
-        (make_report(PASSED), (0, 0)),
-        (make_report(PARTLY), (0, 3)),
-        (make_report(PASSED, unchecked_bytes=1), (0, 3)),
-        (make_report(**EMPTY), (3, 3)),
-        (make_report(FAILED, **EMPTY), (1, 1)),
-    ],
-)
-def test_the_exit_code_without_and_with_strict(report, codes):
-    assert (report.exit_code, replace(report, is_strict=True).exit_code) == codes
-    assert list(report.to_json())[-1]["verdict"] == {0: "PASS", 1: "FAIL", 3: "INCONCLUSIVE"}[codes[0]]
-    assert report.is_empty == (codes[0] == 3)
+EXIT_CODES = {
+    "all rules pass": (make_report(PASSED), 0, "PASS"),
+    "evidence is missing": (make_report(PARTLY), 0, "PASS"),
+    "all rules pass, with --strict": (make_report(PASSED, is_strict=True), 0, "PASS"),
+    "evidence is missing, with --strict": (make_report(PARTLY, is_strict=True), 3, "INCONCLUSIVE"),
+    "lines follow the evidence, with --strict": (make_report(PASSED, unchecked_bytes=1, is_strict=True), 3, "INCONCLUSIVE"),
+    "nothing was written": (make_report(**EMPTY), 3, "INCONCLUSIVE"),
+    "an empty file lacks acknowledged messages": (make_report(replace(FAILED, rule="no-loss"), **EMPTY), 1, "FAIL"),
+}
 
 
-@pytest.mark.parametrize(
-    ("report", "state", "outcome", "text"),
-    [
-        (make_report(FAILED), {"untested_code": "Old."}, "not-tested", "Old."),
-        (make_report(FAILED, Verdict("chaos", Status.FAIL, "stuck")), {"crashed": "a"}, "mistake", "; stuck."),
-        (make_report(problems=("a gap",)), {"crashed": "a"}, "not-finished", ": a crashed. The file has"),
-        (make_report(problems=("a gap",)), {"stopped_clients": "a"}, "not-finished", ": a gap, and a was stopped."),
-        (make_report(unchecked_bytes=1), {"stopped_clients": "ab"}, "not-finished", "were stopped."),
-        (make_report(unanswered=1), {"running_clients": "a"}, "not-finished", "1 message has no answer."),
-        (make_report(**EMPTY), {"running_clients": "a"}, "not-finished", "a is still running. The nodes have written nothing"),
-        (
-            make_report(),
-            {"running_clients": "ab", "is_past": True, "is_stalled": True},
-            "not-finished",
-            "were still running. The file stops",
-        ),
-        (make_report(unchecked_bytes=1), {}, "not-finished", "went on writing"),
-        (make_report(PASSED, OPEN_ROUND, NO_HISTORY), {}, "not-finished", "went on writing"),
-        (make_report(TRIVIAL, OPEN_ROUND, NO_HISTORY, blocks=3), {}, "not-finished", "only one message"),
-        (make_report(OPEN_ROUND, **EMPTY), {"finished_clients": "a"}, "not-tested", "1 client finished, but"),
-        (make_report(problems=("a gap",)), {}, "possible-mistake", "a gap"),
-        (make_report(sessions=1), {"finished_clients": "ab"}, "possible-mistake", "2 clients finished"),
-        (make_report(PASSED, replace(PASSED, rule="no-loss")), {"finished_clients": "abc"}, "no-mistake", "3 clients"),
-        (make_report(UNCHECKED, sessions=0), {"finished_clients": "ab"}, "order-not-tested", "no message"),
-        (make_report(NO_HISTORY, PARTLY), {}, "order-not-tested", "not every message"),
-        (make_report(TRIVIAL, NO_HISTORY, blocks=3), {}, "order-not-tested", "the same time"),
-        (make_report(TRIVIAL, blocks=2), {}, "order-not-tested", "only one message"),
-        (make_report(problems=(FILE_HAS_STOPPED,)), {"finished_clients": "ab"}, "no-mistake", "4 messages"),
-        # A round without its end is no mistake if the run has stopped within it.
-        (make_report(UNENDED), RUNNING, "not-finished", "The file ends within round 3, after 4 messages in all."),
-        (make_report(UNENDED), {}, "mistake", RULES["complete"].failure),
-        (make_report(UNENDED, FAILED), RUNNING, "mistake", RULES["order"].failure),
-        (make_report(replace(UNENDED, counterexample=Counterexample("shorter"))), RUNNING, "mistake", "Mistake found"),
-        (make_report(replace(UNENDED, counterexample=None)), RUNNING, "mistake", "Mistake found"),
-    ],
-)
-def test_the_first_outcome_that_applies(report, state, outcome, text):
-    decided, sentence = decide_outcome(report, RunState(**state))
-    assert (decided, text in sentence) == (outcome, True), sentence
+@pytest.mark.parametrize(("report", "code", "verdict"), EXIT_CODES.values(), ids=EXIT_CODES)
+def test_only_a_violation_fails_and_only_strict_requires_all_evidence(report, code, verdict):
+    assert report.exit_code == code
+    assert list(report.to_json())[-1]["verdict"] == verdict
 
 
-@pytest.mark.parametrize(
-    ("fields", "state"),
-    [
-        ({}, {}),
-        ({"unanswered": 1}, {}),
-        ({"problems": ("a gap",)}, {}),
-        ({}, {"crashed": "a"}),
-        ({}, {"stopped_clients": "a"}),
-    ],
-)
-def test_a_stall_may_be_harmless_only_if_nothing_else_is_wrong(fields, state):
-    _, sentence = decide_outcome(make_report(**fields), RunState(running_clients="b", is_stalled=True, **state))
-    assert ("without exiting" in sentence) == (not fields and not state)
+def test_a_violation_by_older_code_says_nothing_about_the_current_code():
+    assert decide_outcome(make_report(FAILED), RunState(untested_code="It is old.")) == ("not-tested", "Not tested. It is old.")
 
 
-@pytest.mark.parametrize(
-    ("verdict", "summary"),
-    [
-        (replace(FAILED, detail="4 checked", found_by="grade"), "1 violation; 4 checked; found earlier by grade"),
-        (PARTLY, "checked for only 1 of 4 messages; needs times"),
-        (UNCHECKED, "needs times"),
-    ],
-)
-def test_the_summary_of_a_rule(verdict, summary):
-    assert verdict.summary == summary
+MISTAKES = {
+    "an unsorted round before a crash": (make_report(FAILED), CRASHED),
+    "chaos has failed the run": (make_report(Verdict("chaos", Status.FAIL, "stuck")), FINISHED),
+    "the last round is open after the clients have finished": (make_report(UNENDED), FINISHED),
+    "the open round is not sorted": (make_report(UNENDED, FAILED), RUNNING),
+    "a recorded file was cut": (make_report(replace(UNENDED, counterexample=Counterexample("shorter"))), RUNNING),
+}
 
 
-def test_json_has_the_optional_fields_only_with_a_value():
-    renamed = replace(TRIVIAL, rule="no-loss", coverage=Coverage(1, 1, "session", "client"))
-    fields = {"failed_clients": 1, "may_be_stale": True, "outcome": "mistake"}
-    failed, passed, partly, totals = make_report(FAILED, renamed, PARTLY, seconds=0.12345, **fields).to_json()
-    assert (failed["counterexample"]["hint"], failed["counterexample"]["places"][1]["source"]) == ("Sort.", "log")
-    assert (passed["coverage"]["noun"], "noun" in partly["coverage"], "needs" in passed) == ("client", False, False)
-    assert totals == totals | fields | {"nothing_compared": ["no-loss"], "seconds": 0.123}
+@pytest.mark.parametrize(("report", "state"), MISTAKES.values(), ids=MISTAKES)
+def test_a_violation_that_no_later_write_can_repair_is_a_mistake(report, state):
+    assert decide_outcome(report, state)[0] == "mistake"
 
 
-def test_each_violation_is_quoted_once():
-    same_lines = Verdict("framing", Status.FAIL, "", violations=2, counterexample=Counterexample("bad", (Place(4, "b"),)))
-    in_range = replace(
-        same_lines,
-        rule="majority",
-        counterexample=Counterexample("few", (Place(5, "range", last_line=9), Place(5, "{")), on_terminal="Few"),
+UNFINISHED = {
+    "a crash explains the missing messages": (make_report(problems=GAP), CRASHED, "node1 crashed."),
+    "the user has stopped the clients": (make_report(), RunState(stopped_clients=["a", "b"]), "a, b were stopped."),
+    "a history shows a waiting message": (make_report(unanswered=1), STALLED, "1 message has no answer."),
+    "a client sends for ever": (make_report(), RUNNING, "client1 is still running."),
+    "a hang before the first write": (make_report(**EMPTY), STALLED, "client1 is still running. Nothing was written for 20s."),
+    "a hang within a round": (make_report(PASSED, UNENDED), STALLED, "client1 is still running."),
+    "a hang after a lost message": (make_report(problems=GAP), STALLED, "messages may be missing, and client1"),
+    "the run was recorded while it went on": (make_report(unchecked_bytes=1), RunState(), "the nodes went on writing"),
+    "an unknown client is sending": (make_report(PASSED, OPEN_ROUND), RunState(), "the nodes went on writing"),
+}
+
+
+@pytest.mark.parametrize(("report", "state", "reason"), UNFINISHED.values(), ids=UNFINISHED)
+def test_a_run_that_has_not_finished_says_why(report, state, reason):
+    outcome, sentence = decide_outcome(report, state)
+    assert outcome == "not-finished"
+    assert f"Not finished: {reason}" in sentence
+
+
+def test_only_the_user_knows_whether_idle_clients_are_done():
+    assert decide_outcome(make_report(message_counts=(2, 2), problems=(FILE_HAS_STOPPED,)), STALLED)[1] == (
+        "4 messages, 2 from each of 2 clients, are in 2 sorted rounds."
+        " The clients still run, but nothing was written for 20s. If they have more to send, the run hangs."
     )
-    nowhere = replace(FAILED, rule="no-loss", counterexample=Counterexample("lost"))
-    report = make_report(Verdict("chaos", Status.FAIL, ""), FAILED, same_lines, in_range, nowhere)
-    quote = ("3", "a"), ("4", "b"), ("copy 9", "c")
-    assert report.causes == (
-        Diagnosis("order", "it is late", 3, quote, "Sort."),
-        Diagnosis("majority", "few (the first of 2)", 5, (("5", "{"),), on_terminal="Few (the first of 2)"),
-        Diagnosis("no-loss", "lost"),
+
+
+CONTENTS = {
+    "one client is behind": (make_report(message_counts=(3, 1)), "4 messages, 1 to 3 from each of 2 clients, are"),
+    "only one client gets through": (make_report(message_counts=(4,)), "4 messages of one client are"),
+    "some messages name no client": (make_report(PARTLY, message_counts=(1, 1)), "4 messages are in 2 rounds."),
+    "a lock has nothing to sort": (make_report(NOTHING_COMPARED, rounds=4), "4 messages are in 4 rounds."),
+}
+
+
+@pytest.mark.parametrize(("report", "beginning"), CONTENTS.values(), ids=CONTENTS)
+def test_an_unfinished_run_claims_only_what_the_file_shows(report, beginning):
+    assert decide_outcome(report, RUNNING)[1].startswith(beginning)
+
+
+SO_FAR = {
+    "the clients are done but stay": (make_report(), STALLED, "no-mistake"),
+    "a round is being written": (make_report(PASSED, UNENDED, unanswered=1), RUNNING, "no-mistake"),
+    "a message was lost, and the clients stay": (make_report(problems=GAP), STALLED, "possible-mistake"),
+    "the clients of a lock stay": (make_report(NOTHING_COMPARED, rounds=4), STALLED, "order-not-tested"),
+    "a hang within a round": (make_report(PASSED, UNENDED), STALLED, "not-finished"),
+    "a client has given up on a message": (make_report(unanswered=1), FINISHED, "not-finished"),
+    "a node has crashed": (make_report(), CRASHED, "not-finished"),
+}
+
+
+@pytest.mark.parametrize(("report", "state", "outcome"), SO_FAR.values(), ids=SO_FAR)
+def test_the_outcome_so_far_overlooks_only_that_the_run_goes_on(report, state, outcome):
+    assert decide_outcome_so_far(report, state)[0] == outcome
+
+
+FINISHED_RUNS = {
+    "nothing was written": (make_report(OPEN_ROUND, **EMPTY), "not-tested"),
+    "a client's numbers have a gap": (make_report(problems=GAP), "possible-mistake"),
+    "one of two clients is not in the file": (make_report(sessions=1), "possible-mistake"),
+    "a history shows that the absent client sent nothing": (make_report(PASSED, NO_LOSS, sessions=1), "no-mistake"),
+}
+
+
+@pytest.mark.parametrize(("report", "outcome"), FINISHED_RUNS.values(), ids=FINISHED_RUNS)
+def test_a_finished_run_has_no_mistake_only_if_no_message_seems_to_be_missing(report, outcome):
+    assert decide_outcome(report, FINISHED)[0] == outcome
+
+
+UNTESTED_ORDERS = {
+    "the messages have another form": (make_report(UNCHECKED, sessions=0), "no message has the form"),
+    "some messages have another form": (make_report(PARTLY), "not every message has the form"),
+    "the clients' clock is too coarse": (make_report(NOTHING_COMPARED), "have the same time"),
+    "a lock that prints nothing": (make_report(NOTHING_COMPARED, rounds=4), "To test a lock, print `ENTER"),
+    "a lock that prints ENTER and LEAVE": (
+        make_report(NOTHING_COMPARED, Verdict("one-writer", Status.PASS, ""), rounds=4),
+        "normal for a lock, which one-writer has tested.",
+    ),
+}
+
+
+@pytest.mark.parametrize(("report", "reason"), UNTESTED_ORDERS.values(), ids=UNTESTED_ORDERS)
+def test_the_order_is_tested_only_by_a_round_with_two_different_times(report, reason):
+    outcome, sentence = decide_outcome(report, FINISHED)
+    assert outcome == "order-not-tested"
+    assert reason in sentence
+
+
+def test_no_mistake_comes_with_a_warning_only_if_the_numbers_jump():
+    unnumbered = Verdict("session-order", Status.NOT_CHECKED, "")
+    jumping = replace(unnumbered, remark="client 0 goes from 7 to 3")
+    assert "not consecutive" in decide_outcome(make_report(PASSED, jumping), FINISHED)[1]
+    assert "not consecutive" not in decide_outcome(make_report(PASSED, unnumbered), FINISHED)[1]
+
+
+def test_the_summary_of_a_rule_says_what_was_found_and_what_is_missing():
+    assert replace(FAILED, detail="4 checked", found_by="grade").summary == "1 violation; 4 checked; found earlier by grade"
+    assert PARTLY.summary == "checked for only 1 of 4 messages; needs times"
+    assert UNCHECKED.summary == "needs times"
+
+
+def test_json_has_the_optional_fields_of_a_rule_only_with_a_value():
+    assert PASSED.to_json() == {"rule": "order", "status": "PASS", "detail": ""}
+    assert PARTLY.to_json()["coverage"] == {"checked": 1, "total": 4, "unit": "message"}
+    assert replace(PASSED, coverage=Coverage(1, 1, "session", "client")).to_json()["coverage"]["noun"] == "client"
+    assert FAILED.to_json()["counterexample"]["hint"] == "Sort."
+    assert FAILED.to_json()["counterexample"]["places"][1] == {"line": 0, "text": "{}", "source": "log"}
+
+
+def test_json_says_what_a_pass_does_not_cover():
+    *_, totals = make_report(NOTHING_COMPARED, failed_clients=1, may_be_stale=True, outcome="not-finished").to_json()
+    assert totals["nothing_compared"] == ["order"]
+    assert totals["failed_clients"] == 1
+    assert totals["may_be_stale"] is True
+
+
+BAD_LINE_4 = Verdict("framing", Status.FAIL, "", violations=2, counterexample=Counterexample("bad", (Place(4, "b"),)))
+
+
+def test_two_violations_in_the_same_lines_are_one_cause_which_quotes_no_raw_event():
+    assert make_report(FAILED, BAD_LINE_4).causes == (
+        Diagnosis("order", "it is late", 3, (("3", "a"), ("4", "b"), ("copy 9", "c")), "Sort."),
     )
-    assert replace(report, rounds=0).causes[0].cause == "framing"
-    assert in_range.counterexample.places[0].lines == range(5, 10)
-    title, lines, hint, second, *_ = report.counterexamples()
-    assert (title, hint, second) == ("\norder: it is late", "Sort.", "\nframing: bad (the first of 2)")
-    assert lines.lines == (*quote[:2], ("log", "{}"), quote[2], ("vote log", '{"é":1}'))
 
 
-TABLE = ServiceTable(Table(("service",), (("<row>",),)), "<legend>", has_last_lines=False)
-NOTES = [
-    Note("<note>", quote=(("1", "<quote>"),), problem="<problem>"),
-    Note("<repeated>", Weight.REPETITION),
-    Note("<minor>", is_in_outcome=True),
-    Note("<stall>", quote=(("a", "<printed>"),), is_about_run=True, table=TABLE),
-]
-STALL = "stall row legend printed"
-BRIEF = {"is_brief": True}
+def test_without_any_separator_the_order_is_not_the_first_cause():
+    assert make_report(FAILED, BAD_LINE_4, rounds=0).causes[0].what == "bad (the first of 2)"
+
+
+def test_a_counterexample_quotes_all_its_evidence():
+    title, quote, hint = make_report(FAILED).counterexamples()
+    assert title == "\norder: it is late"
+    assert quote.lines == (("3", "a"), ("4", "b"), ("log", "{}"), ("copy 9", "c"), ("vote log", '{"é":1}'))
+    assert hint == "Sort."
+
+
+def list_parts(verdict, **fields):
+    """Return the names of the parts of a report's text, in their order."""
+    table = ServiceTable(Table(("service",), (("<services>",),)), "", has_last_lines=True)
+    notes = (
+        Note("<note>", problem="<problem>"),
+        Note("<repetition>", Weight.REPETITION),
+        Note("", is_about_run=True, table=table),
+    )
+    texts = {"file": "<result>", "caveat": "<caveat>", "outcome_sentence": "<outcome>", "next_step": "<advice>"}
+    page = repr(add_notes(make_report(verdict, **texts, **fields), *notes).page)
+    page = page.replace("PASS", "<rules>").replace("FAIL", "<rules>").replace("Sort.", "<cause>")
+    return " ".join(part.partition(">")[0] for part in page.split("<")[1:])
+
+
+def test_a_pipe_gets_every_note_and_ends_with_the_result():
+    assert list_parts(PASSED) == "rules note repetition services result"
+    assert list_parts(FAILED) == "rules cause note repetition services result"
+
+
+TERMINALS = {
+    "built-in nodes pass": (PASSED, {}, "rules note services result problem caveat"),
+    "built-in nodes fail": (FAILED, {}, "rules cause note repetition services result caveat"),
+    "built-in nodes have written nothing": (PASSED, EMPTY, "services result"),
+    "a student's nodes pass": (PASSED, {"outcome": "no-mistake"}, "rules note services outcome advice"),
+    "a student's nodes fail": (FAILED, {"outcome": "mistake"}, "rules cause note result advice"),
+    "a student's nodes hang": (UNENDED, {"outcome": "not-finished"}, "outcome cause note services advice"),
+    "a student's nodes have written nothing": (PASSED, EMPTY | {"outcome": "not-tested"}, "services outcome advice"),
+    "a student's build has failed": (FAILED, {"outcome": "not-tested", "failed_start": "<failure>"}, "failure advice"),
+}
+
+
+@pytest.mark.parametrize(("verdict", "fields", "parts"), TERMINALS.values(), ids=TERMINALS)
+def test_a_terminal_shows_only_the_parts_that_help_in_this_situation(verdict, fields, parts):
+    assert list_parts(verdict, is_brief=True, **fields) == parts
 
 
 @pytest.mark.parametrize(
-    ("verdict", "fields", "parts"),
-    [
-        (PASSED, {}, f"passed last note quote repeated minor {STALL} file stale"),
-        (PASSED, BRIEF, f"passed note quote minor {STALL} file problem caveat stale"),
-        (PARTLY, {"is_strict": True, "outcome": "no-mistake"}, f"last note quote repeated minor {STALL} strict file stale"),
-        (FAILED, {}, f"cause note quote repeated minor {STALL} file stale"),
-        (FAILED, BRIEF, f"cause note quote repeated minor {STALL} file caveat stale"),
-        (PASSED, BRIEF | EMPTY, f"{STALL} file stale"),
-        (PASSED, BRIEF | {"outcome": "no-mistake"}, f"passed note quote {STALL} outcome step stale"),
-        (PARTLY, BRIEF | {"outcome": "no-mistake", "is_strict": True}, f"strict note quote {STALL} outcome step stale"),
-        (FAILED, BRIEF | {"outcome": "mistake"}, f"cause note quote {STALL} file step stale"),
-        (PASSED, BRIEF | EMPTY | {"outcome": "not-tested"}, f"{STALL} outcome step stale"),
-        (FAILED, BRIEF | {"outcome": "not-finished"}, f"cause note quote {STALL} outcome step stale"),
-    ],
+    "fields",
+    [{}, {"is_brief": True}, {"is_brief": True, "outcome": "no-mistake"}],
+    ids=["in a pipe", "on a terminal", "a student's nodes"],
 )
-def test_the_parts_of_the_text_and_their_order(verdict, fields, parts):
-    texts = {"file": "<file>", "caveat": "<caveat>", "outcome_sentence": "<outcome>", "next_step": "<step>"}
-    page = repr(add_notes(make_report(verdict, last_round=3, may_be_stale=True, **texts, **fields), *NOTES).page)
-    for phrase, name in {
-        "PASS": "passed",
-        "The last round is number": "last",
-        "--strict requires": "strict",
-        "may be stale": "stale",
-        "Sort.": "cause",
-    }.items():
-        page = page.replace(phrase, f"<{name}>")
-    assert [part.partition(">")[0] for part in page.split("<")[1:]] == parts.split()
+def test_a_stale_copy_and_the_reason_of_strict_are_always_named(fields):
+    page = make_report(PARTLY, may_be_stale=True, is_strict=True, **fields).page
+    assert "may be stale" in page[-1]
+    assert "--strict requires every rule to be fully checked." in page
 
 
-@pytest.mark.parametrize(("count", "hidden"), [(3, []), (4, ["\nNot shown: 1 more cause (see --json)."])])
-def test_a_failure_shows_three_causes_and_one_repair(count, hidden):
-    repairs = FileRepair(1e9, 0, 0, 5), FileRepair(1e9, 1, 0, 5, "kept.txt")
-    causes = (Diagnosis("edit", "it is edited", file="copy"),) * count
-    page = make_report(FAILED, replace(PASSED, rule="copies"), diagnoses=causes, repairs=repairs, advice="Run it.").page
-    assert page[2:-3] == (
-        *["\nIn copy, it is edited."] * 3,
-        *hidden,
-        "Run it.",
-        "",
-        "Not shown: 1 earlier repair (see --json).",
-    )
-    assert page[-3].startswith("Node 1 found its copy damaged at 2001-09-")
-    assert "kept.txt" in page[-2]
-    passed = make_report(PASSED, replace(PASSED, rule="copies"), repairs=repairs, is_brief=True)
+def test_a_failure_shows_three_causes_and_counts_the_others():
+    page = make_report(FAILED, diagnoses=(Diagnosis("edit", "it is edited", file="copy"),) * 4).page
+    assert page.count("\nIn copy, it is edited.") == 3
+    assert "\nNot shown: 1 more cause (see --json)." in page
+
+
+REPAIRS = FileRepair(1e9, 0, 0, 5), FileRepair(1e9, 1, 0, 5, "kept.txt")
+
+
+def test_a_failure_shows_only_the_latest_repair():
+    *_, earlier, latest, kept, _ = make_report(FAILED, repairs=REPAIRS, is_brief=True).page
+    assert earlier == "Not shown: 1 earlier repair (see --json)."
+    assert latest.startswith("Node 1 found the file damaged at 2001-09-")
+    assert kept == "  What it replaced is in kept.txt."
+
+
+def test_a_pass_does_not_hide_a_repair():
+    passed = make_report(PASSED, replace(PASSED, rule="copies"), repairs=REPAIRS, is_brief=True)
     assert passed.page[-1] == "But a copy of the file was changed and then repaired (see above)."
 
 
-@pytest.mark.parametrize(
-    ("rule", "remark", "is_said"),
-    [("session-order", "a jump", True), ("session-order", "", False), ("majority", "other", False)],
-)
-def test_no_mistake_comes_with_a_warning_if_the_numbers_jump(rule, remark, is_said):
-    outcome, sentence = decide_outcome(
-        make_report(PASSED, NO_HISTORY, replace(NO_HISTORY, rule=rule, remark=remark)), RunState()
-    )
-    assert (outcome, "not consecutive" in sentence) == ("no-mistake", is_said)
-
-
-BY_BYTES = Verdict(
-    "agreement", Status.NOT_CHECKED, "", "journals", coverage=Coverage(9, 99, "byte", on_terminal=Coverage(1, 2, "round"))
-)
-
-
-@pytest.mark.parametrize(
-    ("report", "shown", "hidden"),
-    [
-        (make_report(PASSED, BY_BYTES), "9 of 99 bytes", "stale"),
-        (make_report(PASSED, BY_BYTES, **BRIEF), "1 of 2 rounds", "bytes"),
-        (
-            make_report(
-                FAILED, replace(TRIVIAL, rule="real-time"), replace(PASSED, rule="no-loss"), outcome="mistake", **BRIEF
-            ),
-            "no-loss",
-            "real-time",
-        ),
-        (make_report(FAILED, **BRIEF), "It is late.", "stale"),
-        (make_report(repairs=(FileRepair(1e9, 0, 0, 5, "kept.txt"),), **BRIEF), "found the file damaged", "incomplete"),
-    ],
-)
-def test_what_the_text_shows_and_leaves_out(report, shown, hidden):
-    page = repr(report.page)
-    assert (shown in page, hidden in page) == (True, False), page
+def test_a_terminal_counts_rounds_where_a_pipe_counts_bytes():
+    coverage = Coverage(9, 99, "byte", on_terminal=Coverage(1, 2, "round"))
+    report = make_report(Verdict("agreement", Status.NOT_CHECKED, "", "journals", coverage=coverage))
+    assert "9 of 99 bytes" in report.sentence
+    assert "1 of 2 rounds" in replace(report, is_brief=True).sentence

@@ -24,7 +24,7 @@ PASSIVE = [see("node0", (0, 0, 1)), see("node1", (0, 0, 1))]
 CASES = {
     "failures at the start": ([], ""),
     "wrong peer": ([see("node1", (31, 30, 2), (39, 38, 2))], "node1 keeps failing to connect: 38 failed attempts so far."),
-    "wrong port": ([REFUSED], "client0 keeps failing to connect: 9 failed attempts so far. Compare the hosts and ports"),
+    "wrong port": ([REFUSED], "client0 keeps failing to connect: 9 failed attempts so far. If PORTS lacks the port"),
     "rare attempts": ([see("client0", (2, 2, 0))], "client0 has failed to connect: 2 failed attempts"),
     "localhost": ([REFUSED, see("node0", (0, 0, 0), host="127.0.0.1")], "node0 listens on 127.0.0.1:5000, which other"),
     "no newline": (PASSIVE, "none has tried to open one"),
@@ -57,5 +57,22 @@ def test_the_table_has_what_is_known_and_fits():
         "node0    running  localhost:5000      4       3         2  ready",
         "client0  running  -                   -       -         -  -",
     ]
-    assert not build_service_table(networks, {"node0": "ready" * 9}, 80).has_last_lines
     assert str(build_service_table(networks[1:], {}, 80)) == "SERVICE  STATE\nclient0  running"
+
+
+@pytest.mark.parametrize(
+    ("has_obstacle", "row"),
+    [
+        pytest.param(False, "node0    5000   round 12: waiting for the vote of node 1", id="a deadlock keeps the whole line"),
+        pytest.param(True, "node0    5000       4       3         2  round 12:…of node 1", id="a wrong port keeps the counts"),
+    ],
+)
+def test_a_service_takes_one_line_on_a_narrow_terminal(has_obstacle, row):
+    table = build_service_table(CONNECTED, {"node0": "round 12: waiting for the vote of node 1"}, 60, has_obstacle=has_obstacle)
+    assert str(table).splitlines()[1] == row
+
+
+def test_failures_are_called_normal_only_if_there_were_some_and_they_have_ended():
+    assert "normal" in build_service_table(CONNECTED, {}, 80).legend
+    assert "normal" not in build_service_table(PASSIVE, {}, 80).legend
+    assert "normal" not in build_service_table([REFUSED], {}, 80, has_obstacle=True).legend
