@@ -12,7 +12,6 @@ from votesync_cli.evidence.votelog.events import Election, Event, Leader
 class TermElection:
     """The election for one term. There are no `wins` after a split vote, and several only if the cluster is faulty."""
 
-    term: int
     candidacies: list[Election] = field(default_factory=list)
     wins: list[Leader] = field(default_factory=list)
 
@@ -31,7 +30,7 @@ def find_elections(events: Iterable[Event]) -> dict[int, TermElection]:
     elections: dict[int, TermElection] = {}
     for event in events:
         if isinstance(event, Election) and not event.pre:
-            elections.setdefault(event.term, TermElection(event.term)).candidacies.append(event)
+            elections.setdefault(event.term, TermElection()).candidacies.append(event)
         elif isinstance(event, Leader):
-            elections.setdefault(event.term, TermElection(event.term)).wins.append(event)
+            elections.setdefault(event.term, TermElection()).wins.append(event)
     return elections

@@ -170,13 +170,12 @@ class RoundFeed:
         for node, stored in ids.items():
             self._add_process_change(ProcessChange(t, node, "down", stored), now)
 
-    def show_exchanges(self, since: float, t: int, ts: float) -> ExchangeFeed:
+    def show_exchanges(self, since: float, t: int, ts: float) -> None:
         """Show custom nodes that log no votes, from `since` on. That and `ts` are Unix seconds; `t` is `ts` on the axis."""
         origin = self._begin_at(t + self._find_shift(measure_zero(ts, t)) - round((ts - since) * 1e6))
         self.exchanges = ExchangeFeed((self._base or 0) + origin)
         self.diagram.has_votes = False
         self.builder.add(ProcessChange(origin - 1, node, "running") for node in range(self.lane_count))
-        return self.exchanges
 
     def take_update(self, now: float) -> FeedUpdate:
         """Return what is new or revised since the last call."""

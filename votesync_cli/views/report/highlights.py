@@ -19,6 +19,7 @@ from votesync_cli.evidence.votelog.text import format_duration
 from votesync_cli.evidence.votelog.timing import list_replaced_proposals, proposed_at
 from votesync_cli.evidence.votelog.vote_stats import RoundStats
 from votesync_cli.evidence.votelog.wording import describe_event
+from votesync_cli.views.timeline.captions import describe_rounds
 from votesync_cli.views.timeline.diagram import DiagramScope, Timeline, Violation, draw_timeline
 from votesync_cli.views.timeline.svg import render_svg
 
@@ -75,9 +76,7 @@ class Highlight:
         """A name such as `round 4`, `rounds 4 to 6` or `round 9 to the end`."""
         if self.last is None:
             return f"round {self.first} to the end"
-        if self.first == self.last:
-            return f"round {self.first}"
-        return f"rounds {self.first} to {self.last}"
+        return describe_rounds(self.first, self.last)
 
 
 @dataclass(slots=True)

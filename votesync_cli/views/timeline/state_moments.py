@@ -222,16 +222,16 @@ class MomentFinder:
 
     def insert_step(self, t: int, before: ClusterState, after: ClusterState) -> Moment | None:
         """Add a step without events before the current one. Return the moment that it began or continued, if any."""
-        return self._apply_rules(t, before, after, [*_compare_states(before, after)])
+        return self._apply_rules(t, before, [*_compare_states(before, after)])
 
     def finish_step(self, t: int, before: ClusterState, after: ClusterState) -> Moment | None:
         """Return the moment that the step began or continued, if any."""
         changes = [change for change in self.changes if change.topic != "log" or _has_other_leader(change.node, after)]
         changes += _compare_states(before, after)
         self.changes = []
-        return self._apply_rules(t, before, after, changes)
+        return self._apply_rules(t, before, changes)
 
-    def _apply_rules(self, t: int, before: ClusterState, after: ClusterState, changes: Sequence[Change]) -> Moment | None:
+    def _apply_rules(self, t: int, before: ClusterState, changes: Sequence[Change]) -> Moment | None:
         if any(change.topic == "recovery" for change in changes):
             self._behind.update(_find_behind(before))
         if any(change.topic in ("failure", "recovery") or isinstance(change.event, events.Leader) for change in changes):

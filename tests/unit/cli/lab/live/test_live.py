@@ -325,7 +325,8 @@ def test_of_nodes_that_log_no_votes_the_file_tells(tmp_path):
     assert text.read_closed_rounds() == []
     maker.round(0, 2)
     (tmp_path / "output.txt").write_bytes(maker.file + b"Container 1 \n")
-    exchanges = feed.show_exchanges(100.0, 0, 100.0)
+    feed.show_exchanges(100.0, 0, 100.0)
+    exchanges = feed.exchanges
     exchanges.add_file_rounds(text.read_closed_rounds(), 105_000_000)
     maker.round(1)
     (tmp_path / "output.txt").write_bytes(maker.file)
