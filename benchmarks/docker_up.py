@@ -83,7 +83,6 @@ def _measure_assignment(project: Path, tool: Tool) -> dict[str, float]:
 
 def compare_fresh_starts(directory: Path, repetitions: int) -> Result:
     """Measure with each tool, in turns, how long starting over takes after an edit of programs that ignore SIGTERM."""
-    update = TOOLS["compose"].update
     runs = {"votesync": [], "compose": []}
     with _open_unbuilt_project(directory) as ours, _open_unbuilt_project(directory) as theirs:
         for project, tool in (ours, "votesync"), (theirs, "compose"):
@@ -93,9 +92,9 @@ def compare_fresh_starts(directory: Path, repetitions: int) -> Result:
             _edit_plain_node(ours)
             fresh = _time(ours, *VOTESYNC, "up", "--fresh")
             figures = {}
-            for down in "down", "down -t 0":
+            for command in "up -d --build", "up -d --build -t 0":
                 _edit_plain_node(theirs)
-                figures[f"beside `compose {down}`"] = round(_time(theirs, *COMPOSE, *down.split()) + _time(theirs, *update), 2)
+                figures[f"beside `compose {command}`"] = _time(theirs, *COMPOSE, *command.split())
             say(f"up --fresh: {fresh}, {figures}")
             runs["votesync"].append(dict.fromkeys(figures, fresh))
             runs["compose"].append(figures)
