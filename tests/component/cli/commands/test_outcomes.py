@@ -15,6 +15,7 @@ from votesync_cli.errors import CommandFailed, UsageError
 from votesync_cli.evidence.reading import networks
 from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.evidence.runs.starts import Start
+from votesync_cli.evidence.runs.verdicts import RunVerdict, make_failure_row, write_verdict
 
 CLIENT = "  client{0}: {{image: a, x-votesync: {{role: client}}}}\n"
 COMPOSE = "services:\n" + "".join(line.format(number) for line in (NODE, CLIENT) for number in range(2))
@@ -284,6 +285,14 @@ def test_after_a_failed_build_nothing_is_tested_until_one_succeeds(lab, command,
     assert votesync(lab.project.directory, "verify").stdout == piped
     lab.run(*command.split())
     assert "failure" not in show(lab, code=None)
+
+
+def test_a_stored_failure_fails_the_run_but_is_only_mentioned_for_the_file(lab):
+    lab.project.output.write_bytes(GOOD)
+    failure = RunVerdict([make_failure_row("no-loss", "lost", "grade"), {"verdict": "FAIL"}])
+    write_verdict(store.current_run(lab.project).path, failure)
+    assert "The verdict of the run is still FAIL" in lab.run("verify", code=0)
+    assert "violates no-loss" in lab.run("verify", "--run", "latest", code=1)
 
 
 def test_a_job_that_ended_before_the_nodes_began_is_no_sender(lab):

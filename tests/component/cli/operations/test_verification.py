@@ -1,6 +1,5 @@
 """Which evidence a check uses, when its verdict is stored, and what follows it for the user's nodes."""
 
-import contextlib
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -18,14 +17,13 @@ from votesync_cli.cluster.project.services import BUILT_IN, Build
 from votesync_cli.errors import EnvironmentFault, Inconclusive
 from votesync_cli.evidence.reading import checking
 from votesync_cli.evidence.reading.evidence import NO_OVERRIDES, EvidenceOverrides, RunEvidence
+from votesync_cli.evidence.reading.following import read_file_stamp
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles
 from votesync_cli.evidence.runs.starts import Start
 from votesync_cli.evidence.runs.verdicts import RunVerdict, make_failure_row, read_verdict, write_verdict
-from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations import run_outcome, verification
-from votesync_cli.operations.stale_copy import HostsFile
-from votesync_cli.operations.verification import CheckOptions, check_run, record_verdict, verify_run
+from votesync_cli.operations.verification import CheckOptions, check_run, record_verdict
 
 pytestmark = pytest.mark.smoke
 
@@ -34,12 +32,9 @@ CONTENT = file_of(ROUNDS)
 FAILURE = RunVerdict([make_failure_row("no-loss", "lost", "grade"), {"verdict": "FAIL"}])
 FINISHED = client_state(0, "exited", exit_code=0)
 STOPPED = node_state(0, "exited", exit_code=0)
-
-
-@pytest.fixture(autouse=True)
-def _use_the_given_evidence(monkeypatch):
-    monkeypatch.setattr(checking, "ROUND_END_WAIT_SECONDS", -1)
-    monkeypatch.setattr(verification, "find_newer_evidence", lambda *_: None)
+CRASHED = node_state(0, "exited", exit_code=1)
+JUNK = b"junk\n"
+GIVEN_UP_ROUNDS = [ROUNDS[0], [(0, "0", 7, "x")]]  # a recovery has replaced the second one
 
 
 def find_evidence(directory, source="project", data=CONTENT, kind=BUILT_IN, services=(), **fields):
@@ -56,120 +51,178 @@ def find_evidence(directory, source="project", data=CONTENT, kind=BUILT_IN, serv
     engine.services = dict(enumerate(services))
     place = {"project": project, "logs": ClusterLogs(engine, project)} if source == "project" else {"directory": run.path}
     evidence = RunEvidence("lab", project.output, len(data or b""), project.shared_dir / "history", None, NO_OVERRIDES, **place)
-    return replace(evidence, node_kind=kind, run=run, services=services, **fields)
+    return replace(
+        evidence, node_kind=kind, run=run, services=services, file_stamps=[read_file_stamp(project.output)], **fields
+    )
 
 
-def verify(monkeypatch, evidence, hosts=None, is_about_run=False, **options):
-    monkeypatch.setattr(verification, "open_run_evidence", lambda *_: contextlib.nullcontext(evidence))
-    monkeypatch.setattr(verification, "check_hosts_file", lambda *_: hosts or HostsFile())
-    return verify_run(GlobalOptions(), evidence.project, options=CheckOptions(**options), is_about_run=is_about_run)
+def write_logs(directory, rounds):
+    (directory / "votes.log").write_bytes(b"".join(encode(*log) for log in number_lines(make_logs(rounds)).values()))
+    return LogFiles([directory / "votes.log"])
+
+
+def make_standalone(project):
+    """Return the project as `generate --standalone` makes it: with the source of the built-in node, which may be edited."""
+    return change_service(replace(project, settings={"standalone": True}), 0, build=Build(project.directory))
+
+
+def check_with_outcome(evidence, **options):
+    return run_outcome.add_outcome(*check_run(evidence, CheckOptions(**options))[:3])
+
+
+def catch_missing_file(evidence):
+    with pytest.raises(run_outcome.MissingFile) as caught:
+        check_run(evidence)
+    return caught.value
+
+
+# --- the stored verdict ---
 
 
 @pytest.mark.parametrize(
-    ("source", "saves", "stored", "overrides", "is_saved"),
+    ("source", "overrides", "word"),
     [
-        ("project", "always", "", NO_OVERRIDES, True),
-        ("run", "never", "FAIL", NO_OVERRIDES, False),
-        ("run", "if it differs", "FAIL", NO_OVERRIDES, True),
-        ("run", "if it differs", "PASS", NO_OVERRIDES, False),
-        ("run", "if it differs", "", NO_OVERRIDES, False),
-        ("run", "always", "FAIL", EvidenceOverrides(votes="other"), False),
-        ("archive", "always", "FAIL", NO_OVERRIDES, False),
+        pytest.param("project", NO_OVERRIDES, "PASS", id="the project"),
+        pytest.param("run", EvidenceOverrides(votes="other"), "", id="a run with --votes from elsewhere"),
+        pytest.param("archive", NO_OVERRIDES, "", id="somebody's archive"),
     ],
 )
-def test_a_verdict_is_stored_only_if_it_rests_on_the_run_s_own_evidence(tmp_path, source, saves, stored, overrides, is_saved):
+def test_a_verdict_is_stored_only_with_the_user_s_own_run_and_its_own_evidence(tmp_path, source, overrides, word):
     evidence = find_evidence(tmp_path, source, overrides=overrides)
-    write_verdict(evidence.run.path, RunVerdict([{"verdict": stored}]))
-    assert record_verdict(evidence, "verify", [{"verdict": "PASS"}], CheckOptions(saves=saves)).word == "PASS"
-    assert bool(read_verdict(evidence.run.path).by) is is_saved
-    assert bool(record_verdict(replace(evidence, run=None), "verify", [{"verdict": "PASS"}]).word) == (source != "project")
+    assert record_verdict(evidence, "verify", [{"verdict": "PASS"}]).word == "PASS"
+    assert read_verdict(evidence.run.path).word == word
 
 
 @pytest.mark.parametrize(
-    ("source", "data", "stored", "result"),
+    ("saves", "stored", "is_saved"),
     [
-        ("run", CONTENT, FAILURE, (1, False)),
-        ("run", None, FAILURE, (1, False)),
-        ("project", CONTENT, FAILURE, (0, True)),
-        ("project", b"junk\n", FAILURE, (1, False)),
-        ("project", CONTENT, RunVerdict(), (0, False)),
+        pytest.param("never", "FAIL", False, id="a self-test"),
+        pytest.param("if it differs", "FAIL", True, id="a report that contradicts the stored verdict"),
+        pytest.param("if it differs", "PASS", False, id="a report that agrees with it"),
+        pytest.param("if it differs", "", False, id="a report on a run without a verdict"),
     ],
-    ids=["run", "run without a file", "file", "wrong file", "no failure"],
 )
-def test_a_stored_failure_fails_the_run_and_is_mentioned_for_the_file(tmp_path, monkeypatch, source, data, stored, result):
-    evidence = find_evidence(tmp_path, source, data)
-    write_verdict(evidence.run.path, stored)
-    report = verify(monkeypatch, evidence, is_about_run=source == "run")
-    assert (report.exit_code, "is still FAIL" in "".join(report.notes)) == result
-    assert (report.size, report.outcome, report.caveat) == (len(data or b""), "", "")
-    assert data or (report.blocks, report.rounds, report.sessions) == (0, 0, 0)
+def test_other_commands_store_a_pass_at_most_to_correct_a_verdict(tmp_path, saves, stored, is_saved):
+    evidence = find_evidence(tmp_path, "run")
+    write_verdict(evidence.run.path, RunVerdict([{"verdict": stored}]))
+    record_verdict(evidence, "verify", [{"verdict": "PASS"}], CheckOptions(saves=saves))
+    assert bool(read_verdict(evidence.run.path).by) is is_saved
 
 
-@pytest.mark.parametrize(("source", "messages", "fails"), [("project", None, True), ("run", 4, True), ("run", None, False)])
-def test_a_missing_file_fails_unless_the_run_was_recorded_without_it(tmp_path, source, messages, fails):
+def test_a_stored_failure_fails_a_run_that_has_no_file(tmp_path):
+    evidence = find_evidence(tmp_path, "run", None)
+    write_verdict(evidence.run.path, FAILURE)
+    assert check_run(evidence).run_verdict.word == "FAIL"
+
+
+@pytest.mark.parametrize(
+    ("source", "typed", "names"),
+    [
+        pytest.param("project", None, {".", DATA}, id="the project"),
+        pytest.param("run", "link/compose.yml", {"link", "."}, id="a run, with --file through a symbolic link"),
+        pytest.param("archive", None, set(), id="an archive"),
+    ],
+)
+def test_a_stored_verdict_leaves_out_the_directories_of_this_machine(tmp_path, source, typed, names):
+    with advise_for(ProjectFlags(file=typed and tmp_path / typed)):
+        assert set(name_paths(tmp_path, verification.list_private_directories(find_evidence(tmp_path, source)))) == names
+
+
+# --- the file ---
+
+
+@pytest.mark.parametrize("source", ["project", "run"])
+def test_a_deleted_file_with_acknowledged_messages_fails(tmp_path, source):
     evidence = find_evidence(tmp_path, source, None)
     write_history(evidence.history / "0.jsonl", history_lines(ROUNDS, "0"))
-    with contextlib.nullcontext() if fails else pytest.raises(Inconclusive, match="has no output"):
-        assert check_run(replace(evidence, run=replace(evidence.run, size=9, messages=messages))).report.exit_code == 1
+    assert check_run(replace(evidence, run=replace(evidence.run, size=9, messages=4))).report.exit_code == 1
 
 
-@pytest.mark.parametrize(("first", "second"), [(b"junk\n", CONTENT), (CONTENT, b"junk\n")], ids=["failed", "passed"])
-def test_only_a_failed_check_is_repeated_on_a_file_that_has_changed(tmp_path, monkeypatch, first, second):
-    monkeypatch.setattr(verification, "find_newer_evidence", lambda *_: find_evidence(tmp_path, data=second))
-    assert check_run(find_evidence(tmp_path, data=first)).run_verdict.word == "PASS"
+def test_a_run_that_was_recorded_without_its_file_does_not_fail(tmp_path):
+    evidence = find_evidence(tmp_path, "run", None)
+    write_history(evidence.history / "0.jsonl", history_lines(ROUNDS, "0"))
+    with pytest.raises(Inconclusive, match="has no output"):
+        check_run(replace(evidence, run=replace(evidence.run, size=9, messages=None)))
 
 
-@pytest.mark.parametrize(
-    ("more", "is_unconfirmed", "is_named", "is_stale"),
-    [(0, False, False, False), (0, True, False, True), (1, False, False, True), (1, False, True, False)],
-)
-def test_a_copy_of_a_swarm_s_file_may_be_stale(tmp_path, monkeypatch, capsys, more, is_unconfirmed, is_named, is_stale):
+def test_a_failed_check_is_repeated_if_the_nodes_have_repaired_the_file_meanwhile(tmp_path):
+    evidence = find_evidence(tmp_path, data=JUNK)
+    write_history(evidence.history / "0.jsonl", history_lines(ROUNDS, "0"))
+    evidence.file.write_bytes(CONTENT)
+    assert check_run(evidence).report.blocks == 4
+
+
+def test_what_was_written_after_the_file_was_measured_is_not_checked(tmp_path):
     evidence = find_evidence(tmp_path)
-    report = verify(
-        monkeypatch, evidence, HostsFile(evidence.size + more, is_unconfirmed), target=evidence.file if is_named else None
-    )
-    assert (report.may_be_stale, bool(capsys.readouterr().err)) == (is_stale, is_stale and bool(more))
+    evidence.file.write_bytes(CONTENT + JUNK)
+    assert check_run(evidence).report.exit_code == 0
 
 
 @pytest.mark.parametrize(
-    ("source", "is_named", "can_advise", "fails"),
-    [("project", True, True, True), ("project", False, False, True), ("run", False, True, True), ("run", True, False, False)],
-)
-def test_only_a_named_copy_may_have_other_line_ends(tmp_path, source, is_named, can_advise, fails):
-    evidence = find_evidence(tmp_path, source, CONTENT.replace(b"\n", b"\r\n"))
-    checked = check_run(evidence, CheckOptions(evidence.file if is_named else None, can_advise=can_advise))
-    assert (bool(checked.report.failed), "For advice" in "".join(checked.report.notes)) == (fails, fails and not can_advise)
-    assert ("only its text is checked" in "".join(checked.report.notes)) != fails
-    assert (checked.evidence.is_project, checked.evidence.is_running) == (source == "project" and can_advise, source == "run")
-
-
-@pytest.mark.parametrize(
-    ("journal_rounds", "logged", "status"),
-    [(2, "given up", "NOT CHECKED"), (1, "given up", "FAIL"), (0, "given up", "FAIL"), (2, "own", "PASS")],
-)
-def test_votes_of_a_history_that_was_given_up_are_left_out_if_the_journals_cover_the_file(
-    tmp_path, journal_rounds, logged, status
-):
-    logs = write_logs(tmp_path, ROUNDS if logged == "own" else [ROUNDS[0], [(0, "0", 7, "x")]])
-    for node in range(2) if journal_rounds else ():
-        write(tmp_path / DATA, node, chain(ROUNDS[:journal_rounds]), journal_rounds)
-    report = check_run(find_evidence(tmp_path, logs=logs, lost_vote_notes=["Lost."])).report
-    verdict = next(each for each in report.verdicts if each.rule == "majority")
-    assert (verdict.status, verdict.is_partly_checked) == (status, status == "NOT CHECKED")
-    assert [note[:17] for note in report.notes] == ["Left out: 1 round", "Lost."] * (status == "NOT CHECKED")
-
-
-@pytest.mark.parametrize(
-    ("source", "kind", "data", "notes"),
+    ("source", "is_named", "exit_code"),
     [
-        ("project", BUILT_IN, b"junk\n", ["Problem.", "Source.", "Lost."]),
-        ("project", EDITED, b"", ["Problem.", checking.NO_VOTE_EVENTS]),
-        ("run", EDITED, b"", ["Problem.", "Source."]),
+        pytest.param("project", True, 1, id="the nodes' own file is named"),
+        pytest.param("run", False, 1, id="the file of a recorded run"),
+        pytest.param("run", True, 0, id="a copy is named"),
     ],
 )
-def test_missing_votes_are_explained_only_for_nodes_that_log_them(tmp_path, source, kind, data, notes):
-    evidence = find_evidence(tmp_path, source, data, kind, problems=["Problem."], notes=["Source."], lost_vote_notes=["Lost."])
-    assert [note for note in check_run(evidence).report.notes if "Mutual exclusion" not in note] == notes
+def test_only_a_named_copy_may_have_the_line_ends_of_windows(tmp_path, source, is_named, exit_code):
+    evidence = find_evidence(tmp_path, source, CONTENT.replace(b"\n", b"\r\n"))
+    assert check_run(evidence, CheckOptions(evidence.file if is_named else None)).report.exit_code == exit_code
+
+
+# --- the vote logs ---
+
+
+@pytest.mark.parametrize(
+    ("journal_rounds", "status"),
+    [
+        pytest.param(2, "NOT CHECKED", id="the journals have both rounds"),
+        pytest.param(1, "FAIL", id="the journals end before the replaced round"),
+    ],
+)
+def test_votes_that_a_recovery_gave_up_are_left_out_only_if_the_journals_cover_the_file(tmp_path, journal_rounds, status):
+    for node in range(2):
+        write(tmp_path / DATA, node, chain(ROUNDS[:journal_rounds]), journal_rounds)
+    report = check_run(find_evidence(tmp_path, logs=write_logs(tmp_path, GIVEN_UP_ROUNDS))).report
+    assert {each.rule: each.status for each in report.verdicts}["majority"] == status
+
+
+def test_without_journals_votes_for_another_round_fail_the_file(tmp_path):
+    report = check_run(find_evidence(tmp_path, logs=write_logs(tmp_path, GIVEN_UP_ROUNDS))).report
+    assert "majority" in [each.rule for each in report.failed]
+
+
+def test_votes_that_a_recovery_gave_up_are_left_out_if_the_journals_refute_the_end_of_the_file(tmp_path):
+    write(tmp_path / DATA, 0, chain(ROUNDS[:1]), 1, nodes=1)
+    evidence = find_evidence(tmp_path, logs=write_logs(tmp_path, GIVEN_UP_ROUNDS))
+    report, _ = checking.check_with_own_votes(evidence, checking.read_for_checker(evidence), None)
+    assert [each.rule for each in report.failed] == ["agreement"]
+
+
+@pytest.mark.parametrize(
+    ("kind", "data", "logged_rounds", "notes"),
+    [
+        pytest.param(BUILT_IN, CONTENT, 1, ("A log is lost.",), id="the log of a built-in node lacks a round"),
+        pytest.param(EDITED, CONTENT, 1, ("A log is lost.",), id="the log of a user's node lacks a round"),
+        pytest.param(BUILT_IN, CONTENT, 2, (), id="the other logs have every round"),
+        pytest.param(BUILT_IN, CONTENT + JUNK, 1, (), id="the file is damaged"),
+    ],
+)
+def test_a_lost_log_is_mentioned_only_if_it_explains_missing_votes(tmp_path, kind, data, logged_rounds, notes):
+    logs = write_logs(tmp_path, ROUNDS[:logged_rounds])
+    evidence = find_evidence(tmp_path, "project", data, kind, logs=logs, lost_vote_notes=["A log is lost."])
+    assert check_run(evidence).report.notes == notes
+
+
+def test_nodes_that_log_no_votes_get_no_note_on_a_lost_log(tmp_path):
+    notes = check_run(find_evidence(tmp_path, kind=EDITED, lost_vote_notes=["A log is lost."])).report.notes
+    assert checking.NO_VOTE_EVENTS in notes
+    assert "A log is lost." not in notes
+
+
+def test_a_problem_with_the_evidence_is_in_the_report(tmp_path):
+    assert "Docker is down." in check_run(find_evidence(tmp_path, problems=["Docker is down."])).report.notes
 
 
 def test_logs_that_cannot_be_read_are_a_note_for_a_project_and_an_error_for_a_run(tmp_path):
@@ -180,227 +233,40 @@ def test_logs_that_cannot_be_read_are_a_note_for_a_project_and_an_error_for_a_ru
         checking.read_for_checker(find_evidence(tmp_path, "run", logs=logs))
 
 
-@pytest.mark.parametrize(("state", "keep_logs", "reads"), [("running", False, 3), ("running", True, 2), ("exited", True, 1)])
-def test_the_logs_of_running_nodes_are_read_until_they_cover_the_file(tmp_path, monkeypatch, state, keep_logs, reads):
-    monkeypatch.setattr(checking, "ROUND_END_WAIT_SECONDS", 3600)
-    monkeypatch.setattr(checking, "POLL_INTERVAL", 0)
-    positions = iter(range(1, 9))
-    monkeypatch.setattr(
-        MemoryEngine,
-        "raw_log",
-        lambda *_: [encode({"ts": 1, "node": 0, "event": "written", "round": 1, "position": next(positions)})],
-    )
+class LateLogEngine(MemoryEngine):
+    """An engine whose node has logged one more byte of the file each time that its log is read."""
+
+    position = 0
+
+    def raw_log(self, *_):
+        self.position += 1
+        return [encode({"ts": 1, "node": 0, "event": "written", "round": 1, "position": self.position})]
+
+
+@pytest.mark.parametrize(("state", "covered_bytes"), [("running", 2), ("exited", 1)])
+def test_only_the_log_of_a_running_node_is_read_again_until_it_covers_the_file(tmp_path, state, covered_bytes):
     evidence = find_evidence(tmp_path, data=b"ab", services=[node_state(0, state)])
-    assert checking.read_for_checker(evidence, keep_logs=keep_logs).is_running == (state == "running")
-    assert b'"position":%d' % reads in b"".join(evidence.logs.lines_by_node())
+    engine = LateLogEngine()
+    engine.services = {"cluster_sync_1": node_state(0, state)}
+    evidence = replace(evidence, logs=ClusterLogs(engine, evidence.project))
+    assert checking.read_for_checker(evidence, keep_logs=True).votes.written_size == covered_bytes
+
+
+# --- the journals ---
 
 
 @pytest.mark.parametrize(
-    ("source", "is_named", "names"),
-    [("project", False, ["cluster_sync_1", "cluster_sync_2"]), ("run", False, ["recorded"]), ("project", True, ["named"])],
+    ("source", "option", "names"),
+    [
+        pytest.param("project", None, ["cluster_sync_1", "cluster_sync_2"], id="the project"),
+        pytest.param("run", None, ["recorded"], id="--run"),
+        pytest.param("project", "named", ["named"], id="--journals"),
+    ],
 )
-def test_which_journals_are_evidence(tmp_path, source, is_named, names):
+def test_the_journals_are_those_that_the_user_has_asked_about(tmp_path, source, option, names):
     make_files(tmp_path, f"{DATA}/cluster_sync_1/journal/", ".votesync/runs/run/journals/recorded/journal/", "named/journal/")
-    evidence = checking.read_for_checker(
-        find_evidence(tmp_path, source, overrides=EvidenceOverrides(journals=tmp_path / "named" if is_named else None))
-    )
-    assert ([path.name for path in evidence.journals], evidence.is_project) == (names, len(names) == 2)
-
-
-@pytest.mark.parametrize(
-    ("services", "hint", "sentence", "failed_clients"),
-    [
-        ([node_state(0), FINISHED], "The clients have finished", "No mistake found: 1 client finished", 0),
-        (
-            [
-                node_state(0, started_at=5),
-                node_state(1, started_at=7),
-                replace(FINISHED, ended_at=6, started_at=1),
-                client_state(1, "exited", exit_code=0, ended_at=5),
-            ],
-            "The clients have finished",
-            "1 client finished",
-            0,
-        ),
-        (
-            [node_state(0), FINISHED, client_state(1)],
-            "The nodes are still running",
-            ": client_2 is still running.",
-            0,
-        ),
-        ([FINISHED, node_state(0, "exited", exit_code=1), node_state(1)], "A node has ended", ": cluster_sync_1 crashed.", 0),
-        (
-            [client_state(0, "exited", exit_code=1), node_state(1, "exited", exit_code=1)],
-            "A node has ended",
-            ": cluster_sync_2, client_1 crashed.",
-            1,
-        ),
-        ([STOPPED, client_state(0, "exited", exit_code=143)], "A node has ended", ": client_1 was stopped.", 0),
-        ([], "", "No mistake found: 4 messages", 0),
-    ],
-)
-def test_the_states_of_the_services_decide_whether_a_run_has_finished(
-    tmp_path, monkeypatch, services, hint, sentence, failed_clients
-):
-    evidence = find_evidence(tmp_path, kind=EDITED, services=services)
-    assert checking.read_for_checker(evidence).unfinished_hint.partition(",")[0] == hint
-    report = verify(monkeypatch, evidence)
-    assert sentence in report.outcome_sentence
-    assert report.failed_clients == failed_clients
-
-
-@pytest.mark.parametrize(
-    ("kind", "is_standalone", "services", "data", "can_advise", "advice"),
-    [
-        (EDITED, False, [], b"", True, "up --fresh"),
-        (EDITED, False, [], b"", False, ""),
-        (BUILT_IN, False, [node_state(0)], b"", True, ""),
-        (BUILT_IN, True, [], b"", True, ""),
-        (BUILT_IN, True, [node_state(0)], b"junk\n", True, "votesync down"),
-        (BUILT_IN, True, [node_state(0), client_state(0)], b"", True, "votesync wait"),
-        (BUILT_IN, True, [node_state(0)], b"", True, "start clients"),
-    ],
-)
-def test_code_that_has_written_nothing_gets_advice_if_it_is_the_user_s(
-    tmp_path, monkeypatch, kind, is_standalone, services, data, can_advise, advice
-):
-    monkeypatch.setattr(run_outcome, "describe_untested_code", lambda *_: "Untested.")
-    monkeypatch.setattr(run_outcome, "describe_older_lines", lambda *_: "Older.")
-    evidence = find_evidence(tmp_path, "project", data, kind, services)
-    project = change_service(replace(evidence.project, settings={"standalone": is_standalone}), 0, build=Build(tmp_path))
-    report = verify(monkeypatch, replace(evidence, project=project), can_advise=can_advise)
-    assert advice in report.caveat if advice else report.caveat == "Untested."
-    assert (report.older_lines, "--fresh" in report.next_step) == ("", kind is EDITED and can_advise)
-
-
-@pytest.mark.parametrize(
-    ("services", "is_recorded", "advice"),
-    [
-        ([node_state(0), client_state(0)], False, "wait"),
-        ([STOPPED], False, "other"),
-        ([node_state(0), FINISHED], False, ""),
-        ([node_state(0, "exited", exit_code=1)], False, ""),
-        ([node_state(0, "exited", exit_code=1), client_state(0)], True, "other"),
-        ([node_state(0)], False, "other"),
-    ],
-)
-def test_a_missing_file_gets_advice_unless_the_services_explain_it(tmp_path, services, is_recorded, advice):
-    with pytest.raises(run_outcome.MissingFile) as caught:
-        check_run(find_evidence(tmp_path, "project", None, EDITED, services, has_recorded_services=is_recorded))
-    report = caught.value.report
-    assert (bool(caught.value.hint), bool(report.next_step), "where a run stops" in report.next_step) == (
-        bool(advice),
-        bool(advice),
-        advice == "wait",
-    )
-    assert (report.blocks, report.rounds, report.sessions, report.notes) == (0, 0, 0, ())
-
-
-def test_older_lines_call_for_a_fresh_start(tmp_path, monkeypatch):
-    monkeypatch.setattr(run_outcome, "describe_older_lines", lambda *_: "Older.")
-    report = verify(monkeypatch, find_evidence(tmp_path, kind=EDITED))
-    assert (report.older_lines, "--fresh" in report.next_step) == ("Older.", True)
-
-
-@pytest.mark.parametrize(("is_given_up", "written", "unanswered"), [(True, 2, 0), (True, 1, 1), (False, 2, 1)])
-def test_a_message_that_was_written_after_its_client_gave_up_keeps_nobody_waiting(tmp_path, is_given_up, written, unanswered):
-    evidence = find_evidence(tmp_path, data=file_of(ROUNDS[:written]))
-    *lines, _, done = history_lines(ROUNDS, "0")
-    write_history(evidence.history / "0.jsonl", lines + [done] * is_given_up)
-    assert check_run(evidence).report.unanswered == unanswered
-
-
-def test_only_a_start_of_clients_lets_them_count_again(tmp_path):
-    starts = [(1, Start(0, "")), (2, Start(0, "", starts_clients=True))]
-    evidence = find_evidence(tmp_path, file_history=SimpleNamespace(locate_starts=lambda: starts, checked_runs=()))
-    assert checking.read_for_checker(evidence).client_starts.list_between(0, 9) == [(2, False)]
-
-
-def write_logs(directory, rounds):
-    (directory / "votes.log").write_bytes(b"".join(encode(*log) for log in number_lines(make_logs(rounds)).values()))
-    return LogFiles([directory / "votes.log"])
-
-
-@pytest.mark.parametrize(
-    ("kind", "data", "notes"),
-    [
-        (BUILT_IN, CONTENT, ("Source.", "Lost.")),
-        (EDITED, CONTENT, ("Source.", "Lost.")),
-        (BUILT_IN, CONTENT + b"junk\n", ("Source.",)),
-    ],
-    ids=["built in", "edited", "damaged"],
-)
-def test_lost_logs_explain_missing_votes_unless_the_file_is_damaged(tmp_path, kind, data, notes):
-    evidence = find_evidence(
-        tmp_path, "project", data, kind, logs=write_logs(tmp_path, ROUNDS[:1]), notes=["Source."], lost_vote_notes=["Lost."]
-    )
-    assert check_run(evidence).report.notes == notes
-
-
-def test_votes_of_another_history_are_left_out_if_the_journals_refute_the_end_of_the_file(tmp_path):
-    write(tmp_path / DATA, 0, chain(ROUNDS[:1]), 1, nodes=1)
-    evidence = find_evidence(tmp_path, logs=write_logs(tmp_path, [ROUNDS[0], [(0, "0", 7, "x")]]))
-    report, _ = checking.check_with_own_votes(evidence, checking.read_for_checker(evidence), None)
-    assert [each.rule for each in report.failed] == ["agreement"]
-
-
-def test_what_was_written_after_the_file_was_measured_is_not_checked(tmp_path):
-    report = check_run(find_evidence(tmp_path, data=CONTENT + b"junk\n", size=len(CONTENT))).report
-    assert (report.exit_code, report.size) == (0, len(CONTENT))
-
-
-@pytest.mark.parametrize(
-    ("data", "is_remote", "can_advise", "has_advice"),
-    [(b"", False, True, True), (None, False, True, True), (b"", True, True, False), (b"", False, False, False)],
-)
-def test_the_journals_explain_a_lost_file_but_restore_only_the_project_s_own(tmp_path, data, is_remote, can_advise, has_advice):
-    write(tmp_path / DATA, 0, chain(ROUNDS), 2, 2, nodes=1)
-    report = check_run(find_evidence(tmp_path, data=data, is_remote=is_remote), CheckOptions(can_advise=can_advise)).report
-    assert (len(report.diagnoses), "votesync up" in report.advice) == (1, has_advice)
-
-
-@pytest.mark.parametrize(("source", "is_said"), [("project", True), ("run", True), ("archive", False)])
-def test_a_failure_mentions_the_edited_source_of_the_project(tmp_path, source, is_said):
-    make_files(tmp_path, "node_runtime/node.py")
-    evidence = find_evidence(tmp_path, source, b"junk\n")
-    project = evidence.project and change_service(
-        replace(evidence.project, settings={"standalone": True}), 0, build=Build(tmp_path)
-    )
-    report = check_run(replace(evidence, project=project, run=None if project else evidence.run)).report
-    assert ("The source of the nodes was edited" in "".join(report.notes)) is is_said
-
-
-@pytest.mark.parametrize(("is_named", "counts"), [(False, (1, 0)), (True, (0, 1))])
-def test_messages_in_another_file_are_mentioned_once(tmp_path, is_named, counts):
-    evidence = find_evidence(tmp_path, data=b"", kind=EDITED)
-    evidence.file.with_name("other.txt").write_bytes(CONTENT)
-    checked = check_run(evidence, CheckOptions(evidence.file if is_named else None))
-    report = run_outcome.add_outcome(checked.report, evidence, checked.evidence)
-    assert tuple(text.count("There are messages in") for text in ("".join(report.stall), report.next_step)) == counts
-
-
-def test_a_crash_does_not_explain_a_missing_file_if_another_file_has_messages(tmp_path):
-    evidence = find_evidence(tmp_path, "project", None, EDITED, [node_state(0, "exited", exit_code=1)])
-    evidence.file.with_name("other.txt").write_bytes(CONTENT)
-    write_verdict(evidence.run.path, FAILURE)
-    with pytest.raises(run_outcome.MissingFile) as caught:
-        check_run(evidence)
-    assert "other.txt" in caught.value.hint
-
-
-@pytest.mark.parametrize(
-    ("source", "typed", "first", "names"),
-    [("project", None, ["."], {".", DATA}), ("run", "link/compose.yml", ["link"], {"link", "."}), ("archive", None, [], set())],
-)
-def test_the_directories_that_a_stored_verdict_leaves_out(tmp_path, source, typed, first, names):
-    with advise_for(ProjectFlags(file=typed and tmp_path / typed)):
-        found = name_paths(tmp_path, verification.list_private_directories(find_evidence(tmp_path, source)))
-    assert (found[:1], set(found)) == (first, names)
-
-
-def test_the_logs_of_a_recorded_run_need_no_snapshot(tmp_path):
-    evidence = find_evidence(tmp_path, "run", logs=write_logs(tmp_path, ROUNDS))
-    assert checking.read_for_checker(evidence, keep_logs=True).votes.written_size == len(CONTENT)
+    evidence = find_evidence(tmp_path, source, overrides=EvidenceOverrides(journals=option and tmp_path / option))
+    assert [path.name for path in checking.read_for_checker(evidence).journals] == names
 
 
 def test_a_node_without_a_data_directory_has_no_journal(tmp_path):
@@ -410,7 +276,152 @@ def test_a_node_without_a_data_directory_has_no_journal(tmp_path):
     assert checking.read_for_checker(evidence).journals == [tmp_path / DATA / "cluster_sync_1"]
 
 
-def test_a_run_without_a_file_keeps_its_hint_although_a_node_has_crashed(tmp_path):
-    with pytest.raises(run_outcome.MissingFile) as caught:
-        check_run(find_evidence(tmp_path, "run", None, EDITED, [node_state(0, "exited", exit_code=1)]))
-    assert ("runs show" in caught.value.hint, caught.value.report.outcome) == (True, "")
+@pytest.mark.parametrize(
+    ("fields", "options", "advises_up"),
+    [
+        pytest.param({"data": b""}, {}, True, id="the file was emptied"),
+        pytest.param({"data": None}, {}, True, id="the file was deleted"),
+        pytest.param({"data": b"", "is_remote": True}, {}, False, id="the copy of a swarm's file was emptied"),
+        pytest.param({"data": b""}, {"can_advise": False}, False, id="another project's file was emptied"),
+    ],
+)
+def test_the_journals_explain_a_lost_file_but_restore_only_the_project_s_own(tmp_path, fields, options, advises_up):
+    write(tmp_path / DATA, 0, chain(ROUNDS), 2, 2, nodes=1)
+    report = check_run(find_evidence(tmp_path, **fields), CheckOptions(**options)).report
+    assert len(report.diagnoses) == 1
+    assert ("votesync up" in report.advice) is advises_up
+
+
+# --- the services ---
+
+SERVICES = {
+    "the client has finished": ([node_state(0), FINISHED], "The clients have finished", "1 client finished"),
+    "one client goes on": ([node_state(0), FINISHED, client_state(1)], "The nodes are still running", "client_2 is still"),
+    "a node has crashed": ([FINISHED, CRASHED, node_state(1)], "A node has ended", ": cluster_sync_1 crashed."),
+    "a node and its client have crashed": (
+        [client_state(0, "exited", exit_code=1), CRASHED],
+        "A node has",
+        ": cluster_sync_1, client_1 crashed.",
+    ),
+    "all were stopped": ([STOPPED, client_state(0, "exited", exit_code=143)], "A node has ended", ": client_1 was stopped."),
+}
+
+
+@pytest.mark.parametrize(("services", "hint_for_open_round", "outcome"), SERVICES.values(), ids=SERVICES)
+def test_the_states_of_the_services_decide_whether_a_run_has_finished(tmp_path, services, hint_for_open_round, outcome):
+    evidence = find_evidence(tmp_path, kind=EDITED, services=services)
+    assert checking.read_for_checker(evidence).unfinished_hint.startswith(hint_for_open_round)
+    assert outcome in check_with_outcome(evidence).outcome_sentence
+
+
+def test_a_client_that_crashed_counts_as_failed_but_not_one_that_was_stopped(tmp_path):
+    clients = [client_state(0, "exited", exit_code=1), client_state(1, "exited", exit_code=143)]
+    assert check_run(find_evidence(tmp_path, kind=EDITED, services=clients)).report.failed_clients == 1
+
+
+@pytest.mark.parametrize(
+    ("is_given_up", "written_rounds", "unanswered"),
+    [
+        pytest.param(True, 2, 0, id="the client gave up, and the message was written"),
+        pytest.param(True, 1, 1, id="the client gave up, and the message is missing"),
+        pytest.param(False, 2, 1, id="the message was written, but the client still waits"),
+    ],
+)
+def test_a_message_is_unanswered_while_it_is_missing_or_awaited(tmp_path, is_given_up, written_rounds, unanswered):
+    evidence = find_evidence(tmp_path, data=file_of(ROUNDS[:written_rounds]))
+    *lines, _last_answer, done = history_lines(ROUNDS, "0")
+    write_history(evidence.history / "0.jsonl", [*lines, done] if is_given_up else lines)
+    assert check_run(evidence).report.unanswered == unanswered
+
+
+def test_only_a_start_of_clients_lets_them_count_again(tmp_path):
+    starts_by_line = [(1, Start(0, "")), (2, Start(0, "", starts_clients=True))]
+    evidence = find_evidence(tmp_path, file_history=SimpleNamespace(locate_starts=lambda: starts_by_line, checked_runs=()))
+    assert [line for line, _ in checking.read_for_checker(evidence).client_starts.list_between(0, 9)] == [2]
+
+
+# --- the advice ---
+
+
+def describe_new_nodes(evidence, services, can_advise=True):
+    """Return the caveat for these services, whose nodes have been replaced and have written nothing since."""
+    history = SimpleNamespace(list_idle_starts=lambda: [Start(0, "", keeps_nodes=False)])
+    engine = MemoryEngine()
+    engine.services = {each.service: each for each in services}
+    later = replace(evidence, services=services, logs=ClusterLogs(engine, evidence.project), file_history=history)
+    return run_outcome.describe_caveat(check_run(evidence).report, later, can_advise=can_advise)
+
+
+@pytest.mark.parametrize(
+    ("data", "clients", "advice"),
+    [
+        pytest.param(JUNK, [], "votesync down", id="the old code has written wrong lines"),
+        pytest.param(CONTENT, [client_state(0)], "votesync wait", id="a client still runs"),
+        pytest.param(CONTENT, [FINISHED], "start clients", id="the clients have finished"),
+    ],
+)
+def test_a_standalone_project_is_told_how_to_test_its_edited_node(tmp_path, data, clients, advice):
+    evidence = find_evidence(tmp_path, data=data)
+    evidence = replace(evidence, project=make_standalone(evidence.project))
+    assert advice in describe_new_nodes(evidence, [node_state(0), *clients])
+
+
+@pytest.mark.parametrize(
+    ("kind", "can_advise"),
+    [pytest.param(BUILT_IN, True, id="an operator has upgraded"), pytest.param(EDITED, False, id="another project's file")],
+)
+def test_nobody_is_told_to_test_code_that_is_not_of_their_project(tmp_path, kind, can_advise):
+    caveat = describe_new_nodes(find_evidence(tmp_path, kind=kind), [node_state(0)], can_advise)
+    assert caveat == "The nodes that run now have written none of the file."
+
+
+@pytest.mark.parametrize(("source", "is_said"), [("project", True), ("run", True), ("archive", False)])
+def test_a_failure_mentions_the_edited_source_unless_the_run_is_from_an_archive(tmp_path, source, is_said):
+    make_files(tmp_path, "node_runtime/node.py")
+    evidence = find_evidence(tmp_path, source, JUNK)
+    report = check_run(replace(evidence, project=evidence.project and make_standalone(evidence.project))).report
+    assert ("The source of the nodes was edited" in "".join(report.notes)) is is_said
+
+
+@pytest.mark.parametrize(
+    ("services", "advice"),
+    [
+        pytest.param([node_state(0), client_state(0)], "votesync wait", id="the clients have just started"),
+        pytest.param([STOPPED], "votesync up", id="the nodes were stopped"),
+        pytest.param([node_state(0)], "votesync send", id="there is no client"),
+    ],
+)
+def test_a_missing_file_gets_the_command_that_leads_to_a_message(tmp_path, services, advice):
+    assert advice in catch_missing_file(find_evidence(tmp_path, "project", None, EDITED, services)).report.next_step
+
+
+@pytest.mark.parametrize("services", [[node_state(0), FINISHED], [CRASHED]], ids=["the clients have finished", "a crash"])
+def test_a_missing_file_gets_no_general_advice_if_the_services_explain_it(tmp_path, services):
+    error = catch_missing_file(find_evidence(tmp_path, "project", None, EDITED, services))
+    assert error.hint == ""
+    assert error.report.next_step == ""
+
+
+def test_a_crash_before_down_does_not_replace_the_advice_to_start(tmp_path):
+    evidence = find_evidence(tmp_path, "project", None, EDITED, [CRASHED], has_recorded_services=True)
+    assert "votesync up" in catch_missing_file(evidence).report.next_step
+
+
+def test_a_crash_does_not_explain_a_missing_file_if_another_file_has_messages(tmp_path):
+    evidence = find_evidence(tmp_path, "project", None, EDITED, [CRASHED])
+    evidence.file.with_name("other.txt").write_bytes(CONTENT)
+    assert "other.txt" in catch_missing_file(evidence).hint
+
+
+def test_a_run_that_was_recorded_without_its_file_has_no_outcome_although_a_node_has_crashed(tmp_path):
+    error = catch_missing_file(find_evidence(tmp_path, "run", None, EDITED, [CRASHED]))
+    assert "runs show" in error.hint
+    assert error.report.outcome == ""
+
+
+@pytest.mark.parametrize("is_named", [False, True], ids=["verify", "verify FILE"])
+def test_messages_in_another_file_are_mentioned_once(tmp_path, is_named):
+    evidence = find_evidence(tmp_path, data=b"", kind=EDITED)
+    evidence.file.with_name("other.txt").write_bytes(CONTENT)
+    report = check_with_outcome(evidence, target=evidence.file if is_named else None)
+    assert "".join([*report.stall, report.next_step]).count("There are messages in") == 1
