@@ -194,7 +194,7 @@ def _require_free_name(engine_name: str, project: ComposeProject, identity: str 
     if not is_taken:
         return
     flags = ProjectFlags(project.name, engine=engine_name)  # the directory may have lost its record of the engine
-    removal = f"{format_command('down', flags)} in its directory"
+    removal = f"{format_command('down', flags)} in its directory. If you have moved that directory, move it back for this"
     if selection.find_capabilities(engine_name).has_remote_files:
         removal = f"{format_command('down -v', flags)} in its directory, which gives up its journals"
     raise _NameTaken(

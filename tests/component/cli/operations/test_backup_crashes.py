@@ -148,9 +148,9 @@ def choose_first(pattern):
 @pytest.mark.parametrize(
     "moment",
     [
-        pytest.param("replace .votesync/tls/authority/*", id="while it unpacks the keys"),
+        pytest.param("replace .????????????.new", id="while it unpacks the settings", marks=pytest.mark.smoke),
         pytest.param("fdatasync .votesync/recovery/output.txt", id="while it writes the journals"),
-        pytest.param("rename .votesync/tls/.node_0.*", id="while it gives a node a new key", marks=pytest.mark.smoke),
+        pytest.param("rename .votesync/tls/.node_0.*", id="while it gives a node a new key"),
         pytest.param("rmdir .votesync/recovery", id="while it cleans up", marks=pytest.mark.smoke),
     ],
 )
