@@ -39,6 +39,12 @@ def are_all_waiting(project: ComposeProject) -> bool:
     return os.path.isdir(uploads) and all(journals.is_fresh(node) or (uploads / node.name).is_dir() for node in project.nodes)
 
 
+def discard_draft(project: ComposeProject) -> None:
+    """Delete the links and copies that a killed move has left, if there are any. Raises: EnvironmentFault."""
+    if os.path.isdir(draft := RecoveryDir(project).uploads.with_suffix(".new")):
+        removal.delete_data(project, draft)
+
+
 def stage_journals(project: ComposeProject) -> None:
     """Set aside each node's journal and its copy of the file. A node without a copy gets the shared file.
 

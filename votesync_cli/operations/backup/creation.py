@@ -20,6 +20,8 @@ from node_runtime.recovery.survivors import LOCAL_DISK, OldJournal, count_voters
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine
+from votesync_cli.cluster.engines.journal_facts import find_journal_place
+from votesync_cli.cluster.project.journal_place import Place
 from votesync_cli.cluster.project.journals import find_outputs, is_fresh
 from votesync_cli.cluster.project.project_files import file_error
 from votesync_cli.cluster.project.recovery import current_generation
@@ -125,10 +127,9 @@ def _locate_journals(engine: Engine, project: ComposeProject) -> list[OldJournal
             raise CheckFailed(problem, f"Run {format_command('up')} first.")
         volumes = {node.id: _open_volume(engine, project, node.service) for node in nodes}
         return [locate_journal(volume.as_storage(), tag, node, "data") for node, volume in volumes.items()]
-    last = selection.find_last_engine(project)
-    if selection.find_capabilities(last).has_remote_files:
-        problem = f"Project {project.name} is on the {last} engine, so the journals on this machine may lack messages."
-        raise CheckFailed(problem, f"Run the command with --engine {last}.")
+    if find_journal_place(project) is Place.HOSTS:
+        problem = f"Project {project.name} is on the swarm engine, so the journals on this machine may lack messages."
+        raise CheckFailed(problem, "Run the command with --engine swarm.")
     if any(node.state in ACTIVE_STATES and node.may_use_other_files for node in nodes):
         raise CheckFailed(
             "The nodes may be using other files than those in this directory.", f"See {format_command('status')}."

@@ -24,7 +24,7 @@ from votesync_cli import system
 from votesync_cli.advice import ProjectFlags, format_command
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine
-from votesync_cli.cluster.engines.cluster_id import read_cluster_id
+from votesync_cli.cluster.engines.cluster_id import mark_as_separate, read_cluster_id
 from votesync_cli.cluster.engines.context import compose_sources, resolve_project_name
 from votesync_cli.cluster.project import recovery
 from votesync_cli.cluster.project.journals import is_fresh
@@ -156,9 +156,14 @@ def _prepare_project(global_options: GlobalOptions, manifest: Manifest, staging:
     engine_name = global_options.engine or manifest.engine
     for name in dict.fromkeys([engine_name, "local"]):
         _require_free_name(name, project)
-    if global_options.project not in {None, manifest.project}:
+    identity = read_cluster_id(project)
+    is_original_elsewhere = identity is None and project.paths.cluster_id.exists()
+    is_renamed = global_options.project not in {None, manifest.project}
+    if is_renamed:
         project.paths.cluster_id.unlink(missing_ok=True)
-    if (identity := read_cluster_id(project)) and not selection.find_capabilities(manifest.engine).has_remote_files:
+    if is_renamed or is_original_elsewhere:
+        mark_as_separate(project)
+    elif identity and not selection.find_capabilities(manifest.engine).has_remote_files:
         _require_free_name(manifest.engine, replace(project, name=manifest.project), identity)
     # The archive's files may name the original project. A later `down` without -p would then remove the original's cluster.
     if project.name != resolve_project_name(GlobalOptions()):

@@ -23,6 +23,7 @@ def move_journals(engine: Engine, project: ComposeProject) -> Iterator[None]:
 
     If the block fails before any host has a journal, they stay on this machine and its engine. Raises: VotesyncError.
     """
+    uploads.discard_draft(project)
     is_remote = engine.capabilities.has_remote_files
     has_journals = bool(uploads.find_local_journals(project))
     is_leaving = is_remote and has_journals and find_journal_place(project, engine) in {Place.HERE, Place.WAITING}

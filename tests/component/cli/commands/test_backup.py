@@ -25,12 +25,13 @@ from node_runtime.protocol.round_codec import encode_round
 from node_runtime.recovery.survivors import LOCAL_DISK
 from tests.e2e.workspace import Workspace
 from tests.support.cli import votesync
-from tests.support.memory_engine import MemoryEngine
+from tests.support.memory_engine import MemoryEngine, MemorySwarm
 from tests.support.projects import generated
 from tests.support.sketches import become_ordinary_user, list_files, make_files, node_state, sketch_project
 from tests.support.stopped_cluster import OUTPUT, file_with, has_run
 from votesync_cli import system
 from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.cluster_id import is_separate, record_cluster_id
 from votesync_cli.cluster.project.compose.file import render
 from votesync_cli.cluster.project.spec import ClusterSpec
 from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
@@ -367,7 +368,7 @@ def docker(monkeypatch):
 @pytest.fixture
 def swarm(monkeypatch):
     """A fake engine in the place of a swarm."""
-    engine = MemoryEngine()
+    engine = MemorySwarm()
     monkeypatch.setitem(selection.ENGINES, "swarm", lambda: engine)
     return engine
 
@@ -418,8 +419,26 @@ def test_a_restore_does_not_continue_that_of_another_archive(intact, saved, empt
 def test_a_trial_is_another_cluster_of_the_next_generation(intact, saved, empty):
     saved.write_bytes(repack(intact, listed=IDENTITY, generation=4))
     assert not empty.rows(*RESTORE, "-p", "trial")[0]["keeps_identity"]
+    assert is_separate(sketch_project(empty.directory))
     assert (empty.directory / ".votesync/generation").read_text() == "5\n"
     assert (empty.directory / ".votesync/last-engine-trial").read_text() == "local\n"
+
+
+def test_a_restore_beside_the_original_s_directory_is_a_separate_cluster(lab, empty):
+    record_cluster_id(lab.project)
+    lab.cli(*BACKUP)
+    empty.cli(*RESTORE)
+    assert is_separate(sketch_project(empty.directory))
+
+
+@pytest.mark.parametrize(
+    "identity",
+    [pytest.param(IDENTITY, id="the original's directory is gone"), pytest.param({}, id="only Compose has run the original")],
+)
+def test_without_proof_a_restore_is_no_separate_cluster(intact, saved, empty, identity):
+    saved.write_bytes(repack(intact, listed=identity))
+    empty.cli(*RESTORE)
+    assert not is_separate(sketch_project(empty.directory))
 
 
 # --- a single node with a compacted journal ---
@@ -516,7 +535,7 @@ def test_a_restore_uses_no_other_compose_files_than_the_backup_s(compacted, save
 
 @pytest.mark.smoke
 def test_journals_on_the_hosts_of_a_swarm_take_the_name(compacted, restore, swarm):
-    swarm.has_remote_journals = lambda _: True
+    swarm.has_journals = True
     with pytest.raises(CheckFailed, match="exists on the swarm engine") as caught:
         restore(repack(compacted, engine="swarm"))
     assert "down -v" in caught.value.hint

@@ -127,6 +127,8 @@ def test_a_restore_syncs_each_file_before_it_lets_other_commands_use_the_project
     def check(call, path):
         if call == "replace":
             assert disk.is_content_synced(path)
+        if call == "replace" and path.parent.name == "recovery":  # the plan declares the new journals and the file complete
+            assert all(map(disk.is_content_synced, (path.with_name("output.txt"), *path.parent.glob("*/journal/*.log"))))
         if (call, path) == ("rmdir", staging):
             unsynced = [name for name in disk.list_unsynced() if not name.startswith(".votesync/image/")]  # `up` writes it
             assert [name for name in unsynced if not name.endswith("/lock")] == []

@@ -5,11 +5,10 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.memory_engine import MemoryEngine
+from tests.support.memory_engine import MemoryEngine, MemorySwarm
 from tests.support.projects import generated
 from tests.support.stopped_cluster import file_with, has_run
 from tests.support.watched_disk import WatchedDisk, needs_proc, read_tree, replay_kills
-from votesync_cli.cluster.engines import swarm
 from votesync_cli.operations.up.journal_move import move_journals
 
 pytestmark = [pytest.mark.smoke, needs_proc]
@@ -41,10 +40,7 @@ def journals(original):
 
 
 def start_on_swarm(project):
-    engine = MemoryEngine()
-    engine.name = "swarm"
-    engine.capabilities = swarm.CAPABILITIES
-    with move_journals(engine, project):
+    with move_journals(MemorySwarm(), project):
         pass
 
 
@@ -62,7 +58,7 @@ def check_set_aside(project, journals):
 def check_usable_here(project, journals):
     assert read_tree(project.directory / DATA).items() >= journals.items()
     assert not (project.directory / UPLOADS).exists()
-    assert list(project.directory.rglob(".*.new")) == []
+    assert list(project.directory.rglob("*.new")) == []
 
 
 def test_at_each_step_to_a_swarm_and_back_one_place_has_all_journals_synced(lab, journals):
