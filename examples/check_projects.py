@@ -1,6 +1,6 @@
 """Check a folder of compose projects, a subfolder or an archive per student, into a CSV file and a text of feedback for each.
 
-    python check_projects.py submissions results
+    python check_projects.py submissions results --messages 250
 
 A compose file can take over the machine that runs it, so use a disposable one. See docs/guides/teaching.md.
 """
@@ -9,30 +9,37 @@ import argparse
 import hashlib
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from functools import partial
+from itertools import takewhile
 from pathlib import Path
 from threading import Event
-from typing import NamedTuple
+from typing import Any, NamedTuple
+
+import yaml
 
 from votesync_cli.lab.classroom.folders import NotGraded, describe_files, prepare_copy
 from votesync_cli.lab.classroom.grading import NOT_GRADED, grade_class
-from votesync_cli.programs import find_compose
+from votesync_cli.programs import end_process, find_compose
 
-COLUMNS = ("student", "outcome", "notes")
+COLUMNS = ("student", "outcome", "messages", "under_pauses", "notes")
 COMPOSE_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
+COPY_PATH = re.compile(re.escape(os.path.realpath(tempfile.gettempdir())) + r".votesync-class-\w+.project")
 COMMAND_SECONDS = 900  # for any one command, above all for a build
 CLEANUP_SECONDS = 60  # for a command to end after that
 QUIET_SECONDS = 5  # without a write, after which the file of finished clients counts as complete
-FAILED = 1  # this and the next three are exit codes of votesync
-INCONCLUSIVE = 3
+SETTLE_SECONDS = 2  # after the last required message, in which a service may still crash or write it again
+POLL_SECONDS = 0.5
+FAILED = 1  # this and the next two are exit codes of votesync
 ENVIRONMENT = 4
 TIMED_OUT = 124
-NO_CLIENTS_NOTE = "No service is known to be a client, so it is unknown whether all messages were sent."
 
 
 class Result(NamedTuple):
@@ -40,6 +47,15 @@ class Result(NamedTuple):
 
     outcome: str
     notes: str
+    messages: int | str = ""
+    under_pauses: str = ""
+
+
+class Service(NamedTuple):
+    """The name of a service, and its exit code unless it still runs."""
+
+    name: str
+    exit_code: int | None
 
 
 class Project:
@@ -47,21 +63,28 @@ class Project:
 
     def __init__(self, folder: Path, name: str, stop: Event, transcript: list[str]) -> None:
         self.folder = folder
+        self.name = name
         self.output = folder / "shared_data" / "output.txt"
         self.stop = stop
         self.transcript = transcript
+        self.other_services: list[str] = []  # votesync gives them no role, so this script has started them
         self.environment = {**os.environ, "COMPOSE_PROJECT_NAME": name, "PWD": str(folder)}
         self.environment.pop("COMPOSE_FILE", None)
 
-    def run(self, command: list[str], title: str, seconds: float = COMMAND_SECONDS) -> subprocess.CompletedProcess[str]:
-        """Run a command, and add it to the transcript if it has a title. Raises: NotGraded, OSError."""
+    def run(
+        self, command: list[str], title: str, seconds: float = COMMAND_SECONDS, is_done: Callable[[], bool] = lambda: False
+    ) -> subprocess.CompletedProcess[str]:
+        """Run a command until it ends or `is_done`. If it has a title, add it to the transcript. Raises: NotGraded, OSError."""
         if self.stop.is_set():
             raise NotGraded("The check was stopped.")
         with tempfile.TemporaryFile() as stdout, tempfile.TemporaryFile() as stderr:  # a child may keep a pipe open
             process = subprocess.Popen(
                 command, cwd=self.folder, env=self.environment, stdin=subprocess.DEVNULL, stdout=stdout, stderr=stderr
             )
-            is_in_time = await_process(process, seconds)
+            try:
+                is_in_time = self.wait_until(lambda: process.poll() is not None or is_done(), seconds, POLL_SECONDS / 5)
+            finally:
+                end_process(process, CLEANUP_SECONDS)
             stdout.seek(0)
             stderr.seek(0)
             output, errors = (stream.read().decode(errors="replace") for stream in (stdout, stderr))
@@ -71,28 +94,32 @@ class Project:
             raise NotGraded(f"`{title or ' '.join(command)}` did not end within {seconds:g} seconds.")
         return subprocess.CompletedProcess(command, process.returncode, output, errors)
 
-    def run_votesync(self, words: str, seconds: float = COMMAND_SECONDS) -> subprocess.CompletedProcess[str]:
+    def run_votesync(self, words: str, **limits: Any) -> subprocess.CompletedProcess[str]:
         # -P keeps Python from importing the student's files.
         command = [sys.executable, "-P", "-X", "utf8", "-m", "votesync_cli", "--engine", "docker", *words.split()]
-        return self.run(command, "" if "--json" in words else f"votesync {words}", seconds)
+        return self.run(command, "" if "--json" in words else f"votesync {words}", **limits)
 
     def run_compose(self, *words: str) -> subprocess.CompletedProcess[str]:
         return self.run([*find_compose()[0], *words], "")
 
+    def wait_until(self, is_done: Callable[[], bool], seconds: float, interval: float = POLL_SECONDS) -> bool:
+        """Return whether a condition has become true within this time. Raises: NotGraded after Ctrl-C."""
+        deadline = time.monotonic() + seconds
+        while not is_done():
+            if self.stop.wait(interval):
+                raise NotGraded("The check was stopped.")
+            if time.monotonic() > deadline:
+                return False
+        return True
 
-def await_process(process: subprocess.Popen[bytes], seconds: float) -> bool:
-    """Return whether a process has ended within this time. If not, end it."""
-    try:
-        process.wait(seconds)
-    except subprocess.TimeoutExpired:
-        process.terminate()
-        try:
-            process.wait(CLEANUP_SECONDS)
-        except subprocess.TimeoutExpired:
-            process.kill()
-            process.wait()
-        return False
-    return True
+    def read_output(self) -> bytes:
+        is_readable = os.access(self.output, os.R_OK) and self.output.is_file()
+        is_own = is_readable and self.output.resolve().is_relative_to(self.folder)  # a link may lead to any file
+        return self.output.read_bytes() if is_own else b""
+
+    def has_messages(self, required: int | None) -> bool:
+        """Return whether the finished rounds have the required number of messages."""
+        return required is not None and self.read_output().rpartition(b"\n#")[0].count(b"\nMensagem:") >= required
 
 
 def quote_error(done: subprocess.CompletedProcess[str]) -> str:
@@ -108,15 +135,31 @@ def run_docker(*words: str) -> list[str]:
     return list(dict.fromkeys(done.stdout.split()))
 
 
-def remove_leftovers(name: str) -> None:
-    """Remove what Docker has of a project. `votesync down` leaves volumes, images, and services such as a database."""
-    selection = "--quiet", "--filter", f"label=com.docker.compose.project={name}"
+def select_project(name: str) -> tuple[str, ...]:
+    return "--quiet", "--filter", f"label=com.docker.compose.project={name}"
+
+
+def inspect_services(name: str) -> list[Service]:
+    """Return the state of each container of a project. Raises: NotGraded, OSError."""
+    containers = run_docker("container", "ls", "--all", *select_project(name))
+    template = '{{index .Config.Labels "com.docker.compose.service"}},{{.State.Status}},{{.State.ExitCode}}'
+    lines = run_docker("container", "inspect", "--format", template, *containers) if containers else []
+    states = sorted(line.split(",") for line in lines)
+    return [Service(service, int(code) if status in ("exited", "restarting") else None) for service, status, code in states]
+
+
+def remove_containers(name: str) -> None:
+    """Remove a project's containers, networks and volumes. `votesync down` would give each program time to end."""
+    selection = select_project(name)
     if containers := run_docker("container", "ls", "--all", *selection):
         run_docker("container", "rm", "--force", "--volumes", *containers)
     for kind in "network", "volume":
         if found := run_docker(kind, "ls", *selection):
             run_docker(kind, "rm", *found)
-    if images := run_docker("image", "ls", *selection):
+
+
+def remove_images(name: str) -> None:
+    if images := run_docker("image", "ls", *select_project(name)):
         run_docker("image", "rm", "--force", *images)
     # Without BuildKit, an image has no such label.
     if tags := run_docker("image", "ls", "--format", "{{.Repository}}:{{.Tag}}", f"{name}*"):
@@ -135,111 +178,242 @@ def judge_failed_start(project: Project, error: str, exit_code: int) -> Result:
     raise NotGraded(error)
 
 
-def start_project(project: Project, name: str) -> Result | None:
+def start_project(project: Project) -> Result | None:
     """Start all services, also those to which votesync gives no role. Return the result if that fails."""
     up = project.run_votesync("up --fresh")
     if up.returncode:
         return judge_failed_start(project, quote_error(up), up.returncode)
     project.transcript[-1] = project.transcript[-1].removesuffix(up.stdout)  # it suggests commands for a running cluster
-    selection = "--all", "--filter", f"label=com.docker.compose.project={name}"
-    started = run_docker("container", "ls", *selection, "--format", '{{.Label "com.docker.compose.service"}}')
+    started = {service.name for service in inspect_services(project.name)}
     if others := [service for service in project.run_compose("config", "--services").stdout.split() if service not in started]:
         up = project.run_compose("up", "--detach", "--build", "--no-deps", "--", *others)
         if up.returncode:
             return judge_failed_start(project, quote_error(up), ENVIRONMENT)
+        project.other_services = others
         project.transcript.append(f"Compose has started the other services: {', '.join(others)}.\n")
     return None
 
 
-def await_last_write(project: Project, seconds: float) -> None:
-    """Wait while the file grows, since a node may answer its client first and write later."""
-    deadline = time.monotonic() + seconds
-    last_size = None
-    while time.monotonic() < deadline:
-        size = project.output.stat().st_size if project.output.exists() else 0
-        if size == last_size or project.stop.wait(QUIET_SECONDS):
-            return
-        last_size = size
+def await_run(project: Project, options: argparse.Namespace) -> list[Service]:
+    """Wait until the run is complete or has stopped, and return its clients. Raises: NotGraded, OSError."""
+    began = time.time()
+    rows = map(json.loads, project.run_votesync("ps --json").stdout.splitlines())
+    names = {*project.other_services, *(row["service"] for row in rows if row["role"] == "client")}
 
+    def list_clients() -> list[Service]:
+        services = inspect_services(project.name)
+        if all(service.exit_code is not None for service in services):  # whichever were the clients, they have ended
+            return services
+        return [service for service in services if service.name in names]
 
-def judge_run(project: Project, result: Path, seconds: float) -> Result:
-    """Wait for the clients, and return the outcome of `verify`. Raises: NotGraded, OSError."""
-    wait = project.run_votesync(f"wait --timeout {seconds:g}", seconds + COMMAND_SECONDS)
-    notes = []
-    if wait.returncode == INCONCLUSIVE:
-        notes.append(NO_CLIENTS_NOTE)
-        project.stop.wait(seconds)
-    elif wait.returncode == 0:
-        await_last_write(project, seconds)
-    elif wait.returncode not in (FAILED, TIMED_OUT):
+    def is_over() -> bool:
+        if project.has_messages(options.messages):
+            return True
+        quiet = time.time() - max(began, project.output.stat().st_mtime if project.output.exists() else 0)
+        if quiet >= options.idle:
+            return True
+        if options.messages or quiet < QUIET_SECONDS:
+            return False
+        clients = list_clients()
+        return bool(clients) and all(client.exit_code is not None for client in clients)
+
+    words = f"wait --idle {options.idle} --timeout {options.seconds} --json"
+    wait = project.run_votesync(words, seconds=options.seconds + COMMAND_SECONDS, is_done=is_over)
+    if wait.returncode in (0, FAILED):  # `wait` does not know the other services, and a node may answer first and write later
+        project.wait_until(is_over, options.seconds)
+    elif wait.returncode != TIMED_OUT and not is_over():
         raise NotGraded(quote_error(wait))
+    if project.has_messages(options.messages):
+        project.stop.wait(SETTLE_SECONDS)
+    return list_clients()
+
+
+def decide_outcome(summary: dict[str, Any], clients: Sequence[Service], required: int | None) -> tuple[str, str]:
+    """Return the outcome and its reason, from the last row of `verify --json` and the evidence that the run was complete."""
+    outcome = summary["outcome_so_far"]
+    sentence = summary["sentence_so_far"]
+    count = summary["blocks"]
+    if summary["outcome"] == "mistake" or outcome == "not-finished":
+        return summary["outcome"], summary["outcome_sentence"]
+    if failures := [f"{client.name} ended with exit code {client.exit_code}" for client in clients if client.exit_code]:
+        return "not-finished", f"Not finished: {', '.join(failures)}."
+    if required and count >= required:
+        return outcome, sentence
+    finding = "" if outcome == "no-mistake" else f" {sentence}"
+    if required:
+        return "not-finished", f"Not finished: the file has {count} of the {required} required messages.{finding}"
+    doubt = "Without --messages, it is unknown whether all messages were sent."
+    if running := [client.name for client in clients if client.exit_code is None]:
+        return "not-finished", f"Not finished: {', '.join(running)} did not exit. {doubt}{finding}"
+    if not clients and outcome in ("no-mistake", "order-not-tested"):
+        return "completion-unknown", f"No service is known to be a client. {doubt}{finding}"
+    return summary["outcome"], summary["outcome_sentence"]
+
+
+def read_summary(done: subprocess.CompletedProcess[str]) -> dict[str, Any]:
+    """Return the last row that a command has printed as JSON. Raises: NotGraded if there is none."""
+    if not done.stdout.strip():
+        raise NotGraded(quote_error(done))
+    return dict(json.loads(done.stdout.strip().rpartition("\n")[2]))
+
+
+def check_calm_run(project: Project, result: Path, options: argparse.Namespace) -> Result:
+    """Run a project without faults, and keep its file. Raises: NotGraded, OSError."""
+    if failure := start_project(project):
+        return failure
+    deadline = time.monotonic() + options.seconds
+    clients = await_run(project, options)
+    is_late = time.monotonic() > deadline
     verify = project.run_votesync("verify --json")
     (result / "verify.jsonl").write_text(verify.stdout, "utf-8")
-    has_passed = project.run_votesync("verify").returncode == 0
-    if not verify.stdout.strip():
-        raise NotGraded(quote_error(verify))
-    summary = json.loads(verify.stdout.strip().rpartition("\n")[2])
-    if has_passed:  # the last sentence counts the rules that had evidence, which a student would take for a mark
-        project.transcript[-1] = project.transcript[-1].rsplit(f"\n{summary['file']}", 1)[0] + "\n"
+    (result / "output.txt").write_bytes(project.read_output())
+    summary = read_summary(verify)
     if "outcome" not in summary:
         raise NotGraded(f"The project runs votesync's own node. The verdict of `verify` is {summary['verdict']}.")
-    return Result(summary["outcome"], " ".join(filter(None, [summary["outcome_sentence"], summary["older_lines"], *notes])))
+    if project.run_votesync("verify").returncode == 0:
+        # The last sentence counts the rules that had evidence, which a student would take for a mark.
+        project.transcript[-1] = project.transcript[-1].rsplit(f"\n{summary['file']}", 1)[0] + "\n"
+    outcome, reason = decide_outcome(summary, clients, options.messages)
+    if outcome == "not-finished" and is_late:
+        reason += f" The run has reached the limit of --seconds {options.seconds}."
+    if outcome == "not-finished" and project.other_services:  # `verify` does not quote them
+        words = ["logs", "--no-color", "--tail", "10", *project.other_services]
+        project.run([*find_compose()[0], *words], f"docker compose {' '.join(words)}")
+    return Result(outcome, f"{reason} {summary['older_lines']}".strip(), summary["blocks"])
 
 
-def prepare_files(project: Project) -> None:
-    """Let a container of any user write to the copy, which has lost its owner. Empty an output.txt, as nodes may need one."""
-    for folder, _, _ in os.walk(project.folder):
+def decide_paused_outcome(summary: dict[str, Any], required: int | None, *, has_stopped_early: bool) -> tuple[str, list[str]]:
+    """Return the outcome and its explanation, from the last row of `chaos --json`, which does not know what is required."""
+    outcome = summary["outcome"]
+    count = summary["messages"]
+    if has_stopped_early:
+        return "not-finished", [f"Not finished: the file has stopped with {count} of the {required} required messages."]
+    if outcome != "not-finished" or required is None or count < required:
+        return outcome, list(takewhile(lambda line: not line.startswith("To repeat"), summary["explanation"]))
+    if not summary["under_load"]:
+        return "not-tested", ["Not tested: the clients had sent all their messages before the first pause ended."]
+    return "no-mistake", [f"No mistake found: the file has {count} messages, and {required} are required."]
+
+
+def check_paused_run(project: Project, result: Path, options: argparse.Namespace) -> tuple[str, str]:
+    """Run a project while its nodes are paused now and then. Return the cell and the feedback. Raises: NotGraded, OSError."""
+    if failure := start_project(project):
+        raise NotGraded(failure.notes)
+    words = f"chaos --kinds pause --seed 1 --for {options.pauses}s --drain {options.idle}s"
+    summary = read_summary(project.run_votesync(f"{words} --json", seconds=options.pauses + COMMAND_SECONDS))
+    content = project.read_output()
+    (result / "output-under-pauses.txt").write_bytes(content)
+    has_stopped_early = False
+    # Without the field `written`, the project has histories, and `chaos` has stopped its clients.
+    if options.messages and "written" in summary and summary["outcome"] in ("no-mistake", "not-tested"):
+        has_stopped_early = not project.wait_until(
+            lambda: project.has_messages(options.messages) or project.read_output() != content, options.idle
+        )
+    outcome, lines = decide_paused_outcome(summary, options.messages, has_stopped_early=has_stopped_early)
+    commands = ["votesync up --fresh", f"votesync {words}"]
+    if others := " ".join(project.other_services):
+        commands.insert(1, f"docker compose up --detach --build --force-recreate --no-deps {others}")
+    return outcome, "\n".join([*lines, f"To repeat this run: {' && '.join(commands)}", ""])
+
+
+def list_mounted_paths(project: Project) -> Iterator[Path]:
+    """Yield the paths of this machine that the services mount; none if Compose rejects the file."""
+    config = yaml.safe_load(project.run_compose("config").stdout) or {}
+    for service in config.get("services", {}).values():
+        for volume in service.get("volumes", []):
+            source = Path(volume.partition(":")[0] if isinstance(volume, str) else volume.get("source", ""))
+            if source.is_absolute():
+                yield Path(os.path.realpath(source))
+
+
+def prepare_files(project: Project, copy: Path) -> None:
+    """Let a container of any user write to what it mounts of the copy. Empty an output.txt, as nodes may need one."""
+    output = Path(os.path.realpath(project.output))
+    for path in output.parent, *list_mounted_paths(project):
+        if not path.is_relative_to(copy):
+            continue
+        if path == output:
+            path.touch()
+        elif not os.path.lexists(path):  # git drops an empty folder, and Docker would create one that only root can write to
+            path.mkdir(parents=True)
+        for file in path, *path.rglob("*"):
+            if file.is_file() and not file.is_symlink():  # a link may lead to any file
+                file.chmod(file.stat().st_mode | 0o666)
+    for folder, _, _ in os.walk(copy):
         Path(folder).chmod(0o777)  # the temporary directory above keeps this machine's other users out
-    for file in project.output.parent.rglob("*"):
-        if file.is_file() and file.resolve() == file:  # a link may lead to any file
-            file.chmod(file.stat().st_mode | 0o666)
-            if file == project.output:
-                file.write_bytes(b"")
-
-
-def check_project(project: Project, name: str, result: Path, seconds: float) -> Result:
-    """Run a project, keep its file, and remove it from Docker. Raises: NotGraded, OSError."""
-    remove_leftovers(name)  # of a check that was killed, or that could not remove them
-    prepare_files(project)
-    try:
-        if failure := start_project(project, name):
-            return failure
-        judged = judge_run(project, result, seconds)
-        project.run_votesync("down --no-keep --json")
-    finally:
-        remove_leftovers(name)
-    output = project.output
-    if os.access(output, os.R_OK) and output.is_file() and output.resolve() == output:  # a link may lead to any file
-        shutil.copyfile(output, result / output.name)
-    return judged
+    if output.is_relative_to(copy) and output.is_file():
+        output.write_bytes(b"")
 
 
 def has_compose_file(folder: Path) -> bool:
     return any((folder / name).is_file() for name in COMPOSE_FILES)
 
 
-def check_student(submission: Path, result: Path, stop: Event, *, seconds: float) -> dict[str, str]:
-    """Check a copy of a submission, write feedback.txt, and return the cells of the table."""
-    name = f"class-{hashlib.sha256(bytes(result.parent)).hexdigest()[:12]}"  # no other project on this machine has it
-    for earlier in "verify.jsonl", "output.txt":
-        (result / earlier).unlink(missing_ok=True)
-    transcript: list[str] = []
+def simplify_path(folder: Path, copy: Path) -> Path:
+    """Rename the folders that lead to a project if Docker may reject their names, such as `Lab 3: votação`. Return its path."""
+    path = copy
+    for part in folder.relative_to(copy).parts:
+        path /= part
+        if not re.fullmatch(r"[\w .-]+", part, re.ASCII):
+            path = path.rename(path.with_name(hashlib.sha256(os.fsencode(part)).hexdigest()[:12]))
+    return path
+
+
+@contextmanager
+def open_copy(submission: Path, name: str, stop: Event, transcript: list[str]) -> Iterator[Project]:
+    """Yield a new copy of a submission, and then remove it with its containers. Raises: NotGraded, OSError."""
     scratch = Path(tempfile.mkdtemp(prefix="votesync-class-")).resolve()
     copy = scratch / "project"
     try:
         folder = prepare_copy(submission, copy, has_compose_file)
         if folder is None:
             raise NotGraded(f"There is no compose file. {describe_files(copy)}")
-        outcome, notes = check_project(Project(folder, name, stop, transcript), name, result, seconds)
-    except (NotGraded, OSError) as error:
-        outcome, notes = NOT_GRADED, str(error)
+        project = Project(simplify_path(folder, copy), name, stop, transcript)
+        prepare_files(project, copy)
+        try:
+            yield project
+        finally:
+            remove_containers(name)
     finally:
         shutil.rmtree(scratch, ignore_errors=True)
         if scratch.exists():
-            print(f"{result.name}: a container has left files in {scratch} that only root can remove", file=sys.stderr)
-    notes = notes.replace(str(copy), ".")
-    (result / "feedback.txt").write_text("\n".join([f"Outcome: {outcome}", notes, "", *transcript]), "utf-8", errors="replace")
-    return {"outcome": outcome, "notes": " ".join(notes.split())}
+            print(f"{submission.name}: a container has left files in {scratch} that only root can remove", file=sys.stderr)
+
+
+def check_submission(submission: Path, result: Path, stop: Event, transcript: list[str], options: argparse.Namespace) -> Result:
+    """Run a submission calmly and, if that shows no mistake, under pauses. Raises: NotGraded, OSError."""
+    name = f"class-{hashlib.sha256(bytes(result.parent)).hexdigest()[:12]}"  # no other project on this machine has it
+    remove_containers(name)  # of a check that was killed, or that could not remove them
+    remove_images(name)
+    try:
+        with open_copy(submission, name, stop, transcript) as project:
+            calm = check_calm_run(project, result, options)
+        if not options.pauses or calm.outcome not in ("no-mistake", "order-not-tested", "completion-unknown"):
+            return calm
+        try:
+            with open_copy(submission, name, stop, []) as project:
+                cell, feedback = check_paused_run(project, result, options)
+        except (NotGraded, OSError) as error:
+            cell, feedback = NOT_GRADED, str(error)
+        transcript.append(f"Under pauses: {cell}\n{feedback}")
+        reason = f"\nUnder pauses: {feedback}" if cell == NOT_GRADED else ""
+        return calm._replace(under_pauses=cell, notes=calm.notes + reason)
+    finally:
+        remove_images(name)
+
+
+def check_student(submission: Path, result: Path, stop: Event, *, options: argparse.Namespace) -> dict[str, Any]:
+    """Check a submission, write feedback.txt, and return the cells of the table."""
+    for earlier in "verify.jsonl", "output.txt", "output-under-pauses.txt":
+        (result / earlier).unlink(missing_ok=True)
+    transcript: list[str] = []
+    try:
+        row = check_submission(submission, result, stop, transcript, options)
+    except (NotGraded, OSError) as error:
+        row = Result(NOT_GRADED, str(error))
+    feedback = "\n".join([f"Outcome: {row.outcome}", row.notes, "", *transcript])
+    (result / "feedback.txt").write_text(COPY_PATH.sub(".", feedback), "utf-8", errors="replace")
+    return {**row._asdict(), "notes": " ".join(COPY_PATH.sub(".", row.notes).split())}
 
 
 def main() -> int:
@@ -247,12 +421,19 @@ def main() -> int:
     parser.add_argument("submissions", type=Path)
     parser.add_argument("results", type=Path)
     parser.add_argument("--seconds", type=int, default=120, help="how long to wait for a project's clients (%(default)s)")
+    parser.add_argument("--messages", type=int, metavar="N", help="how many the assignment requires, of all clients together")
+    parser.add_argument(
+        "--idle", type=int, default=20, metavar="SECONDS", help="end a run that writes nothing for so long (%(default)s)"
+    )
+    parser.add_argument("--pauses", type=int, default=30, metavar="SECONDS", help="of the run under pauses, or 0 (%(default)s)")
     options = parser.parse_args()
-    if options.seconds < 1:
-        parser.error("--seconds has to be at least 1.")
+    for name, minimum in {"seconds": 1, "messages": 1, "idle": 1, "pauses": 0}.items():
+        value = getattr(options, name)
+        if value is not None and value < minimum:
+            parser.error(f"--{name} has to be at least {minimum}.")
     if not find_compose()[0]:
         parser.exit(ENVIRONMENT, "Docker Compose was not found. Install it, since it runs the projects.\n")
-    check = partial(check_student, seconds=options.seconds)
+    check = partial(check_student, options=options)
     return grade_class(options.submissions, options.results.resolve() / "outcomes.csv", COLUMNS, check)
 
 

@@ -13,7 +13,7 @@ from tests.support.cli import ROOT
 from tests.support.ports import free_port
 from votesync_cli.programs import find_compose
 
-# All students use the same names and port. votesync gives `store` no role.
+# All students use the same names and port. votesync gives `store` no role. Git has dropped the empty folder `logs`.
 COMPOSE = """
 services:
   node:
@@ -22,7 +22,7 @@ services:
     command: python3 /node.py
     init: true
     ports: ["127.0.0.1:{port}:5000"]
-    volumes: ["./shared_data:/shared"]
+    volumes: ["./shared_data:/shared", "./logs:/logs"]
   peer: {{image: "{base_image}", command: python3 -m http.server, init: true, volumes: ["./shared_data:/shared"]}}
   client: {{build: ., command: python3 /client.py, init: true}}
   store: {{image: "{base_image}", container_name: {name}-store, command: sleep 9999, init: true, volumes: ["state:/state"]}}
@@ -33,6 +33,7 @@ NODE = """
 import socket
 open("/shared/output.txt").close()
 open("/shared/lock", "w").close()
+open("/logs/node.log", "w").close()
 server = socket.create_server(("", 5000))
 while True:
     connection, _ = server.accept()
@@ -79,20 +80,23 @@ def submit(tmp_path, base_image):
 
 
 def check_class(directory, *options):
-    """Run a copy of the script by itself. Return its exit code and the outcomes, and then all feedback."""
+    """Run a copy of the script by itself. Return its exit code, the table by column and student, and all feedback."""
     script = shutil.copy(ROOT / "examples/check_projects.py", directory)
     done = subprocess.run([sys.executable, script, "submissions", "results", *options], cwd=directory)
     with (directory / "results/outcomes.csv").open(encoding="utf-8-sig", newline="") as file:
-        outcomes = {row["student"]: row["outcome"] for row in csv.DictReader(file)}
-    return (done.returncode, outcomes), "".join(path.read_text("utf-8") for path in directory.glob("results/*/feedback.txt"))
+        rows = list(csv.DictReader(file))
+    table = {column: {row["student"]: row[column] for row in rows} for column in rows[0]}
+    return done.returncode, table, "".join(path.read_text("utf-8") for path in directory.glob("results/*/feedback.txt"))
 
 
 def test_a_project_is_judged_by_its_own_run(tmp_path, submit):
     submit("al", "", step="RUN exit 7")
-    original = submit("Inês Sá/lab 3", FIRST + END + SECOND + END, step="USER 1234")
+    original = submit("Inês Sá/lab 3: votação", FIRST + END + SECOND + END, step="USER 1234")
     (tmp_path / "submissions/cy").mkdir()
-    result, feedback = check_class(tmp_path)
-    assert result == (1, {"Inês Sá": "order-not-tested", "al": "does-not-build", "cy": "not graded"}), feedback
+    code, table, feedback = check_class(tmp_path, "--messages", "2", "--pauses", "0")
+    assert table["outcome"] == {"Inês Sá": "order-not-tested", "al": "does-not-build", "cy": "not graded"}, feedback
+    assert table["messages"] == {"Inês Sá": "2", "al": "", "cy": ""}
+    assert code == 1
     assert "RUN exit 7" in feedback
     assert "Mutual exclusion was not checked" in feedback
     assert "output.txt passes" not in feedback
@@ -103,11 +107,14 @@ def test_a_project_is_judged_by_its_own_run(tmp_path, submit):
 
 @pytest.mark.long
 def test_no_project_disturbs_the_next(tmp_path, submit):
-    submit("al", FIRST + SECOND + END, answer=b"")
+    submit("al", FIRST + END, answer=b"")
     submit("bo", SECOND + FIRST + END)
-    submit("cy", "")
+    submit("cy", FIRST + SECOND + END, answer=b"")
     submit("di", "", step="RUN echo typo >/node.py")
     submit("ed", FIRST + SECOND + END)
-    result, feedback = check_class(tmp_path, "--seconds", "20")
-    outcomes = {"al": "not-finished", "bo": "mistake", "cy": "not-tested", "di": "does-not-start", "ed": "no-mistake"}
-    assert result == (0, outcomes), feedback
+    code, table, feedback = check_class(tmp_path, "--messages", "2", "--pauses", "2", "--idle", "10")
+    outcomes = {"al": "not-finished", "bo": "mistake", "cy": "no-mistake", "di": "does-not-start", "ed": "no-mistake"}
+    assert table["outcome"] == outcomes, feedback
+    assert table["under_pauses"] == {"al": "", "bo": "", "cy": "not-tested", "di": "", "ed": "not-tested"}, feedback
+    assert "&& votesync chaos --kinds pause --seed 1" in feedback
+    assert code == 0

@@ -1,0 +1,59 @@
+"""examples/check_projects.py gives `no-mistake` only with evidence that the run was complete."""
+
+import runpy
+
+import pytest
+
+from tests.support.cli import ROOT
+
+SCRIPT = runpy.run_path(str(ROOT / "examples/check_projects.py"))
+FINISHED = [SCRIPT["Service"]("client", exit_code=0)]
+CRASHED = [SCRIPT["Service"]("client", exit_code=1)]
+RUNNING = [SCRIPT["Service"]("client", exit_code=None)]
+
+
+def decide(clients, *, required, written=30, verify="no-mistake", so_far="no-mistake"):
+    summary = {"outcome": verify, "outcome_so_far": so_far, "blocks": written, "outcome_sentence": "", "sentence_so_far": ""}
+    return SCRIPT["decide_outcome"](summary, clients, required)[0]
+
+
+@pytest.mark.parametrize(
+    ("clients", "outcome"),
+    [
+        pytest.param(FINISHED, "no-mistake", id="the client has finished"),
+        pytest.param(RUNNING, "not-finished", id="a client that the script has started still waits"),
+        pytest.param(CRASHED, "not-finished", id="a client that the script has started has crashed"),
+        pytest.param([], "completion-unknown", id="the clients mount shared_data and count as nodes"),
+    ],
+)
+def test_without_a_required_number_only_finished_clients_show_a_complete_run(clients, outcome):
+    assert decide(clients, required=None) == outcome
+
+
+def test_clients_that_never_exit_cost_nothing_with_the_required_messages():
+    assert decide(RUNNING, required=30, written=30, verify="not-finished") == "no-mistake"
+
+
+def test_clients_that_never_exit_do_not_hide_a_message_that_was_written_twice():
+    assert decide(RUNNING, required=30, written=31, verify="not-finished", so_far="possible-mistake") == "possible-mistake"
+
+
+def test_a_project_with_too_few_messages_has_not_finished_although_its_clients_have():
+    assert decide(FINISHED, required=30, written=29) == "not-finished"
+
+
+def test_a_broken_rule_counts_even_with_too_few_messages():
+    assert decide(RUNNING, required=30, written=6, verify="mistake", so_far="mistake") == "mistake"
+
+
+@pytest.mark.parametrize(
+    ("written", "tested_pauses", "outcome"),
+    [
+        pytest.param(30, 5, "no-mistake", id="the clients are done and stay"),
+        pytest.param(27, 5, "not-finished", id="the nodes hang after a pause"),
+        pytest.param(30, 0, "not-tested", id="the clients were done before the first pause"),
+    ],
+)
+def test_a_file_that_stops_under_pauses_passes_with_the_required_messages_and_a_tested_pause(written, tested_pauses, outcome):
+    summary = {"outcome": "not-finished", "messages": written, "under_load": tested_pauses, "explanation": []}
+    assert SCRIPT["decide_paused_outcome"](summary, required=30, has_stopped_early=False)[0] == outcome
