@@ -1,6 +1,6 @@
 """Measures how many runs of the wrong solutions `chaos --kinds pause` catches, and that it blames no correct one.
 
-    python -m tests.solutions [--runs 3] [--jobs 2] [--calm] [NAME ...]
+    python -m tests.solutions [--runs 3] [--jobs 2] [--messages 50] [--calm] [NAME ...]
 
 It needs Docker with Compose. The seeds count from 1. The exit code is 1 if a target is missed.
 """
@@ -20,7 +20,6 @@ from tests.e2e.docker.docker_cluster import list_tags, remove_tags, wipe
 from tests.support.cli import python
 
 HERE = Path(__file__).parent
-MESSAGES = 50  # of each client
 TARGET = 0.9  # of the wrong runs
 BLAMES = ("mistake", "possible-mistake", "stuck")
 
@@ -32,13 +31,15 @@ class Run(NamedTuple):
     outcome: str
 
 
-def run_solution(solution, seed, is_calm):
+def run_solution(solution, seed, messages, is_calm):
     """Test a copy of a solution as a student would, and print what votesync has said."""
     name = f"vst{os.getpid()}-{seed}-{solution.replace('_', '-')}"
     with tempfile.TemporaryDirectory() as parent:
         directory = shutil.copytree(HERE / "common", Path(parent, name))
         shutil.copytree(HERE / solution, directory, dirs_exist_ok=True)
-        expected = MESSAGES * (directory / "docker-compose.yml").read_text("utf-8").count("client.py")
+        client = directory / "client.py"
+        client.write_text(client.read_text("utf-8").replace("range(50)", f"range({messages})"), "utf-8")
+        expected = messages * (directory / "docker-compose.yml").read_text("utf-8").count("client.py")
 
         def votesync(words, code=None):
             return python("-m", "votesync_cli", *words.split(), code=code, cwd=directory, timeout=900)
@@ -75,11 +76,12 @@ def main():
     parser.add_argument("names", nargs="*", default=sorted(path.parent.name for path in HERE.glob("*/docker-compose.yml")))
     parser.add_argument("--runs", type=int, default=3, help="of each solution")
     parser.add_argument("--jobs", type=int, default=2, help="projects at once")
+    parser.add_argument("--messages", type=int, default=50, help="of each client")
     parser.add_argument("--calm", action="store_true", help="run `verify` without pauses instead, for comparison")
     options = parser.parse_args()
 
     def repeat_solution(name):  # one run after the other, since some solutions have a `container_name`
-        return [run_solution(name, seed, options.calm) for seed in range(1, options.runs + 1)]
+        return [run_solution(name, seed, options.messages, options.calm) for seed in range(1, options.runs + 1)]
 
     with ThreadPoolExecutor(options.jobs) as pool:
         runs = [run for repeated in pool.map(repeat_solution, options.names) for run in repeated]

@@ -64,7 +64,7 @@ def _describe_shortage(load: FileLoad) -> str:
     if load.ending == "finished" and not load.tested:
         return (
             f"the clients had finished before the first {load.noun} ended. Each has to send at least {MIN_MESSAGES} messages"
-            " while chaos runs, for example 50 that are 0.2 s apart"
+            " while chaos runs, for example 200 that are 0.2 s apart"
         )
     clients = max(1, load.clients)
     minimum = MIN_MESSAGES * clients
