@@ -125,6 +125,8 @@ def wait_for_recovery(
         size = file_size()
         if running and not wait_until(lambda: file_size() > size or not traffic.is_waiting(), deadline - time.monotonic()):
             failures.append(f"no progress for {limit:g} s after the faults were healed: nothing was written")
+    # The user's nodes need not report their progress, and may end when their clients are stopped.
+    reports_progress = project.node_kind.is_built_in or any(node.report.written is not None for node in statuses())
     _, errors = query_in_parallel(running, lambda name: engine.stop(project, name, 10.0))
     still_running = _list_running_clients(engine, project)  # `up` may have removed some meanwhile
     failures += [f"{name} could not be stopped: {errors[name].message}" for name in still_running if name in errors]
@@ -133,12 +135,10 @@ def wait_for_recovery(
         reports = [node.report for node in statuses() if node.has_answered]
         if len(reports) != len(project.nodes):
             return False
-        if not project.node_kind.is_built_in and all(report.written is None for report in reports):
-            return True  # custom nodes need not report their progress
         positions = {(report.decided, report.written, report.queue or 0) for report in reports}
         return positions == {(reports[0].decided, file_size(), 0)}
 
-    if not wait_until(have_converged, deadline + limit - time.monotonic()):
+    if reports_progress and not wait_until(have_converged, deadline + limit - time.monotonic()):
         failures.append(
             f"the nodes did not converge on the same round and file size with empty queues ({describe_progress(statuses())})"
         )

@@ -131,6 +131,15 @@ def test_nodes_of_the_user_need_not_report_their_progress(tmp_path):
     assert HealedCluster(tmp_path, ONLY_HEALTHY, kind=LINKED).list_failures() == []
 
 
+def test_a_node_of_the_user_may_end_because_chaos_stops_its_client(tmp_path):
+    class FragileCluster(HealedCluster):
+        def stop(self, project, name, timeout=10.0):
+            super().stop(project, name)
+            self.kill(project, "cluster_sync_1")
+
+    assert FragileCluster(tmp_path, ONLY_HEALTHY, kind=LINKED).list_failures() == []
+
+
 def test_nodes_of_the_user_that_report_their_progress_have_to_agree(tmp_path):
     (failure,) = HealedCluster(tmp_path, UP_TO_DATE, UP_TO_DATE | {"decided": 1}, kind=LINKED).list_failures()
     assert failure.startswith("the nodes did not converge")
