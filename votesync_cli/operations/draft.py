@@ -484,17 +484,18 @@ def _read_existing(path: Path, *, force: bool, from_defaults: bool) -> tuple[str
 def _service_user(global_options: GlobalOptions, old_text: str | None) -> tuple[int, int]:
     """Return the uid and gid that the services run as: the user's, or root's inside the containers of rootless Docker.
 
-    The old file's value is kept if it is one of these two.
+    The old file's value is kept if it is one of these two. A restore asks Docker again, since it may be on another machine.
     """
     user = invoking_user()
     match = _USER.search(old_text or "")
     before = (int(match[1]), int(match[2])) if match is not None else None
-    if before in {user, (0, 0)}:
-        return before
+    kept = before if before in {user, (0, 0)} else None
+    if kept and not os.path.exists(StatePaths.of(compose_file_path(global_options).parent).restore):
+        return kept
     if user != (0, 0) and global_options.engine in {None, "auto", "docker"}:
         with suppress_and_log(EnvironmentFault), contextlib.closing(selection.connect_docker()) as docker:
             return (0, 0) if docker.rootless else user
-    return user
+    return kept or user
 
 
 def _build_spec(

@@ -11,8 +11,10 @@ from unittest import mock
 
 import pytest
 
+from tests.e2e.workspace import Workspace
 from tests.support.cli import python, votesync
 from tests.support.docker_api import FakeDocker
+from tests.support.stopped_cluster import has_run
 from votesync_cli.cluster.engines.docker.connection import remote_engine_address
 from votesync_cli.cluster.engines.docker.create import Isolation, create_request
 from votesync_cli.cluster.engines.docker.engine import DockerEngine
@@ -300,6 +302,18 @@ def test_a_new_file_has_the_user_that_can_write_on_this_engine(fake, tmp_path, e
     fake.on("GET", "/info", {"ServerVersion": "4.3.1", **engine})
     votesync(tmp_path, "generate", "--nodes", "1", DOCKER_HOST=fake.host, SUDO_UID="1234", SUDO_GID="1234")
     assert f'user: "{user}"' in (tmp_path / "compose.yml").read_text("utf-8")
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can be somebody who used sudo")
+def test_the_nodes_of_root_s_backup_run_as_the_user_who_restores_it(fake, tmp_path):
+    fake.on("GET", "/info", {"ServerVersion": "28.0.0"})
+    lab = Workspace(tmp_path / "lab", SUDO_UID="0", SUDO_GID="0")
+    lab.cli("generate", "--nodes", "1")
+    has_run(lab.project)
+    lab.cli("backup", "--engine", "local", "../saved")
+    new = Workspace(tmp_path / "new", DOCKER_HOST=fake.host, SUDO_UID="1234", SUDO_GID="1234")
+    new.cli("restore", "../saved", "--engine", "docker")
+    assert new.project.nodes[0].user == "1234:1234"
 
 
 @pytest.mark.parametrize(
