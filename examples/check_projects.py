@@ -425,7 +425,7 @@ def main() -> int:
     parser.add_argument(
         "--idle", type=int, default=20, metavar="SECONDS", help="end a run that writes nothing for so long (%(default)s)"
     )
-    parser.add_argument("--pauses", type=int, default=30, metavar="SECONDS", help="of the run under pauses, or 0 (%(default)s)")
+    parser.add_argument("--pauses", type=int, default=45, metavar="SECONDS", help="of the run under pauses, or 0 (%(default)s)")
     options = parser.parse_args()
     for name, minimum in {"seconds": 1, "messages": 1, "idle": 1, "pauses": 0}.items():
         value = getattr(options, name)
