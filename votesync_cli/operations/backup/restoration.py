@@ -161,7 +161,7 @@ def _prepare_project(global_options: GlobalOptions, manifest: Manifest, staging:
     is_renamed = global_options.project not in {None, manifest.project}
     if is_renamed:
         project.paths.cluster_id.unlink(missing_ok=True)
-    if is_renamed or is_original_elsewhere:
+    if is_renamed or (is_original_elsewhere and _has_cluster(manifest.engine, replace(project, name=manifest.project))):
         mark_as_separate(project)
     elif identity and not selection.find_capabilities(manifest.engine).has_remote_files:
         _require_free_name(manifest.engine, replace(project, name=manifest.project), identity)
@@ -190,13 +190,16 @@ def _prepare_project(global_options: GlobalOptions, manifest: Manifest, staging:
     return project
 
 
-def _require_free_name(engine_name: str, project: ComposeProject, identity: str | None = None) -> None:
-    """Refuse if an engine answers, and has journals or services under the project's name (and with this `identity`, if any)."""
-    is_taken = False
+def _has_cluster(engine_name: str, project: ComposeProject, identity: str | None = None) -> bool:
+    """Return whether an engine answers, and has journals or services with the project's name (and this `identity`, if any)."""
     with suppress_and_log(VotesyncError), contextlib.closing(selection.connect_engine(engine_name)) as engine:
-        services = [service for service in engine.observe(project) if identity in {None, service.cluster_id}]
-        is_taken = bool(services) or engine.has_remote_journals(project)
-    if not is_taken:
+        has_services = any(identity in {None, service.cluster_id} for service in engine.observe(project))
+        return has_services or engine.has_remote_journals(project)
+    return False
+
+
+def _require_free_name(engine_name: str, project: ComposeProject, identity: str | None = None) -> None:
+    if not _has_cluster(engine_name, project, identity):
         return
     flags = ProjectFlags(project.name, engine=engine_name)  # the directory may have lost its record of the engine
     removal = f"{format_command('down', flags)} in its directory. If you have moved that directory, move it back for this"

@@ -424,11 +424,19 @@ def test_a_trial_is_another_cluster_of_the_next_generation(intact, saved, empty)
     assert (empty.directory / ".votesync/last-engine-trial").read_text() == "local\n"
 
 
-def test_a_restore_beside_the_original_s_directory_is_a_separate_cluster(lab, empty):
+@pytest.mark.parametrize(
+    ("has_journals", "separate"),
+    [pytest.param(True, True, id="the original is only down"), pytest.param(False, False, id="all its hosts are lost")],
+)
+def test_a_restore_beside_the_original_s_directory_is_separate_only_while_its_cluster_exists(
+    lab, saved, empty, monkeypatch, has_journals, separate
+):
+    monkeypatch.setitem(selection.ENGINES, "swarm", lambda: MemorySwarm(has_journals=has_journals))
     record_cluster_id(lab.project)
     lab.cli(*BACKUP)
-    empty.cli(*RESTORE)
-    assert is_separate(sketch_project(empty.directory))
+    saved.write_bytes(repack(saved.read_bytes(), engine="swarm"))
+    empty.cli(*RESTORE, "--engine", "local")
+    assert is_separate(sketch_project(empty.directory)) is separate
 
 
 @pytest.mark.parametrize(
