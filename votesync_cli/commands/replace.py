@@ -17,7 +17,7 @@ from votesync_cli.cluster.project import removal
 from votesync_cli.cluster.project.state import Intent
 from votesync_cli.cluster.project.typed_names import join_display_names
 from votesync_cli.commands.options import TimeoutOption
-from votesync_cli.errors import UsageError
+from votesync_cli.errors import CommandFailed, UsageError
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.saving import create_mounted_directories
@@ -54,6 +54,9 @@ def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutO
         removal.plan_retirement(project, service.name)
         wait_until_replaceable(engine, project, service.id, min(timeout, SETTLE_SECONDS))
         services = engine.observe(project)
+        if len(project.nodes) == 1 and sum(current.role == "node" for current in services) == 1:
+            problem = "A new node would get its messages from the other nodes, but there are none."
+            raise CommandFailed(problem, f"Add one first, with {format_command('up --nodes 2')}.")
         observed = next((current for current in services if current.service == service.name), None)
         if observed is not None and observed.host:
             problem = f": {observed.problem}" if observed.problem else ""
