@@ -301,14 +301,9 @@ def check_paused_run(project: Project, result: Path, options: argparse.Namespace
         raise NotGraded(failure.notes)
     words = f"chaos --kinds pause --seed 1 --for {options.pauses}s --drain {options.idle}s"
     summary = read_summary(project.run_votesync(f"{words} --json", seconds=options.pauses + COMMAND_SECONDS))
-    content = project.read_output()
-    (result / "output-under-pauses.txt").write_bytes(content)
-    has_stopped_early = False
-    # Without the field `written`, the project has histories, and `chaos` has stopped its clients.
-    if options.messages and "written" in summary and summary["outcome"] in ("no-mistake", "not-tested"):
-        has_stopped_early = not project.wait_until(
-            lambda: project.has_messages(options.messages) or project.read_output() != content, options.idle
-        )
+    (result / "output-under-pauses.txt").write_bytes(project.read_output())
+    lacks_messages = summary["clients_ended"] and summary["messages"] < (options.messages or 0)
+    has_stopped_early = lacks_messages and summary["outcome"] in ("no-mistake", "not-tested")
     outcome, lines = decide_paused_outcome(summary, options.messages, has_stopped_early=has_stopped_early)
     commands = ["votesync up --fresh", f"votesync {words}"]
     if others := " ".join(project.other_services):

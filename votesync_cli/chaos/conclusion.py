@@ -15,6 +15,10 @@ from votesync_cli.verify.verdict import Report, Status
 
 Ending = Literal["writing", "finished", "stalled"]  # what the nodes and their clients did after the last fault
 _RECENT_S = 4.0  # for which another pause may have held a node back after its own
+REPEATED_CLIENTS = (
+    "the clients had finished, so chaos started them again, which your nodes need not support."
+    " Let them still be sending when it begins, for example 50 messages that are 0.5 s apart"
+)
 HEADINGS = {
     RunOutcome.MISTAKE: "Mistake found",
     RunOutcome.POSSIBLE_MISTAKE: "Possible mistake",

@@ -127,9 +127,7 @@ def wait_for_recovery(
             failures.append(f"no progress for {limit:g} s after the faults were healed: nothing was written")
     # The user's nodes need not report their progress, and may end when their clients are stopped.
     reports_progress = project.node_kind.is_built_in or any(node.report.written is not None for node in statuses())
-    _, errors = query_in_parallel(running, lambda name: engine.stop(project, name, 10.0))
-    still_running = _list_running_clients(engine, project)  # `up` may have removed some meanwhile
-    failures += [f"{name} could not be stopped: {errors[name].message}" for name in still_running if name in errors]
+    failures += stop_clients(engine, project)
 
     def have_converged() -> bool:
         reports = [node.report for node in statuses() if node.has_answered]
@@ -143,6 +141,13 @@ def wait_for_recovery(
             f"the nodes did not converge on the same round and file size with empty queues ({describe_progress(statuses())})"
         )
     return failures
+
+
+def stop_clients(engine: Engine, project: ComposeProject) -> list[str]:
+    """Stop the clients that run, and return a sentence for each one that cannot be stopped."""
+    _, errors = query_in_parallel(_list_running_clients(engine, project), lambda name: engine.stop(project, name, 10.0))
+    still_running = _list_running_clients(engine, project)  # `up` may have removed some meanwhile
+    return [f"{name} could not be stopped: {errors[name].message}" for name in still_running if name in errors]
 
 
 def _list_running_clients(engine: Engine, project: ComposeProject) -> list[str]:

@@ -65,6 +65,7 @@ class ChaosRun:
     is_brief: bool = False  # a terminal shows only the latest fault
     started_at: float = 0.0  # the Unix time from which the schedule counts
     have_clients_ended: bool = False
+    has_repeated_clients: bool = False  # it has started clients without histories again, since all had finished before it
     growth: FileGrowth = field(init=False)
     outcomes: list[Outcome] = field(default_factory=list)
     unexpected_exits: dict[str, str] = field(default_factory=dict)
@@ -88,7 +89,7 @@ class ChaosRun:
 
     @property
     def controls_clients(self) -> bool:
-        """Whether this run starts clients again, and stops them at its end.
+        """Whether this run starts each client again that ends, and stops the clients before it checks the file.
 
         A client without a history counts from its first message again, and a correct node may not survive that, or a stop.
         """
@@ -161,6 +162,12 @@ class ChaosRun:
 
     def _inject_all(self) -> None:
         self._check_services()  # restarting the clients can take seconds, which are no part of the schedule
+        if self.have_clients_ended:
+            self.has_repeated_clients = True
+            self.have_clients_ended = False
+            query_in_parallel(
+                [client.name for client in self.project.repeatable_clients], partial(self._restore, action="start")
+            )
         start = checked_at = time.monotonic()
         self.started_at = self.read_time()
         if self.news is not None:

@@ -18,7 +18,7 @@ from node_runtime.protocol.fault_kinds import FAULT_KINDS, LOCAL_KINDS
 from node_runtime.protocol.messages import MAX_NODES
 from votesync_cli.advice import format_command, format_command_line
 from votesync_cli.chaos import evaluation
-from votesync_cli.chaos.conclusion import Ending, excuse_open_round, list_doubts
+from votesync_cli.chaos.conclusion import REPEATED_CLIENTS, Ending, excuse_open_round, list_doubts
 from votesync_cli.chaos.explanation import describe_findings, describe_pass, show_violation
 from votesync_cli.chaos.inject import RESPONSE_TIMEOUT_S, allows_faults
 from votesync_cli.chaos.news import ChaosNews
@@ -222,6 +222,9 @@ def _run_chaos(
     checked = _check_file(run, ending)
     result = _judge_run(run, checked, traffic, settings, ending, failures, obstacle)
     _save_verdict(checked.run_evidence, result)
+    if not run.controls_clients:  # after the check, since a correct node need not survive the end of its client
+        for problem in evaluation.stop_clients(engine, project):
+            print_progress(problem)
     if run.is_brief:
         return CommandResult(result.explanation, (), result.exit_code)
     if run.news:
@@ -254,7 +257,7 @@ def _wait_for_nodes(
         run.print_news(is_last=True)
         run.print_step(f"The clients are stopped, the nodes keep running. {format_command('up')} restarts the clients.")
     show_status_line("")
-    failures = list(run.unexpected_exits.values())
+    failures = [] if run.has_repeated_clients else list(run.unexpected_exits.values())
     if not run.start_errors:  # a cluster with nodes missing cannot be expected to drain
         failures += undrained
     return "stalled" if undrained else ending, failures
@@ -264,7 +267,7 @@ def _check_file(run: ChaosRun, ending: Ending) -> CheckedRun:
     """Check the file as `verify` does. The user's nodes need not end a round in which the run has ended."""
     found = find_project_evidence(run.project, run.engine, wait_seconds=ROUND_END_WAIT_SECONDS)
     checked = check_run(found, CheckOptions(keeps_logs=True, saves="never"))
-    if ending == "writing" and not run.project.node_kind.is_built_in:
+    if (ending == "writing" or run.has_repeated_clients) and not run.project.node_kind.is_built_in:
         checked = checked._replace(report=excuse_open_round(checked.report))
     record_verdict(checked.run_evidence, "verify", checked.report.to_json())
     return checked
@@ -303,7 +306,8 @@ def _judge_run(
         load = run.measure_load(report.blocks, ending)
         written = load.written
         counts = replace(counts, under_load=load.tested)
-        doubts += list_doubts(report, load, has_stopped_clients=run.controls_clients)
+        found = list(list_doubts(report, load, has_stopped_clients=run.controls_clients))
+        doubts += [(Outcome.NOT_TESTED, REPEATED_CLIENTS)] if found and run.has_repeated_clients else found
     result = ChaosResult(
         settings.seed,
         settings.seconds,
@@ -323,6 +327,8 @@ def _judge_run(
     findings = [(Outcome.MISTAKE, each) for each in (*failures, *(RULES[verdict.rule].failure for verdict in report.failed))]
     if not failures and all(verdict.rule == "complete" for verdict in report.failed):  # a stall explains an open round
         findings += doubts
+    elif run.has_repeated_clients:
+        findings = [(Outcome.POSSIBLE_MISTAKE, f"{findings[0][1]}. But {REPEATED_CLIENTS}")]
     return _add_explanation(result, run, checked, findings, settings.options)
 
 
@@ -337,7 +343,7 @@ def _add_explanation(
         outcome = Outcome.NO_MISTAKE
         explanation = tuple(describe_pass(run, report, result.counts.under_load))
     fields = {"outcome": outcome.value, "explanation": _render_text(explanation).splitlines(), "messages": report.blocks}
-    fields["stalled"] = Outcome.NOT_FINISHED in dict(findings)
+    fields |= {"stalled": Outcome.NOT_FINISHED in dict(findings), "clients_ended": run.have_clients_ended}
     return replace(result, explanation=explanation, outcome_fields=fields)
 
 

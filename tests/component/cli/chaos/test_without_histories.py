@@ -1,4 +1,4 @@
-"""`chaos` for a student's project without histories: the file shows the load, and the clients are left alone."""
+"""`chaos` for a student's project without histories: the file shows the load."""
 
 import contextlib
 import json
@@ -61,7 +61,7 @@ def test_a_pause_after_which_the_file_grows_is_passed(solution):
     solution.text = TEN_MESSAGES
     said = solution.run_chaos(is_terminal=True)
     assert said.splitlines()[0] == "No mistake found after 1 pause: 10 messages are in 5 rounds."
-    assert solution.services["client0"].state == "running"
+    assert solution.services["client0"].state == "exited"
 
 
 def test_no_count_of_acknowledgements_is_printed(solution):
@@ -104,13 +104,26 @@ def test_messages_from_before_the_run_are_no_load(solution):
     assert "got 6 messages during this test, and a verdict needs 10. Let each client send at least 4 more" in doubt
 
 
-def test_if_the_clients_have_finished_the_run_ends_without_starting_them_again(solution):
+@pytest.mark.parametrize(
+    ("text", "exits", "outcome", "code"),
+    [
+        pytest.param(TEN_MESSAGES, {}, "no-mistake", 0, id="the nodes serve them again"),
+        pytest.param(OPEN_ROUND, {}, "not-tested", 3, id="the nodes hang within a round"),
+        pytest.param(b"", {"node0": 1}, "not-tested", 3, id="a node crashes"),
+        pytest.param(UNSORTED_ROUND, {}, "possible-mistake", 1, id="a round is unsorted, perhaps because of old votes"),
+    ],
+)
+def test_clients_that_had_finished_are_started_again_which_proves_no_mistake(solution, text, exits, outcome, code):
     solution.project.output.write_bytes(TEN_MESSAGES)
     solution.stop(solution.project, "client0")
-    verdict = solution.judge("--for", "600s", code=3)
-    assert verdict["faults"] == 0
-    assert verdict["doubts"][0].startswith("the clients had finished before the first pause")
-    assert solution.services["client0"].state == "exited"
+    solution.text = TEN_MESSAGES + text
+    solution.exits = exits
+    assert solution.judge(code=code)["outcome"] == outcome
+
+
+def test_the_run_ends_early_once_the_clients_have_finished(solution):
+    solution.pause = lambda project, _: solution.stop(project, "client0")
+    assert solution.judge("--for", "600s", code=3)["clients_ended"] is True
 
 
 def test_a_pause_after_which_the_file_stays_as_it_is_is_not_passed(solution):
