@@ -17,7 +17,7 @@ Ending = Literal["writing", "finished", "stalled"]  # what the nodes and their c
 _RECENT_S = 4.0  # for which another pause may have held a node back after its own
 REPEATED_CLIENTS = (
     "the clients had finished, so chaos started them again, which your nodes need not support."
-    " Let them still be sending when it begins, for example 50 messages that are 0.5 s apart"
+    " Let them still be sending when it begins, for example 200 messages that are 0.2 s apart"
 )
 HEADINGS = {
     RunOutcome.MISTAKE: "Mistake found",
@@ -65,9 +65,10 @@ def has_compared_anything(report: Report) -> bool:
 
 def _describe_shortage(load: FileLoad) -> str:
     """Return how much more the clients have to send for a verdict; "" if they have sent enough."""
-    if load.ending == "finished" and not load.tested:
+    if load.ending != "writing" and not load.tested:
+        cause = "the clients had finished" if load.ending == "finished" else "the file had stopped growing"
         return (
-            f"the clients had finished before the first {load.noun} ended. Each has to send at least {MIN_MESSAGES} messages"
+            f"{cause} before the first {load.noun} ended. Each client has to send at least {MIN_MESSAGES} messages"
             " while chaos runs, for example 200 that are 0.2 s apart"
         )
     clients = max(1, load.clients)

@@ -118,6 +118,8 @@ class ChaosRun:
     def wait_for_round(self, limit: float) -> Ending:
         """After the faults, wait up to `limit` seconds until a round ends, or the clients and then the nodes have finished."""
         healed_at = self.read_time()
+        if healed_at - self.growth.times[-1] > STALL_SECONDS:  # the file has stopped long before the last fault
+            limit = min(limit, STALL_SECONDS)
         for _ in poll_for(limit):
             self.engine.fetch_files(self.project)
             self.growth.measure_size(self.read_time())
