@@ -20,6 +20,7 @@ from node_runtime.file_system import is_same_path
 from node_runtime.state_paths import StatePaths
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.project.compose.images import is_generated_name
+from votesync_cli.cluster.project.journals import has_name_on_swarm
 from votesync_cli.cluster.project.path_text import decode_path, encode_resolved_path
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import ComposeProject
@@ -75,7 +76,17 @@ def is_separate(project: ComposeProject) -> bool:
 
 def is_other_identity(project: ComposeProject, swarm_id: str | None) -> bool:
     """Return whether a swarm's cluster with this identity, or without any, cannot be the project's."""
-    return is_separate(project) if swarm_id is None else read_cluster_id(project) not in {None, swarm_id}
+    if swarm_id is None:
+        return is_separate(project) and not has_name_on_swarm(project)
+    return read_cluster_id(project) not in {None, swarm_id}
+
+
+def adopt_identity(project: ComposeProject, swarm_id: str | None) -> None:
+    """Let the nodes that this directory recreates keep the identity that they have, or have none. Raises: EnvironmentFault."""
+    if swarm_id is not None and read_cluster_id(project) is None:
+        mark_as_separate(project, swarm_id)
+    elif swarm_id is None and is_separate(project) and has_name_on_swarm(project):  # another directory has started over
+        write_file(project.paths.cluster_id, json.dumps(_read_record(project.directory) | {"separate": False}) + "\n")
 
 
 def _write_identity(project: ComposeProject, cluster_id: str) -> None:

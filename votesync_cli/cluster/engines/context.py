@@ -200,7 +200,7 @@ def open_engine(global_options: GlobalOptions, project: ComposeProject, *, only_
 
 
 def _advise_on_foreign_cluster(global_options: GlobalOptions, project: ComposeProject) -> str:
-    way = "choose another name with -p NAME"
+    way = "leave out -p, or give it another name" if global_options.project else "choose another name with -p NAME"
     if global_options.project is None and os.environ.get("COMPOSE_PROJECT_NAME"):
         way = "unset COMPOSE_PROJECT_NAME in your shell"
     elif (last := selection.find_last_engine(project)) in selection.AUTOMATIC:

@@ -29,6 +29,7 @@ def read_directory_facts(project: ComposeProject) -> DirectoryFacts:
         is_restored=any("backup" in record for record in _read_recoveries(project)[-1:]),
         is_replaced=_is_replaced(project),
         prefers_swarm=selection.find_last_engine(project) == "swarm",
+        has_name_on_swarm=journals.has_name_on_swarm(project),
         has_seen_swarm=project.paths.swarm.exists(),
         runs_on_swarm=journals.runs_on_swarm(project),
     )
@@ -39,8 +40,7 @@ def _is_replaced(project: ComposeProject) -> bool:
     successor = ownership.load_project_in_old_place(project)
     if successor is None or uploads.find_local_journals(successor):
         return False
-    # For a project without services, only the records under this very name count.
-    is_on_swarm = selection.find_last_engine(replace(successor, name=project.name, services=())) == "swarm"
+    is_on_swarm = journals.has_name_on_swarm(replace(successor, name=project.name))
     known = _read_recoveries(project)
     return is_on_swarm and any("backup" in record and record not in known for record in _read_recoveries(successor))
 

@@ -40,6 +40,7 @@ class DirectoryFacts:
     is_restored: bool = False  # its last recovery was the restore of a backup
     is_replaced: bool = False  # it was moved away, and a backup that was restored in its old place runs on the swarm
     prefers_swarm: bool = False  # the swarm is its last engine
+    has_name_on_swarm: bool = False  # and that was under the name which the command uses
     has_seen_swarm: bool = False  # a command has listed a swarm's services from here
     runs_on_swarm: bool = False  # it has started the swarm's services, and has not removed them
 
@@ -65,9 +66,10 @@ def locate_journals(directory: DirectoryFacts, swarm: SwarmFacts | None = None) 
         if directory.are_journals_waiting:
             return Place.WAITING
         return Place.HOSTS if swarm is None and directory.prefers_swarm and not has_own_journals else Place.HERE
-    if swarm.has_other_identity or directory.is_replaced:
-        return Place.FOREIGN
-    if has_own_journals and directory.is_restored and (swarm.has_services or directory.prefers_swarm):
+    if has_own_journals and not (swarm.has_services or directory.prefers_swarm):
+        return Place.BOTH  # the project moves to a swarm, and `recover` may replace the journals there
+    is_trial = directory.is_restored and (has_own_journals or (swarm.is_older and not directory.has_name_on_swarm))
+    if is_trial or swarm.has_other_identity or directory.is_replaced:
         return Place.FOREIGN
     if not swarm.has_services:
         return Place.BOTH if has_own_journals or swarm.is_older else Place.HOSTS

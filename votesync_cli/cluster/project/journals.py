@@ -201,8 +201,17 @@ def mark_recovered(project: ComposeProject, identities: Mapping[str, str]) -> No
 
 def runs_on_swarm(project: ComposeProject) -> bool:
     """Return whether the directory has started the project's services on a swarm, and has not removed them."""
+    return _names_swarm(project.paths.locate_engine_record(project.name))
+
+
+def has_name_on_swarm(project: ComposeProject) -> bool:
+    """Return whether the swarm is the directory's present or last engine under this very project name."""
+    return runs_on_swarm(project) or _names_swarm(project.paths.locate_last_engine_record(project.name))
+
+
+def _names_swarm(record: Path) -> bool:
     with suppress_and_log(OSError):
-        return project.paths.locate_engine_record(project.name).read_bytes().strip() == b"swarm"
+        return record.read_bytes().strip() == b"swarm"
     return False
 
 

@@ -114,7 +114,9 @@ class SwarmEngine(Engine):
         if project.name not in with_keys:
             for name in with_keys or owners.keys() & {project.name}:
                 print_note(f"The swarm has a cluster named {name}. If you mean it, add --engine swarm -p {name}.")
-        return project.name in with_keys and not self.inspect_hosts(project).has_other_identity
+            return False
+        swarm = self.inspect_hosts(project)
+        return not (swarm.has_other_identity or swarm.is_older)
 
     def restore_records(self, project: ComposeProject, *, takes_over: bool = False) -> bool:
         return preflight.restore_records(self.manager, self.supervisors, project, takes_over=takes_over)

@@ -84,9 +84,8 @@ def restore_records(manager: SwarmManager, supervisors: Supervisors, project: Co
         if has_other_size or (first == recorded and count > len(project.nodes) and not project.members_changed):
             problem = f"The cluster has {plural(count, 'node')}, which {project.file.name} does not describe."
             raise CheckFailed(problem, f"Run {format_command(f'up --nodes {count}')}.")
-    identity = _find_identity(records)
-    if identity and not has_other_cluster and cluster_id.read_cluster_id(project) is None:
-        cluster_id.mark_as_separate(project, identity)  # so the nodes keep it when this directory recreates them
+    if not has_other_cluster:
+        cluster_id.adopt_identity(project, _find_identity(records))
     generation = max(int(records[-1].get(labels.GENERATION, 0)), recovery.current_generation(project))
     if has_other_cluster or (first, generation) == (recorded, recovery.current_generation(project)):
         return False

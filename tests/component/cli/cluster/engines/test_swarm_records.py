@@ -18,6 +18,7 @@ from votesync_cli.cluster.deploy.exits import explain_timeout
 from votesync_cli.cluster.deploy.plan import effective_operations, plan
 from votesync_cli.cluster.engines import cluster_id, selection
 from votesync_cli.cluster.engines.docker.sdk_errors import DockerUnusable
+from votesync_cli.cluster.engines.journal_facts import find_journal_place
 from votesync_cli.cluster.engines.swarm import labels
 from votesync_cli.cluster.engines.swarm.connection import connect_supervisor
 from votesync_cli.cluster.engines.swarm.deployed import SwarmService
@@ -27,6 +28,7 @@ from votesync_cli.cluster.engines.swarm.placement import place_services
 from votesync_cli.cluster.engines.swarm.supervisors import local_directory, suggest_other_manager
 from votesync_cli.cluster.project import journals, recovery, uploads
 from votesync_cli.cluster.project.certificates import authority_of
+from votesync_cli.cluster.project.journal_place import Place
 from votesync_cli.cluster.project.state import Intent, ProjectState
 from votesync_cli.errors import CheckFailed, EnvironmentFault, TimedOut
 from votesync_cli.operations.survey import diagnose_project
@@ -361,7 +363,7 @@ def test_a_node_without_its_journal_does_not_become_a_new_voter_on_a_swarm(engin
 
 def test_a_swarms_old_journals_do_not_take_the_place_of_later_ones_here(engine, local_project):
     start(engine, local_project)
-    assert diagnose_project(engine, local_project).state is ProjectState.IN_USE
+    assert find_journal_place(local_project, engine) is Place.FOREIGN
     stop(engine, local_project)
     assert diagnose_project(engine, local_project).state is ProjectState.TWO_CLUSTERS
     selection.record_last_engine(local_project, "swarm")  # as 0.14.0 left a project that it had started on a swarm
@@ -445,3 +447,12 @@ def test_a_trial_does_not_take_the_original_for_its_own_although_it_has_the_keys
     cluster_id.mark_as_separate(trial, "7e57")
     assert engine.inspect_hosts(trial).has_other_identity
     assert not engine.has_cluster(trial)
+
+
+@pytest.mark.smoke
+def test_a_separate_cluster_stays_its_directorys_after_another_one_has_started_it_without_the_identity(engine, project):
+    cluster_id.mark_as_separate(project, "7e57")
+    selection.record_last_engine(project, "swarm")
+    assert find_journal_place(project, engine) is Place.HOSTS
+    engine.restore_records(project)
+    assert not cluster_id.is_separate(project)

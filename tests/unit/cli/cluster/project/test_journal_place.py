@@ -47,6 +47,11 @@ def test_a_cluster_with_another_identity_is_foreign(swarm):
     assert locate_journals(COPIES, replace(swarm, has_other_identity=True)) is Place.FOREIGN
 
 
+@in_any_state
+def test_a_trial_that_0_15_0_has_started_knows_its_original_by_the_older_generation_and_the_other_name(swarm):
+    assert locate_journals(replace(COPIES, is_restored=True), replace(swarm, is_older=True)) is Place.FOREIGN
+
+
 def test_a_running_cluster_is_foreign_to_a_local_project_of_the_same_name():
     assert locate_journals(LOCAL, RUNNING) is Place.FOREIGN
 
@@ -55,6 +60,11 @@ def test_a_running_cluster_is_foreign_to_a_local_project_of_the_same_name():
     ("directory", "swarm"),
     [
         pytest.param(LOCAL, replace(DOWN, is_older=True), id="the project has left the swarm with recover"),
+        pytest.param(
+            replace(LOCAL, is_restored=True),
+            replace(DOWN, has_other_identity=True),
+            id="a restore on Docker returns to the swarm",
+        ),
         pytest.param(LOCAL, replace(RUNNING, is_older=True), id="it was recovered while the swarm was unreachable"),
         pytest.param(replace(LOCAL, has_messages=False), RUNNING, id="a failed local start has left empty journals"),
     ],
