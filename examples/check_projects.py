@@ -288,11 +288,13 @@ def decide_paused_outcome(summary: dict[str, Any], required: int | None, *, has_
     count = summary["messages"]
     if has_stopped_early:
         return "not-finished", [f"Not finished: the file has stopped with {count} of the {required} required messages."]
-    if outcome != "not-finished" or required is None or count < required:
+    is_complete = required is not None and count >= required
+    if outcome != "no-mistake" and not (is_complete and outcome in ("not-finished", "not-tested")):
         return outcome, list(takewhile(lambda line: not line.startswith("To repeat"), summary["explanation"]))
-    if not summary["under_load"]:
-        return "not-tested", ["Not tested: the clients had sent all their messages before the first pause ended."]
-    return "no-mistake", [f"No mistake found: the file has {count} messages, and {required} are required."]
+    tested = summary.get("written", count)
+    if outcome == "not-tested" or not summary["under_load"] or 2 * tested < count:
+        return "not-tested", ["Not tested: too few of the messages were written under pauses. That is no mistake."]
+    return "no-mistake", [f"No mistake found in {count} messages, after {summary['under_load']} pauses. That is no proof."]
 
 
 def check_paused_run(project: Project, result: Path, options: argparse.Namespace) -> tuple[str, str]:
@@ -391,7 +393,7 @@ def check_submission(submission: Path, result: Path, stop: Event, transcript: li
         except (NotGraded, OSError) as error:
             cell, feedback = NOT_GRADED, str(error)
         transcript.append(f"Under pauses: {cell}\n{feedback}")
-        reason = f"\nUnder pauses: {feedback}" if cell == NOT_GRADED else ""
+        reason = f"\nUnder pauses: {feedback.partition('To repeat')[0]}" if cell in (NOT_GRADED, "not-tested") else ""
         return calm._replace(under_pauses=cell, notes=calm.notes + reason)
     finally:
         remove_images(name)

@@ -57,3 +57,8 @@ def test_a_broken_rule_counts_even_with_too_few_messages():
 def test_a_file_that_stops_under_pauses_passes_with_the_required_messages_and_a_tested_pause(written, tested_pauses, outcome):
     summary = {"outcome": "not-finished", "messages": written, "under_load": tested_pauses, "explanation": []}
     assert SCRIPT["decide_paused_outcome"](summary, required=30, has_stopped_early=False)[0] == outcome
+
+
+def test_a_run_that_was_mostly_over_before_the_pauses_is_no_pass():
+    summary = {"outcome": "no-mistake", "messages": 150, "written": 30, "under_load": 3, "explanation": []}
+    assert SCRIPT["decide_paused_outcome"](summary, required=150, has_stopped_early=False)[0] == "not-tested"
