@@ -43,15 +43,14 @@ class FileLoad(NamedTuple):
 
 def list_doubts(report: Report, load: FileLoad, *, has_stopped_clients: bool) -> Iterator[tuple[RunOutcome, str]]:
     """Yield the reasons why a run without histories is no pass, the most serious first."""
-    for note in report.findings:
-        if note.problem not in ("", FILE_HAS_STOPPED) and not (note.is_about_run and has_stopped_clients):
-            yield RunOutcome.POSSIBLE_MISTAKE, f"{note.problem}. {note.sentence.removesuffix('.')}"
-    if report.blocks and not has_compared_anything(report):
-        yield (
-            RunOutcome.ORDER_NOT_TESTED,
-            "no round has two times to compare, and no ENTER and LEAVE lines show who could write",
-        )
-    if shortage := _describe_shortage(load):
+    notes = [note for note in report.findings if not (note.is_about_run and has_stopped_clients)]
+    problems = [note for note in notes if note.problem not in ("", FILE_HAS_STOPPED)]
+    for note in problems:
+        yield RunOutcome.POSSIBLE_MISTAKE, f"{note.problem}. {note.sentence.removesuffix('.')}"
+    if report.blocks and not problems and not has_compared_anything(report):
+        advice = "To test a lock, print `ENTER <Unix time>` before each write, and `LEAVE <Unix time>` after it"
+        yield RunOutcome.ORDER_NOT_TESTED, f"no round has two times to compare. {advice}"
+    if not (load.ending == "stalled" and load.tested) and (shortage := _describe_shortage(load)):  # a stall explains it
         yield RunOutcome.NOT_TESTED, shortage
     if load.ending == "stalled":
         yield RunOutcome.NOT_FINISHED, _describe_stall(report, load)

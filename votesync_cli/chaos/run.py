@@ -115,6 +115,11 @@ class ChaosRun:
                 self._print_last_news()
                 show_status_line("")
 
+    def repeat_clients(self, names: Sequence[str]) -> None:
+        """Start clients again that had finished before this run."""
+        self.has_repeated_clients = True
+        query_in_parallel(names, partial(self._restore, action="start"))
+
     def wait_for_round(self, limit: float) -> Ending:
         """After the faults, wait up to `limit` seconds until a round ends, or the clients and then the nodes have finished."""
         healed_at = self.read_time()
@@ -164,12 +169,6 @@ class ChaosRun:
 
     def _inject_all(self) -> None:
         self._check_services()  # restarting the clients can take seconds, which are no part of the schedule
-        if self.have_clients_ended:
-            self.has_repeated_clients = True
-            self.have_clients_ended = False
-            query_in_parallel(
-                [client.name for client in self.project.repeatable_clients], partial(self._restore, action="start")
-            )
         start = checked_at = time.monotonic()
         self.started_at = self.read_time()
         if self.news is not None:

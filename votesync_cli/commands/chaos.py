@@ -27,7 +27,7 @@ from votesync_cli.chaos.results import ChaosResult, find_inconclusive_reasons, t
 from votesync_cli.chaos.run import ChaosRun
 from votesync_cli.cluster.deploy.fault_hints import name_active_faults
 from votesync_cli.cluster.deploy.readiness import agreed_leader
-from votesync_cli.cluster.engines.base import Engine, NodeStatus, ServiceState
+from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, NodeStatus, ServiceState
 from votesync_cli.cluster.engines.context import (
     compose_file_path,
     in_current_directory,
@@ -48,6 +48,7 @@ from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.evidence.reading.voting import logs_votes
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations.file_watch import FileWatch
 from votesync_cli.operations.up.steps import start_cluster
 from votesync_cli.operations.verification import CheckedRun, CheckOptions, check_run, list_private_directories, record_verdict
 from votesync_cli.progress import is_progress_on_terminal, print_note, print_progress, show_status_line
@@ -115,7 +116,10 @@ def chaos(
     warn_of_project_above(global_options)
     project = _ensure_cluster(global_options, nodes)
     if not project.node_kind.has_admin_socket and not set(FAULT_KINDS).isdisjoint(fault_kinds):
-        raise CommandFailed(no_links_error(project).message, f"Run {format_command('chaos --kinds kill,pause,stop')}.")
+        raise CommandFailed(
+            no_links_error(project).message,
+            f"Run {format_command('chaos --kinds pause')}. To test crashes too, use --kinds kill,pause,stop.",
+        )
     if not allows_faults(project) and not set(FAULT_KINDS).isdisjoint(fault_kinds):
         raise CommandFailed(
             f"Fault injection is off in project {project.name}.",
@@ -217,13 +221,18 @@ def _run_chaos(
     # Nodes with a protocol of their own never say that they are healthy.
     only_listen = not (project.node_kind.has_admin_socket or any(node.is_healthy for node in statuses))
     with run.news.follower if run.news else contextlib.nullcontext():
+        if not run.controls_clients:
+            _repeat_finished_clients(run)
         run.execute()
         ending, failures = _wait_for_nodes(run, traffic, settings.drain, only_listen=only_listen)
     checked = _check_file(run, ending)
     result = _judge_run(run, checked, traffic, settings, ending, failures, obstacle)
     _save_verdict(checked.run_evidence, result)
     if not run.controls_clients:  # after the check, since a correct node need not survive the end of its client
-        for problem in evaluation.stop_clients(engine, project):
+        run.print_step("Stopping the clients. The nodes keep running.")
+        problems = evaluation.stop_clients(engine, project)
+        show_status_line("")
+        for problem in problems:
             print_progress(problem)
     if run.is_brief:
         return CommandResult(result.explanation, (), result.exit_code)
@@ -241,6 +250,17 @@ def _announce_run(run: ChaosRun, settings: _Settings, record: Path) -> None:
     print_progress(f"Seed {settings.seed}: {len(run.plan)} faults in {settings.seconds:g} s, recorded in {record}.")
     if run.news is None:
         print_progress(_render_text([schedule_table(run.plan)]).rstrip())
+
+
+def _repeat_finished_clients(run: ChaosRun) -> None:
+    """Start the clients again if all have finished. The start is recorded, so that they may count from their first message."""
+    observed = run.engine.observe(run.project)
+    names = [client.name for client in run.project.repeatable_clients]
+    if names and {each.service for each in observed if each.state in EXITED_STATES}.issuperset(names):
+        watch = FileWatch(run.project, observed)
+        with watch.record_starts():
+            watch.prepare_start(names)
+            run.repeat_clients(names)
 
 
 def _wait_for_nodes(
