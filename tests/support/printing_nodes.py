@@ -32,9 +32,15 @@ class Nodes(MemoryEngine):
     def logs(self, project, names, **_):
         return (LogLine(name, line) for name in names for line in self.printed.get(name, ()))
 
+    def change(self, name, **fields):
+        self.services[name] = replace(self.services[name], **fields)
+
+    def change_all(self, **fields):
+        for name in self.services:
+            self.change(name, **fields)
+
     def end(self, node, exit_code):
-        name = self.project.nodes[node].name
-        self.services[name] = replace(self.services[name], state="exited", exit_code=exit_code)
+        self.change(self.project.nodes[node].name, state="exited", exit_code=exit_code)
 
     def write(self, rounds, answered=None, age=90.0, is_done=False):
         """Write a file with these rounds. Only so many of them were `answered`, and the next was sent `age` seconds ago."""
@@ -65,4 +71,16 @@ def open_nodes(directory, monkeypatch):
     with contextlib.chdir(directory):
         engine = Nodes(read_project(GlobalOptions()))
     monkeypatch.setattr(selection, "select", lambda *_: engine)
+    return engine
+
+
+def start_project(directory, monkeypatch, compose):
+    """Write a compose file, and return its nodes and clients, which were started 1,000 seconds ago."""
+    (directory / "compose.yml").write_text(compose, "utf-8")
+    (directory / "shared_data").mkdir()
+    engine = open_nodes(directory, monkeypatch)
+    for client in engine.project.clients:
+        engine.create(engine.project, client)
+    engine.change_all(started_at=time.time() - 1000)
+    engine.calls.clear()
     return engine

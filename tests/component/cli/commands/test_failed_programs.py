@@ -4,7 +4,6 @@ import json
 import os
 import re
 import time
-from dataclasses import replace
 
 import pytest
 
@@ -29,13 +28,9 @@ def lab(tmp_path, monkeypatch):
     return engine
 
 
-def change(lab, name, **fields):
-    lab.services[name] = replace(lab.services[name], **fields)
-
-
 def end(lab, name, moment, lines=(), code=1):
     lab.printed[name] = lines
-    change(lab, name, state="exited", exit_code=code, ended_at=moment)
+    lab.change(name, state="exited", exit_code=code, ended_at=moment)
 
 
 def fail_up(lab, observed=None):
@@ -97,7 +92,7 @@ def test_a_job_that_fails_before_the_nodes_start_is_not_blamed_on_their_last_exi
     now = time.time()
     end(lab, "node0", now - 60, code=137)
     end(lab, "client0", now, TRACEBACK)
-    change(lab, "client0", started_at=now - 1)
+    lab.change("client0", started_at=now - 1)
     said = fail_up(lab, [lab.services["client0"]])
     assert said.startswith("client0 exited with exit code 1.")
     assert "node0" not in said
@@ -115,7 +110,7 @@ def test_an_error_of_running_nodes_comes_before_their_clients_and_is_quoted_once
 
 def test_an_error_from_before_a_restart_is_not_blamed(lab):
     lab.logs = lambda _, names, **__: [LogLine("node0", line, 50) for line in UNCAUGHT if "node0" in names]
-    change(lab, "node0", started_at=60)
+    lab.change("node0", started_at=60)
     end(lab, "client0", 100)
     assert "node0" not in fail_up(lab)
 
@@ -163,7 +158,7 @@ def test_a_deadlock_is_named_once_and_again_after_progress(lab):
     assert take_news(now + 20) == ""
     os.utime(lab.project.output, (now + 20, now + 20))
     assert take_news(now + 21) == ""
-    change(lab, "node0", state="paused")
+    lab.change("node0", state="paused")
     assert take_news(now + 40) == "", "the nodes have been that slow before"
     assert "node0 does not run: it is paused" in take_news(now + 61)
 
@@ -197,10 +192,10 @@ def test_a_restart_policy_neither_hides_an_error_nor_repeats_it(lab, name):
     lab.write(ROUNDS)
     lab.logs = lambda _, names, **__: [LogLine(name, line, 50) for line in TRACEBACK if name in names]
     take_news = start_watch(lab)
-    change(lab, name, restarts=1, started_at=60)
+    lab.change(name, restarts=1, started_at=60)
     assert f"{name} | NameError" in take_news(61)
     assert f"{name} | NameError" in lab.run("verify")
-    change(lab, name, restarts=2, started_at=62, state="restarting")
+    lab.change(name, restarts=2, started_at=62, state="restarting")
     assert take_news(63) == ""
 
 
@@ -225,7 +220,7 @@ def test_verify_finds_an_error_in_the_middle_of_a_long_log(lab):
 
 
 def test_without_histories_a_file_that_does_not_grow_is_named(lab):
-    change(lab, "client0", started_at=100)
+    lab.change("client0", started_at=100)
     take_news = start_watch(lab)
     assert take_news(106) == ""
     assert "output.txt has not grown for 16" in take_news(116)
@@ -256,7 +251,7 @@ def test_an_overlap_from_an_earlier_start_is_called_so(lab, start, is_earlier):
     for node in range(2):
         entries = base + node, base + 10 + node
         lab.printed[f"node{node}"] = [line for entry in entries for line in (f"ENTER {entry:.6f}", f"LEAVE {entry + 2:.6f}")]
-        change(lab, f"node{node}", started_at=base + start)
+        lab.change(f"node{node}", started_at=base + start)
     said = lab.run("verify", code=1)
     assert ("one-writer involves lines from an earlier start" in said) == is_earlier
 

@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.cli import votesync
 from tests.support.other_disk import mount_again
-from tests.support.printing_nodes import NODE, ROUNDS, open_nodes
+from tests.support.printing_nodes import NODE, ROUNDS, start_project
 from tests.support.verify_builders import file_of
 from votesync_cli.advice import advise_fresh_start
 from votesync_cli.progress import redirect_steps
@@ -19,12 +19,8 @@ ADVICE = "To test the current code, run `votesync up --fresh`."
 
 @pytest.fixture
 def lab(tmp_path, monkeypatch):
-    (tmp_path / "compose.yml").write_text(COMPOSE, "utf-8")
-    (tmp_path / "shared_data").mkdir()
-    engine = open_nodes(tmp_path, monkeypatch)
-    engine.create(engine.project, engine.project.clients[0])
+    engine = start_project(tmp_path, monkeypatch, COMPOSE)
     engine.project.output.write_bytes(file_of(ROUNDS))
-    engine.calls.clear()
     return engine
 
 

@@ -9,7 +9,7 @@ from dataclasses import replace
 import pytest
 
 from tests.support.cli import votesync
-from tests.support.printing_nodes import NODE, ROUNDS, TRACEBACK, open_nodes
+from tests.support.printing_nodes import NODE, ROUNDS, TRACEBACK, start_project
 from tests.support.verify_builders import blocks, file_of
 from votesync_cli.errors import CommandFailed, UsageError
 from votesync_cli.evidence.reading import networks
@@ -30,23 +30,14 @@ CRASHED = {"node1": {"state": "exited", "exit_code": 1}}
 @pytest.fixture
 def lab(tmp_path, monkeypatch):
     """Nodes that `up` has started without a file, and whose clients have finished."""
-    (tmp_path / "compose.yml").write_text(COMPOSE, "utf-8")
-    (tmp_path / "shared_data").mkdir()
     monkeypatch.setattr(networks, "SAMPLE_SECONDS", 0)
-    engine = open_nodes(tmp_path, monkeypatch)
+    engine = start_project(tmp_path, monkeypatch, COMPOSE)
     for client in engine.project.clients:
-        engine.create(engine.project, client)
-        change(engine, client.name, state="exited", exit_code=0)
-    for name in engine.services:
-        change(engine, name, started_at=time.time() - 1000)
+        engine.change(client.name, state="exited", exit_code=0)
     run = recorder.open_run(engine.project, engine.name, {}, recorder.RunStart(store.now(), 0))
     store.write_run(replace(run, containers={"node0": "first"}))
     record_start(engine, starts_clients=True)
     return engine
-
-
-def change(lab, name, **fields):
-    lab.services[name] = replace(lab.services[name], **fields)
 
 
 def record_start(lab, **fields):
@@ -77,7 +68,7 @@ def set_up_run(lab, content, states, seconds_since_write=100):
         lab.project.output.write_bytes(content)
         os.utime(lab.project.output, (time.time() - seconds_since_write,) * 2)
     for service, fields in states.items():
-        change(lab, service, **fields)
+        lab.change(service, **fields)
 
 
 RUNS = {
@@ -297,7 +288,7 @@ def test_a_stored_failure_fails_the_run_but_is_only_mentioned_for_the_file(lab):
 
 def test_a_job_that_ended_before_the_nodes_began_is_no_sender(lab):
     lab.project.output.write_bytes(file_of([[(0, "0", 1, "1"), (1, "0", 2, "2")]]))
-    change(lab, "client1", ended_at=time.time() - 2000)
+    lab.change("client1", ended_at=time.time() - 2000)
     assert read_totals(lab)["outcome"] == "no-mistake"
 
 
@@ -329,6 +320,6 @@ def test_a_violation_with_one_older_line_says_so(lab, start):
 @pytest.mark.parametrize("state", [{"container": "second"}, {"started_at": 1e10}], ids=["compose up", "compose restart"])
 def test_after_a_start_by_compose_the_lines_may_be_older(lab, state):
     lab.project.output.write_bytes(UNSORTED)
-    change(lab, "node0", **state)
+    lab.change("node0", **state)
     assert show(lab, code=1).endswith(f"lines may be from an earlier start. {ADVICE}")
     assert "may be from an earlier start" in read_totals(lab, 1)["older_lines"]

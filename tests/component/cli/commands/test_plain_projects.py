@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from tests.support.cli import votesync
-from tests.support.printing_nodes import NODE, ROUNDS, TRACEBACK, open_nodes
+from tests.support.printing_nodes import NODE, ROUNDS, TRACEBACK, open_nodes, start_project
 from tests.support.verify_builders import file_of
 from votesync_cli.cluster.engines import node_status
 from votesync_cli.cluster.engines.base import ContainerFacts, LogLine
@@ -27,16 +27,7 @@ LOST_CONNECTION = [*DEAD_THREAD[:-1], "ConnectionResetError: [Errno 104]"]
 
 @pytest.fixture
 def lab(tmp_path, monkeypatch):
-    (tmp_path / "compose.yml").write_text(COMPOSE, "utf-8")
-    (tmp_path / "shared_data").mkdir()
-    engine = open_nodes(tmp_path, monkeypatch)
-    engine.create(engine.project, engine.project.clients[0])
-    change_all(engine, started_at=time.time() - 1000)
-    return engine
-
-
-def change_all(lab, **fields):
-    lab.services.update({name: replace(service, **fields) for name, service in lab.services.items()})
+    return start_project(tmp_path, monkeypatch, COMPOSE)
 
 
 def write(lab, *numbers, age=0):
@@ -256,7 +247,7 @@ def test_tail_does_not_call_removed_nodes_silent(lab):
 
 @pytest.mark.parametrize("is_buffered", [True, False])
 def test_tail_says_why_it_is_blank(lab, is_buffered):
-    change_all(lab, container="0123456789ab", container_facts=ContainerFacts(is_python_buffered=is_buffered))
+    lab.change_all(container="0123456789ab", container_facts=ContainerFacts(is_python_buffered=is_buffered))
     assert "The nodes have printed nothing so far." in lab.run("tail", "--no-follow")
     write(lab, 1, 2)
     said = lab.run("tail", "--no-follow")
@@ -279,7 +270,7 @@ def test_tail_says_why_it_is_blank(lab, is_buffered):
     ],
 )
 def test_tail_names_the_python_nodes_if_all_are_silent_while_the_file_grows(lab, is_buffered, ages, state, named):
-    change_all(lab, container="0123456789ab", container_facts=ContainerFacts(is_python_buffered=is_buffered))
+    lab.change_all(container="0123456789ab", container_facts=ContainerFacts(is_python_buffered=is_buffered))
     lab.services["node0"] = replace(lab.services["node0"], state=state)
     lab.project.output.touch()
     now = time.time()

@@ -3,11 +3,10 @@
 import itertools
 import os
 import time
-from dataclasses import replace
 
 import pytest
 
-from tests.support.printing_nodes import NODE, ROUNDS, open_nodes
+from tests.support.printing_nodes import NODE, ROUNDS, start_project
 from tests.support.verify_builders import file_of
 from votesync_cli.cluster.deploy.exits import save_output
 from votesync_cli.cluster.engines.base import ContainerFacts
@@ -26,18 +25,8 @@ EACH_COMMAND = pytest.mark.parametrize("command", ["verify", "tail --no-follow",
 
 @pytest.fixture
 def lab(tmp_path, monkeypatch):
-    (tmp_path / "compose.yml").write_text(COMPOSE, "utf-8")
-    (tmp_path / "shared_data").mkdir()
     monkeypatch.setattr(networks, "SAMPLE_SECONDS", 0)
-    engine = open_nodes(tmp_path, monkeypatch)
-    engine.create(engine.project, engine.project.clients[0])
-    for name in engine.services:
-        change(engine, name, started_at=time.time() - 1000)
-    return engine
-
-
-def change(lab, name, **fields):
-    lab.services[name] = replace(lab.services[name], **fields)
+    return start_project(tmp_path, monkeypatch, COMPOSE)
 
 
 @pytest.mark.parametrize(("sections", "note"), [(0, "The file shows that writes overlapped"), (2, "flushes the file, between")])
@@ -69,7 +58,7 @@ def let_node1_fail(lab, scope="container"):
 @EACH_COMMAND
 def test_the_service_that_still_fails_comes_first_and_nothing_is_guessed(lab, command):
     let_node1_fail(lab)
-    change(lab, "client0", container_facts=ContainerFacts(is_python_buffered=True))
+    lab.change("client0", container_facts=ContainerFacts(is_python_buffered=True))
     said = lab.run(*command.split(), code=None)
     assert "node1 keeps failing to connect: 38 failed attempts so far." in said
     assert "LAST LINE node1 running 80 39 38 2 voting node0 running 80 4 3 2 - client0" in said
@@ -91,7 +80,7 @@ def test_a_report_shows_a_last_line_once_and_keeps_it_for_programs(lab, monkeypa
 @pytest.mark.parametrize("fields", [{"state": "paused"}, {"state": "exited", "exit_code": 1}])
 def test_nobody_is_blamed_for_not_reaching_a_node_that_does_not_run(lab, fields):
     let_node1_fail(lab)
-    change(lab, "node0", **fields)
+    lab.change("node0", **fields)
     said = lab.run("verify", code=3)
     assert f"node0 {fields['state']}" in said
     assert "failing" not in said
@@ -110,14 +99,14 @@ def test_the_counters_of_a_shared_network_are_left_out(lab, scope, sidecars):
 @pytest.mark.parametrize("is_buffered", [True, False])
 def test_only_python_with_a_buffer_is_told_to_turn_it_off(lab, command, is_buffered):
     for name in lab.services:
-        change(lab, name, container="0123", container_facts=ContainerFacts(is_python_buffered=is_buffered))
+        lab.change(name, container="0123", container_facts=ContainerFacts(is_python_buffered=is_buffered))
     assert ("PYTHONUNBUFFERED" in lab.run(*command.split(), code=None)) == is_buffered
 
 
 @EACH_COMMAND
 @pytest.mark.parametrize("exists", [True, False])
 def test_after_the_clients_have_finished_a_file_without_messages_is_explained(lab, command, exists):
-    change(lab, "client0", state="exited", exit_code=0)
+    lab.change("client0", state="exited", exit_code=0)
     if exists:
         lab.project.output.touch()
     said = lab.run(*command.split(), code=3 if command == "verify" else 0)
@@ -126,7 +115,7 @@ def test_after_the_clients_have_finished_a_file_without_messages_is_explained(la
 
 
 def test_nodes_may_write_a_moment_after_the_clients_have_finished(lab):
-    change(lab, "client0", state="exited", exit_code=0, ended_at=100)
+    lab.change("client0", state="exited", exit_code=0, ended_at=100)
     watch = RunWatch(lab, lab.project)
     assert [len(watch.take_news(lab.observe(lab.project), now)) for now in (101, 106, 120)] == [0, 1, 0]
 
@@ -161,7 +150,7 @@ def test_the_path_is_not_suspected_while_the_clients_wait(lab, sent):
 def test_a_client_with_a_history_need_not_print(lab):
     lab.write(ROUNDS[:2], answered=2)
     os.utime(lab.project.output, (100, 100))
-    change(lab, "client0", container_facts=ContainerFacts(is_python_buffered=True))
+    lab.change("client0", container_facts=ContainerFacts(is_python_buffered=True))
     said = lab.run("verify")
     assert "deadlock" in said
     assert "PYTHONUNBUFFERED" not in said
@@ -171,14 +160,14 @@ def test_the_failures_of_a_health_check_are_neither_blamed_nor_denied(lab):
     counters = (NetworkCounters(2 * checks, checks, checks) for checks in itertools.count(1))
     lab.read_open_ports = lambda *_: OpenPorts(frozenset(), 0, False, "container", counters=next(counters))
     for name in lab.services:
-        change(lab, name, health="healthy")
+        lab.change(name, health="healthy")
     said = lab.run("verify", code=3)
     assert "Health checks count too." in said
     assert "failing" not in said
 
 
 def test_a_timeout_while_nodes_may_still_write_is_no_failure(lab):
-    change(lab, "client0", state="exited", exit_code=0, ended_at=time.time())
+    lab.change("client0", state="exited", exit_code=0, ended_at=time.time())
     lab.run("wait", "--timeout", "0.01", code=0)
 
 
@@ -191,8 +180,8 @@ def test_a_missing_file_is_first_put_down_to_clients_that_up_does_not_start(lab)
 
 @EACH_COMMAND
 def test_a_node_that_was_started_after_the_clients_is_not_blamed_for_an_empty_file(lab, command):
-    change(lab, "client0", state="exited", exit_code=0, ended_at=time.time() - 500)
-    change(lab, "node1", started_at=time.time() - 100)
+    lab.change("client0", state="exited", exit_code=0, ended_at=time.time() - 500)
+    lab.change("node1", started_at=time.time() - 100)
     lab.project.output.touch()
     said = lab.run(*command.split(), code=3 if command == "verify" else 0)
     assert said.count("To test the current code, run `votesync up --fresh`.") == 1
@@ -217,7 +206,7 @@ def test_verify_names_a_mounted_script_that_is_newer_than_its_node(lab, tmp_path
         (tmp_path / name).touch()
     os.utime(tmp_path / "server.py", (time.time() - age,) * 2)
     scripts = list_scripts({"WorkingDir": "/app", "Cmd": ["sh", "-c", "python3 ./server.py > server.py.log"]})
-    change(lab, "node1", container_facts=ContainerFacts(scripts=scripts))
+    lab.change("node1", container_facts=ContainerFacts(scripts=scripts))
     said = lab.run("verify")
     assert ("was changed after node1 had started" in said) == is_named
     assert said.count("`votesync ") == said.count("`votesync up --fresh`") == 1
