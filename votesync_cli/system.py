@@ -5,13 +5,16 @@ Platform-specific modules are imported inside the functions, so this module can 
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import os
+import signal
 import sys
+from collections.abc import Iterator
 from typing import TextIO
 
 from node_runtime.file_system import REFUSAL_ERRORS, UNSUPPORTED_ERRORS, ignore_refusal
-from node_runtime.platform import IS_POSIX, full_fsync, is_readable
+from node_runtime.platform import IS_POSIX, STOP_SIGNALS, full_fsync, is_readable
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 
 EOF_KEYS = "Ctrl-D" if IS_POSIX else "Ctrl-Z and Enter"  # the keys that end input on a terminal
@@ -89,6 +92,28 @@ def limit_file_size(pid: int, size: int) -> None:
             return
     code = ctypes.get_errno()
     raise OSError(code, os.strerror(code))
+
+
+@contextlib.contextmanager
+def treat_termination_as_interrupt() -> Iterator[None]:
+    """Let SIGTERM and SIGHUP raise KeyboardInterrupt, unless they are ignored, as under `nohup`.
+
+    They do so only once: `timeout` sends its signal twice, and the second one must not interrupt the cleanup.
+    """
+    signals = [number for number in STOP_SIGNALS if signal.getsignal(number) == signal.SIG_DFL]
+
+    def interrupt(*_: object) -> None:
+        for number in signals:
+            signal.signal(number, lambda *_: None)  # child processes would inherit SIG_IGN
+        raise KeyboardInterrupt
+
+    for number in signals:
+        signal.signal(number, interrupt)
+    try:
+        yield
+    finally:
+        for number in signals:
+            signal.signal(number, signal.SIG_DFL)
 
 
 def lower_priority(increment: int) -> None:

@@ -118,14 +118,9 @@ def _apply_frame(undecided: deque[Round], after: int, rounds: Sequence[Round], d
         yield undecided.popleft()
 
 
-def locate_journal(storage: Storage, tag: bytes, node: int, data_dir: str) -> OldJournal:
-    """Return the `OldJournal` in a data directory."""
-    return OldJournal(storage, JournalOwner(tag, node), data_dir, data_dir)
-
-
-def local_journal(tag: bytes, node: int, data_dir: str, state_dir: str) -> OldJournal:
-    """Return an `OldJournal` on this machine's disk."""
-    return OldJournal(LOCAL_DISK, JournalOwner(tag, node), data_dir, state_dir)
+def locate_journal(storage: Storage, tag: bytes, node: int, data_dir: str, state_dir: str | None = None) -> OldJournal:
+    """Return the `OldJournal` in a data directory. Its state file is there too, unless `state_dir` is given."""
+    return OldJournal(storage, JournalOwner(tag, node), data_dir, state_dir or data_dir)
 
 
 @dataclass(slots=True)

@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
-import signal
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from node_runtime import platform
 from node_runtime.client.history import now_mono
 from node_runtime.protocol.fault_kinds import FAULT_KINDS
 from node_runtime.protocol.faults import FaultRule
@@ -34,6 +31,7 @@ from votesync_cli.evidence.reading.stall import STALL_SECONDS
 from votesync_cli.evidence.votelog.clocks import measure_zero
 from votesync_cli.evidence.votelog.stream import HOLD_BACK_SECONDS
 from votesync_cli.progress import print_progress, show_status_line
+from votesync_cli.system import treat_termination_as_interrupt
 
 _CHECK_INTERVAL_S = 3.0  # between two checks for services that have ended
 _POLL_S = 0.1  # between two looks at the effects of the faults
@@ -337,25 +335,3 @@ class ChaosRun:
                 self.print_step(f"{message}!")
             elif observed.role == "client":
                 self._restore(observed.service, "start")
-
-
-@contextlib.contextmanager
-def treat_termination_as_interrupt() -> Iterator[None]:
-    """Let SIGTERM and SIGHUP raise KeyboardInterrupt, unless they are ignored, as under `nohup`.
-
-    They do so only once: `timeout` sends its signal twice, and the second one must not interrupt the cleanup.
-    """
-    signals = [number for number in platform.STOP_SIGNALS if signal.getsignal(number) == signal.SIG_DFL]
-
-    def interrupt(*_: object) -> None:
-        for number in signals:
-            signal.signal(number, lambda *_: None)  # child processes would inherit SIG_IGN
-        raise KeyboardInterrupt
-
-    for number in signals:
-        signal.signal(number, interrupt)
-    try:
-        yield
-    finally:
-        for number in signals:
-            signal.signal(number, signal.SIG_DFL)

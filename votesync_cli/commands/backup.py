@@ -12,7 +12,6 @@ import typer
 from node_runtime import platform
 from node_runtime.protocol.layout import STATE_DIR_NAME
 from votesync_cli.advice import ProjectFlags, format_command
-from votesync_cli.chaos.run import treat_termination_as_interrupt
 from votesync_cli.cluster.engines.cluster_id import read_cluster_id
 from votesync_cli.cluster.engines.context import compose_sources, open_engine, read_project
 from votesync_cli.cluster.engines.selection import exists_on_engine
@@ -28,6 +27,7 @@ from votesync_cli.operations.backup.archive import PROJECT, ArchiveReader, Manif
 from votesync_cli.operations.backup.creation import create_backup
 from votesync_cli.operations.backup.restoration import check_archive, restore_backup
 from votesync_cli.result import CommandResult, format_size, plural
+from votesync_cli.system import treat_termination_as_interrupt
 
 _MAX_NAMES = 12
 

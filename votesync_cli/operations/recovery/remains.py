@@ -18,7 +18,7 @@ from node_runtime.recovery.survivors import (
     count_voters,
     find_newer_data,
     inspect_journal,
-    local_journal,
+    locate_journal,
     most_up_to_date,
 )
 from votesync_cli.cluster.engines.base import Engine, ServiceState
@@ -89,7 +89,7 @@ def read_remains(engine: Engine, project: ComposeProject, observed: Sequence[Ser
         for node, data_dir in find_data_dirs(project).items():
             name = node_service_name(node)
             state_dir = data_dir if states is None else states / name
-            journal = local_journal(first_config.cluster_tag, node, str(data_dir), str(state_dir))
+            journal = locate_journal(LOCAL_DISK, first_config.cluster_tag, node, str(data_dir), str(state_dir))
             survivor = inspect_journal(journal, quick=quick)
             if states is None and not survivor.problem and is_superseded(project, node, survivor.identity):
                 survivor.problem = "another journal has replaced this one"
@@ -110,9 +110,8 @@ def find_compacted_bytes(project: ComposeProject) -> int:
     for node in project.nodes:
         data_dir = str(data_dir_of(node))
         with suppress_and_log(NodeError, UsageError, OSError):  # a journal that is missing or damaged has none of them
-            base = (
-                local_journal(read_node_config(project, node).cluster_tag, node.id, data_dir, data_dir).load_checkpoints().base
-            )
+            journal = locate_journal(LOCAL_DISK, read_node_config(project, node).cluster_tag, node.id, data_dir)
+            base = journal.load_checkpoints().base
             ends.append(0 if base is None else base.round.end)
     return min(ends, default=0)
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from node_runtime.recovery.survivors import Survivor, local_journal
+from node_runtime.recovery.survivors import LOCAL_DISK, Survivor, locate_journal
 from tests.support.journal_builders import TAG, chain
 from tests.support.verify_builders import good_rounds
 from votesync_cli.operations.unwritten import find_acknowledged_size
@@ -28,7 +28,7 @@ ROUNDS = chain(good_rounds(4, sessions=1))
 )
 def test_every_round_that_a_majority_may_have_had_is_saved(voters, others, decided, saved):
     """A number is the last round in a journal, and None a lost one. The `others` are learners or former members."""
-    survivors = [Survivor(local_journal(TAG, node, "", "")) for node in range(len(voters + others))]
+    survivors = [Survivor(locate_journal(LOCAL_DISK, TAG, node, "")) for node in range(len(voters + others))]
     for survivor, last in zip(survivors, voters + others, strict=True):
         if last:
             survivor.is_readable = True
