@@ -33,7 +33,7 @@ COLUMNS = ("student", "outcome", "messages", "under_pauses", "notes")
 COMPOSE_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 COPY_PATH = re.compile(re.escape(os.path.realpath(tempfile.gettempdir())) + r".votesync-class-\w+.project")
 COMMAND_SECONDS = 900  # for any one command, above all for a build
-CLEANUP_SECONDS = 60  # for a command to end after that
+CLEANUP_SECONDS = 60  # for a command to end after it has timed out
 QUIET_SECONDS = 5  # without a write, after which the file of finished clients counts as complete
 SETTLE_SECONDS = 2  # after the last required message, in which a service may still crash or write it again
 POLL_SECONDS = 0.5
@@ -379,8 +379,8 @@ def open_copy(submission: Path, name: str, stop: Event, transcript: list[str]) -
 
 def check_submission(submission: Path, result: Path, stop: Event, transcript: list[str], options: argparse.Namespace) -> Result:
     """Run a submission calmly and, if that shows no mistake, under pauses. Raises: NotGraded, OSError."""
-    name = f"class-{hashlib.sha256(bytes(result.parent)).hexdigest()[:12]}"  # no other project on this machine has it
-    remove_containers(name)  # of a check that was killed, or that could not remove them
+    name = f"class-{hashlib.sha256(bytes(result.parent)).hexdigest()[:12]}"  # no other project here has this name
+    remove_containers(name)  # an earlier check may have been killed, or may have failed to clean up
     remove_images(name)
     try:
         with open_copy(submission, name, stop, transcript) as project:

@@ -219,7 +219,7 @@ def write_not_graded(result: Path, reason: str) -> None:
 
 def give_to_user(folder: Path, user: str) -> None:
     """Make a user the owner of a folder and its content, but not of what its links lead to. Raises: LookupError, OSError."""
-    for parent, _, files in os.walk(folder, topdown=False):  # the user can enter it only when all is done
+    for parent, _, files in os.walk(folder, topdown=False):  # the user gets access to the folder last
         for path in [*(Path(parent, name) for name in files), Path(parent)]:
             if not path.is_symlink():
                 shutil.chown(path, user)

@@ -21,7 +21,7 @@ class RemoteStorage:
         self._buffer = (-1, 0, b"")  # the handle, the offset and the bytes of the last answer, which may be megabytes
 
     def as_storage(self) -> Storage:
-        """Return it for code that only reads."""
+        """Return this object as a `Storage`, for code that only reads."""
         return cast(Storage, self)
 
     def open(self, path: str, *, create: bool = False) -> int:

@@ -28,8 +28,8 @@ class StallDetector:
     _faults: ActiveFaults = field(default_factory=ActiveFaults)
     _is_deposed: bool = False
     _blocked_since: float | None = None  # without a leader or a majority
-    _blocked: dict[float, float] = field(default_factory=dict)  # the end of each such time by its start, since the last write
-    _waiting_since: float = 0.0  # no open message is older
+    _blocked: dict[float, float] = field(default_factory=dict)  # start and end of each blocked time since the last write
+    _waiting_since: float = 0.0  # no unanswered message was sent before this time
 
     def apply(self, event: Event) -> None:
         """Learn from an event whether the cluster has a leader, and which links are cut."""

@@ -129,7 +129,7 @@ def _move_details_to_stderr(report: Report) -> Report:
         print_progress(str(table))
     if lines := list_separate_lines(report.findings):
         print_progress(f"The services printed:{format_quote(lines)}")
-    if report.outcome in (Outcome.ORDER_NOT_TESTED, Outcome.POSSIBLE_MISTAKE):  # the verdict and the notes tell the others
+    if report.outcome in (Outcome.ORDER_NOT_TESTED, Outcome.POSSIBLE_MISTAKE):  # the notes show the other outcomes
         print_progress(report.outcome_sentence)
     if report.older_lines:
         print_progress(f"{report.older_lines} {report.next_step}".rstrip())

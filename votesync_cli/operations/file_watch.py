@@ -46,7 +46,7 @@ class FileWatch:
     @property
     def has_older_lines(self) -> bool:
         """Whether the user's nodes continue a file that other code may have written."""
-        return self._may_change_code and bool(self._starts[0].size)  # which is 0 if the file has begun again
+        return self._may_change_code and bool(self._starts[0].size)  # the size is 0 if the file has begun again
 
     @contextlib.contextmanager
     def record_starts(self) -> Iterator[None]:
@@ -84,7 +84,7 @@ class FileWatch:
                 self._record_copy(self._copy)
 
     def _may_run_other_code(self, names: Collection[str], *, is_new: bool) -> bool:
-        """Return whether the latest start may follow an edit. Bringing some nodes back, as after a fault, does not say so."""
+        """Return whether the latest start may follow an edit. Bringing some nodes back, as after a fault, suggests no edit."""
         if self._project.node_kind.is_built_in:
             return False
         starting = [each for each in self._before if each.service in names]

@@ -108,7 +108,7 @@ def _advise_on_empty_file(report: Report, run_evidence: RunEvidence, project: Co
 def _read_state(report: Report, run_evidence: RunEvidence) -> RunState:
     services = sorted(run_evidence.services, key=lambda each: (each.role != "node", each.id, each.service))
     clients = [each for each in services if each.role == "client"]
-    # One that ended before any node began has sent them nothing. It may be a job that prepares the directory.
+    # A client that ended before any node began has sent nothing. It may be a job that prepares the directory.
     began_at = min((each.started_at or 0 for each in services if each.role == "node"), default=0)
     return RunState(
         finished_clients=[each.service for each in clients if has_finished(each) and (each.ended_at or inf) > began_at],

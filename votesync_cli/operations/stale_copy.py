@@ -29,7 +29,7 @@ class HostsFile(NamedTuple):
 
     size: int = 0
     is_copy_unconfirmed: bool = False
-    is_other_log: bool = False  # the copy is not of the log that they have now
+    is_other_log: bool = False  # the copy is not of the log that the hosts have now
 
     def check_copy(self, copied: int) -> bool:
         """Return whether a copy of this many bytes may be stale. Warn if the hosts have more."""

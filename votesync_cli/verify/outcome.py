@@ -85,7 +85,7 @@ def _judge_messages(report: Report, state: RunState) -> tuple[Outcome, str]:
 
 
 def _only_lacks_end_of_round(report: Report) -> bool:
-    """Return whether the one violation is an open last round, as any run leaves it that stops within a round."""
+    """Return whether the one violation is an open last round, which any run leaves if it stops within a round."""
     return all(each.rule == "complete" and each.counterexample and each.counterexample.places for each in report.failed)
 
 

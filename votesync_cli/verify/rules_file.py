@@ -136,7 +136,7 @@ class RoundOrderChecker:
         self._last: tuple[BlockBatch, int] | None = None  # the previous block, if it is in the same round
         self._compared = 0
         self._skipped = 0
-        self._has_compared_times = False  # some round has two different ones
+        self._has_compared_times = False  # some round has two different times
 
     def feed(self, batch: BlockBatch) -> None:
         """Compare neighbours; the last block of a batch is compared with the first of the next."""

@@ -12,7 +12,7 @@ from votesync_cli.result import shorten_path
 
 
 def describe_edited_script(project: ComposeProject, observed: Iterable[ServiceState]) -> str:
-    """Return a sentence on the first script that a running node's command names and that is newer than it, or ""."""
+    """Return a sentence on the first script in a running node's command that was edited after the node's start, or ""."""
     nodes = {node.name: node for node in project.nodes}
     for state in observed:
         if state.service not in nodes or state.state != "running" or not state.started_at:

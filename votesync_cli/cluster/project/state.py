@@ -112,7 +112,7 @@ class Survey:
     are_elections_held: bool = False  # there is no leader, and no node will ask for votes
 
     # the data
-    engine_change: EngineChange | None = None  # if it is set, the rest describes the data on this machine
+    engine_change: EngineChange | None = None  # if it is set, the fields below describe the data on this machine
     foreign_data: tuple[str, str] | None = None  # the problem and its solution, if a path leads to another project's data
     broken_link: tuple[str, str] | None = None  # the same, if one leads nowhere
     is_hard_linked: bool = False  # whether the journals have other names too
@@ -266,7 +266,7 @@ def _find_obstacles_to_move(survey: Survey, advice: _Advice) -> Iterator[Project
         step += " To go back to the swarm's, see docs/reference/swarm.md."
         step += f" To replace the swarm's, whose data stays in its old volumes, run {recover}. {advice.start_over}"
         yield ProjectDiagnosis(ProjectState.TWO_CLUSTERS, explanation, step)
-    if survey.has_services:  # they have their data
+    if survey.has_services:  # existing services already have their data
         return
     if change.hosts_have_journals:
         yield ProjectDiagnosis(

@@ -163,7 +163,7 @@ def _unpack_archive(archive: Path, target: Path) -> None:
             raise ValueError("it is damaged, or its format is not supported")
     except Exception as error:  # each decompressor has errors of its own, and a damaged header can cause any other
         raise UnreadableArchive(f"{archive.name} cannot be unpacked: {error}. Replace it with its files.") from error
-    for state in list(target.rglob(STATE_DIR_NAME)):  # it describes clusters on the student's machine
+    for state in list(target.rglob(STATE_DIR_NAME)):  # this directory describes clusters on the student's machine
         if state.is_dir() and not state.is_symlink():
             shutil.rmtree(state)
     _normalize_files(target)

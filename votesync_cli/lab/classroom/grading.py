@@ -27,7 +27,7 @@ def grade_class(submissions: Path, table: Path, columns: Sequence[str], grade_st
     """Grade each submission into a folder beside the CSV file `table`, and return the exit code of the script."""
     try:
         students = _list_students(submissions.resolve(), table.parent)
-        ClassTable.read(table, columns)  # if that fails, nobody is graded in vain
+        ClassTable.read(table, columns)  # an unreadable table has to fail before anybody is graded
         are_all_graded = _grade_students(students, table, columns, grade_student, jobs)
     except VotesyncError as error:
         print_progress(f"{error.message} {error.hint}")

@@ -27,7 +27,7 @@ from votesync_cli.lab.classroom.folders import (
 )
 from votesync_cli.lab.work_dirs import link_surroundings
 
-# To name one of these tools is to name the file that it reads.
+# A command with one of these tools needs the file that the tool reads.
 _BUILD_FILES = {
     "make": ("Makefile", "GNUmakefile"),
     "cargo": ("Cargo.toml",),
@@ -122,7 +122,7 @@ def _list_paths(command: str) -> list[str]:
     words = shlex.split(command)
     parts = {*words, *re.split(r"[\s=:;&|]+", " ".join(words))}
     program = next((word for word in words if "=" not in word), "")
-    if "/" not in program:  # it is looked up in PATH, even if a folder is named `python` or `java`
+    if "/" not in program:  # the program is looked up in PATH, even if a folder is named `python` or `java`
         parts.discard(program)
     return [part for part in parts if part.strip("./") and not os.path.isabs(part) and not part.startswith("../")]
 

@@ -36,7 +36,7 @@ class ClassTable:
             text = path.read_bytes().decode("utf-8-sig") if path.exists() else ""
             if not text.strip():
                 return cls(list(columns), [])
-            for delimiter in ",;\t":  # a spreadsheet chooses one by the teacher's language
+            for delimiter in ",;\t":  # a spreadsheet chooses the delimiter by the teacher's language
                 lines = list(csv.reader(io.StringIO(text, newline=""), delimiter=delimiter))
                 if "student" in lines[0]:
                     header = _pad_row(lines[0], max(map(len, lines)))
@@ -69,7 +69,7 @@ class ClassTable:
         """Replace the file in one step. Raises: EnvironmentFault."""
         text = io.StringIO(newline="")
         csv.writer(text, delimiter=self.delimiter).writerows([self.header, *self.rows])
-        write_file(path, f"\ufeff{text.getvalue()}")  # Excel needs the mark to read UTF-8
+        write_file(path, f"\ufeff{text.getvalue()}")  # Excel needs the byte order mark to read UTF-8
 
 
 def _pad_row(row: list[str], length: int) -> list[str]:

@@ -21,7 +21,7 @@ def show_percentage(label: str, measure: Callable[[], int] = int, total: int = 0
 
     def redraw() -> None:
         shown = ""
-        with suppress_and_log(OSError):  # a closed terminal
+        with suppress_and_log(OSError):  # the terminal may have been closed
             while not is_over.wait(TERMINAL_INTERVAL):
                 shown = f"{label}: {min(100, 100 * measure() // total):3}%" if total else label
                 sys.stderr.write(f"{shown}\r")

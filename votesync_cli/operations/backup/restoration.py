@@ -51,7 +51,7 @@ from votesync_cli.operations.saving import save_draft
 from votesync_cli.progress import print_note, print_warning, redirect_steps
 from votesync_cli.result import format_size
 
-_LOST_AND_FOUND = "lost+found"  # an empty disk has it
+_LOST_AND_FOUND = "lost+found"  # even an empty disk has this directory
 
 
 class _NameTaken(CheckFailed):

@@ -32,7 +32,7 @@ def check_data(engine: Engine, project: ComposeProject, before: Sequence[Service
     diagnosis.require(intent)
     if project.source_dir is not None:
         require_source(project.source_dir)
-    if not before and project.state_dir.is_dir():  # a dry run does not create it
+    if not before and project.state_dir.is_dir():  # a dry run does not create that directory
         require_needed_calls(project.state_dir)
     if intent is not Intent.DISCARD:
         leaving = {each.service for each in before if each.role == "node"} - {node.name for node in project.nodes}

@@ -40,7 +40,7 @@ def move_journals(engine: Engine, project: ComposeProject) -> Iterator[None]:
     try:
         yield
     except VotesyncError:
-        with suppress_and_log(VotesyncError):  # the first error matters more, and the next `up` finds them either way
+        with suppress_and_log(VotesyncError):  # the first error matters more, and the next `up` finds the journals either way
             if find_journal_place(project, engine) is Place.WAITING:
                 uploads.take_back_journals(project)
                 selection.record_engine(project, None)

@@ -151,7 +151,7 @@ def plan_start(engine: Engine, global_options: GlobalOptions, draft: ComposeDraf
 
 
 def predict_fresh_start(engine: Engine, global_options: GlobalOptions, draft: ComposeDraft) -> Sequence[Operation]:
-    """Return the same with `fresh`, and print what would be moved, or why that would be refused.
+    """Return the steps of `up --fresh`, and print which data it would move, or why it would refuse.
 
     Raises: VotesyncError.
     """

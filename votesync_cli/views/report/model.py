@@ -145,7 +145,7 @@ class RunReport:
         verdict = replace(self.verdict, is_brief=True)
         reworded = {self.verdict.summary.text: verdict.summary.text}
         story = [reworded.get(sentence, sentence) for sentence in self.story]
-        if verdict.outcome:  # the headline says these things
+        if verdict.outcome:  # the headline already has the caveat and the notes of the outcome
             repeated = {verdict.caveat, *(note.sentence for note in verdict.findings if note.is_in_outcome)}
             story = [sentence for sentence in story if sentence not in repeated]
         return replace(self, verdict=verdict, story=tuple(story))

@@ -237,7 +237,7 @@ class DockerEngine(Engine):
             yield
         finally:
             self._is_replacing_cluster = False
-        self._is_starter.clear()  # the old containers had a part in that decision
+        self._is_starter.clear()  # whether Compose starts the project depended on the old containers
         if self.choose_compose(project) is not starter:
             self._prepared_images = None
             self.check_start(project)
@@ -377,7 +377,7 @@ class DockerEngine(Engine):
         return removed + networks
 
     def _remove_images(self, project: ComposeProject) -> None:
-        if self._is_replacing_cluster:  # the next one needs the tags, and `up` removes replaced images at its end
+        if self._is_replacing_cluster:  # the next cluster needs the tags, and `up` removes replaced images at its end
             return
         remove_project_tags(self._api, project)
         remove_replaced_images(self._api, project)

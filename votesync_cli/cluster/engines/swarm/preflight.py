@@ -42,7 +42,7 @@ def check_swarm_project(project: ComposeProject) -> None:
 
 
 def read_records(manager: SwarmManager, project: ComposeProject, services: Iterable[SwarmService]) -> list[dict[str, str]]:
-    """Return what the nodes run with, the latest last. The services say that, and markers say it while there are none."""
+    """Return the settings of the nodes, the latest last. They come from the services, or without services from markers."""
     records = manager.read_markers(f"{labels.HAS_JOURNAL}={project.name}")
     records += manager.read_markers(f"{labels.RECORD}={project.name}")
     return records + [{labels.AUTHORITY: each.authority, **each.record} for each in services if each.role == "node"]
@@ -77,7 +77,7 @@ def restore_records(manager: SwarmManager, supervisors: Supervisors, project: Co
     first = int(records[-1].get(labels.FIRST) or recorded or stored.get("first") or stored.get("nodes") or len(project.nodes))
     founders = set(map(node_service_name, range(first))) - manager.list_markers(project, labels.MEMBER_REMOVED)
     count = len(founders | manager.list_markers(project))
-    has_other_cluster = bool(project.paths.list_journal_owners())  # its nodes run on this machine
+    has_other_cluster = bool(project.paths.list_journal_owners())  # that cluster's nodes run on this machine
     if not takes_over:
         _check_credentials(project, records, is_running=bool(nodes), is_restored=recorded is None)
         has_other_size = not has_other_cluster and first != recorded and count not in {stored.get("nodes"), len(project.nodes)}

@@ -128,7 +128,7 @@ def write_context(directory: Path) -> None:
             try:
                 file.write_bytes(data)
             except BaseException:
-                file.unlink(missing_ok=True)  # a part of it would later look like an edit
+                file.unlink(missing_ok=True)  # a partly written file would later look like an edit
                 raise
             chown_to_invoking_user(file)
         for file in directory.rglob("*"):  # whatever the umask is, so that all projects share the cached layers
