@@ -243,7 +243,13 @@ class LateLogEngine(MemoryEngine):
         return [encode({"ts": 1, "node": 0, "event": "written", "round": 1, "position": self.position})]
 
 
-@pytest.mark.parametrize(("state", "covered_bytes"), [("running", 2), ("exited", 1)])
+@pytest.mark.parametrize(
+    ("state", "covered_bytes"),
+    [
+        pytest.param("running", 2, id="a running node logs late"),
+        pytest.param("exited", 1, id="the node has exited"),
+    ],
+)
 def test_only_the_log_of_a_running_node_is_read_again_until_it_covers_the_file(tmp_path, state, covered_bytes):
     evidence = find_evidence(tmp_path, data=b"ab", services=[node_state(0, state)])
     engine = LateLogEngine()
@@ -375,7 +381,14 @@ def test_nobody_is_told_to_test_code_that_is_not_of_their_project(tmp_path, kind
     assert caveat == "The nodes that run now have written none of the file."
 
 
-@pytest.mark.parametrize(("source", "is_said"), [("project", True), ("run", True), ("archive", False)])
+@pytest.mark.parametrize(
+    ("source", "is_said"),
+    [
+        pytest.param("project", True, id="the project's file"),
+        pytest.param("run", True, id="a recorded run of the project"),
+        pytest.param("archive", False, id="somebody's packed run"),
+    ],
+)
 def test_a_failure_mentions_the_edited_source_unless_the_run_is_from_an_archive(tmp_path, source, is_said):
     make_files(tmp_path, "node_runtime/node.py")
     evidence = find_evidence(tmp_path, source, JUNK)
