@@ -26,7 +26,7 @@ def lab(tmp_path):
 @pytest.mark.parametrize("archive", [FORMAT_1, *sorted(HERE.glob("*/backup.tar.gz"))], ids=lambda path: path.parent.name)
 def test_a_stored_archive_is_restored_and_goes_on(lab, archive):
     lab.cli("restore", str(archive))
-    lab.cli(*UP)
+    lab.cli(*UP, "--clients", "0")  # the clients of a recorded project would add messages
     lab.cli("send", "today")
     again = lab.rows("backup")[0]["archive"]
     assert read_saved_file(again).startswith(read_saved_file(archive))

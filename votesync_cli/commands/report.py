@@ -11,6 +11,7 @@ from typing import Annotated
 import typer
 
 from votesync_cli.advice import format_command
+from votesync_cli.cluster.engines.context import read_project
 from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.compose.file import template_file
 from votesync_cli.cluster.project.services import ComposeProject
@@ -71,7 +72,8 @@ def report(
     """
     overrides = EvidenceOverrides(history, votes).validated()
     subject = find_evidence_source(global_options, run, needs_votes=votes is None, gives_verdict=True)
-    hosts = check_hosts_file(global_options, subject) if isinstance(subject, ComposeProject) else HostsFile()
+    project = read_project(global_options) if run is None and isinstance(subject, Path) else subject  # as after `down`
+    hosts = check_hosts_file(global_options, project) if isinstance(project, ComposeProject) else HostsFile()
     with open_run_evidence(global_options, subject, overrides, wait_seconds=ROUND_END_WAIT_SECONDS) as run_evidence:
         model = compute_report(run_evidence, may_be_stale=hosts.check_copy(run_evidence.size))
     if html is None and markdown is None and not global_options.json:

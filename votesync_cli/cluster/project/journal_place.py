@@ -66,10 +66,11 @@ def locate_journals(directory: DirectoryFacts, swarm: SwarmFacts | None = None) 
         if directory.are_journals_waiting:
             return Place.WAITING
         return Place.HOSTS if swarm is None and directory.prefers_swarm and not has_own_journals else Place.HERE
+    if swarm.has_other_identity or directory.is_replaced:
+        return Place.FOREIGN
     if has_own_journals and not (swarm.has_services or directory.prefers_swarm):
         return Place.BOTH  # the project moves to a swarm, and `recover` may replace the journals there
-    is_trial = directory.is_restored and (has_own_journals or (swarm.is_older and not directory.has_name_on_swarm))
-    if is_trial or swarm.has_other_identity or directory.is_replaced:
+    if directory.is_restored and (has_own_journals or (swarm.is_older and not directory.has_name_on_swarm)):
         return Place.FOREIGN
     if not swarm.has_services:
         return Place.BOTH if has_own_journals or swarm.is_older else Place.HOSTS

@@ -161,10 +161,12 @@ def _prepare_project(global_options: GlobalOptions, manifest: Manifest, staging:
     is_renamed = global_options.project not in {None, manifest.project}
     if is_renamed:
         project.paths.cluster_id.unlink(missing_ok=True)
-    if is_renamed or (is_original_elsewhere and _has_cluster(manifest.engine, replace(project, name=manifest.project))):
+    original = replace(project, name=manifest.project)
+    was_on_hosts = selection.find_capabilities(manifest.engine).has_remote_files  # which may all be lost
+    if is_renamed or (is_original_elsewhere and (not was_on_hosts or _has_cluster(manifest.engine, original))):
         mark_as_separate(project)
-    elif identity and not selection.find_capabilities(manifest.engine).has_remote_files:
-        _require_free_name(manifest.engine, replace(project, name=manifest.project), identity)
+    elif identity and not was_on_hosts:
+        _require_free_name(manifest.engine, original, identity)
     # The archive's files may name the original project. A later `down` without -p would then remove the original's cluster.
     if project.name != resolve_project_name(GlobalOptions()):
         _add_variable("COMPOSE_PROJECT_NAME", project.name)

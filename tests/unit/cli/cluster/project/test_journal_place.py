@@ -45,6 +45,7 @@ def test_a_restore_separates_two_directories(directory, swarm):
 @in_any_state
 def test_a_cluster_with_another_identity_is_foreign(swarm):
     assert locate_journals(COPIES, replace(swarm, has_other_identity=True)) is Place.FOREIGN
+    assert locate_journals(LOCAL, replace(swarm, has_other_identity=True)) is Place.FOREIGN
 
 
 @in_any_state
@@ -62,7 +63,7 @@ def test_a_running_cluster_is_foreign_to_a_local_project_of_the_same_name():
         pytest.param(LOCAL, replace(DOWN, is_older=True), id="the project has left the swarm with recover"),
         pytest.param(
             replace(LOCAL, is_restored=True),
-            replace(DOWN, has_other_identity=True),
+            DOWN,
             id="a restore on Docker returns to the swarm",
         ),
         pytest.param(LOCAL, replace(RUNNING, is_older=True), id="it was recovered while the swarm was unreachable"),
