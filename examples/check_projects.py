@@ -304,9 +304,13 @@ def check_paused_run(project: Project, result: Path, options: argparse.Namespace
     words = f"chaos --kinds pause --seed 1 --for {options.pauses}s --drain {options.idle}s"
     summary = read_summary(project.run_votesync(f"{words} --json", seconds=options.pauses + COMMAND_SECONDS))
     (result / "output-under-pauses.txt").write_bytes(project.read_output())
-    lacks_messages = summary["clients_ended"] and summary["messages"] < (options.messages or 0)
+    lacks_messages = summary["finished"] and summary["messages"] < (options.messages or 0)
     has_stopped_early = lacks_messages and summary["outcome"] in ("no-mistake", "not-tested")
     outcome, lines = decide_paused_outcome(summary, options.messages, has_stopped_early=has_stopped_early)
+    calm = json.loads((result / "verify.jsonl").read_bytes().splitlines()[-1])
+    if outcome == "no-mistake" and "session-order" in set(summary["not_checked"]) - set(calm["not_checked"]):
+        outcome = "possible-mistake"
+        lines = ["Possible mistake: only under pauses, a client's numbers repeat or have gaps. See output-under-pauses.txt."]
     commands = ["votesync up --fresh", f"votesync {words}"]
     if others := " ".join(project.other_services):
         commands.insert(1, f"docker compose up --detach --build --force-recreate --no-deps {others}")

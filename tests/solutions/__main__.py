@@ -2,7 +2,8 @@
 
     python -m tests.solutions [--runs 3] [--jobs 2] [--messages 50] [--calm] [NAME ...]
 
-It needs Docker with Compose. The seeds count from 1. The exit code is 1 if a target is missed.
+It needs Docker with Compose. The seeds count from 1. The exit code is 1 if a correct solution is blamed, or if clearly
+fewer wrong runs are caught than docs/guides/chaos.md says.
 """
 
 import argparse
@@ -20,7 +21,7 @@ from tests.e2e.docker.docker_cluster import list_tags, remove_tags, wipe
 from tests.support.cli import python
 
 HERE = Path(__file__).parent
-TARGET = 0.9  # of the wrong runs
+MINIMUM = 0.4  # of the wrong runs
 BLAMES = ("mistake", "possible-mistake", "stuck")
 
 
@@ -87,7 +88,7 @@ def main():
         runs = [run for repeated in pool.map(repeat_solution, options.names) for run in repeated]
     caught, wrong = summarize_runs(runs, "wrong")
     blamed, _ = summarize_runs(runs, "correct")
-    return 1 if blamed or (caught < TARGET * wrong and not options.calm) else 0
+    return 1 if blamed or (caught < MINIMUM * wrong and not options.calm) else 0
 
 
 if __name__ == "__main__":

@@ -85,7 +85,7 @@ def _describe_stall(report: Report, load: FileLoad) -> str:
     return (
         f"the file stopped at {load.last_write:.2f} s with {plural(report.blocks, 'message')}{clients}."
         f" It grew after {plural(load.tested, load.noun)}, but not after the last {load.untested}."
-        " If the clients have sent everything, let them exit. Otherwise the nodes are stuck"
+        " If the clients have sent everything, let them exit. Otherwise the nodes are stuck, and `verify` shows where"
     )
 
 

@@ -45,10 +45,11 @@ def describe_pass(run: ChaosRun, report: Report, tested: int) -> Iterator[PagePa
     """Yield what a pass rests on."""
     content = f"{plural(report.blocks, 'message')} are in {plural(report.rounds, 'round')}"
     yield f"{HEADINGS[Outcome.NO_MISTAKE]} after {plural(tested, run.noun)}: {content}."
+    yield from (f"{capitalize(each.remark)}." for each in report.unchecked if each.rule == "session-order" and each.remark)
     if run.has_repeated_clients:
         yield "The clients had finished, so chaos started them again."
     if not run.have_clients_ended and run.project.clients:
-        yield "The test ends by stopping the clients."
+        yield "The test ends by stopping the clients, so `verify` will call this run unfinished."
     if not has_compared_anything(report):
         yield "But only the histories were compared: no round has two times, and there are no ENTER and LEAVE lines."
     yield f"That is no proof. Each run without --seed tries other {run.noun}s."

@@ -228,7 +228,8 @@ def _run_chaos(
     checked = _check_file(run, ending)
     result = _judge_run(run, checked, traffic, settings, ending, failures, obstacle)
     _save_verdict(checked.run_evidence, result)
-    if not run.controls_clients:  # after the check, since a correct node need not survive the end of its client
+    # This follows the check, since a correct node need not survive the end of its client. A stall is left for `verify` to show.
+    if not run.controls_clients and ending == "writing":
         run.print_step("Stopping the clients. The nodes keep running.")
         problems = evaluation.stop_clients(engine, project)
         show_status_line("")
@@ -277,7 +278,7 @@ def _wait_for_nodes(
         run.print_news(is_last=True)
         run.print_step(f"The clients are stopped, the nodes keep running. {format_command('up')} restarts the clients.")
     show_status_line("")
-    failures = [] if run.has_repeated_clients else list(run.unexpected_exits.values())
+    failures = list(run.unexpected_exits.values())
     if not run.start_errors:  # a cluster with nodes missing cannot be expected to drain
         failures += undrained
     return "stalled" if undrained else ending, failures
@@ -325,6 +326,8 @@ def _judge_run(
     else:
         load = run.measure_load(report.blocks, ending)
         written = load.written
+        if report.failed_start:
+            doubts.append((Outcome.NOT_TESTED, f"these nodes run older code. {report.failed_start.removesuffix('.')}"))
         counts = replace(counts, under_load=load.tested)
         found = list(list_doubts(report, load, has_stopped_clients=run.controls_clients))
         doubts += [(Outcome.NOT_TESTED, REPEATED_CLIENTS)] if found and run.has_repeated_clients else found
@@ -349,11 +352,16 @@ def _judge_run(
         findings += doubts
     elif run.has_repeated_clients:
         findings = [(Outcome.POSSIBLE_MISTAKE, f"{findings[0][1]}. But {REPEATED_CLIENTS}")]
-    return _add_explanation(result, run, checked, findings, settings.options)
+    return _add_explanation(result, run, checked, findings, settings.options, ending)
 
 
 def _add_explanation(
-    result: ChaosResult, run: ChaosRun, checked: CheckedRun, findings: Sequence[tuple[Outcome, str]], options: str
+    result: ChaosResult,
+    run: ChaosRun,
+    checked: CheckedRun,
+    findings: Sequence[tuple[Outcome, str]],
+    options: str,
+    ending: Ending,
 ) -> ChaosResult:
     report = checked.report
     if findings:
@@ -363,7 +371,8 @@ def _add_explanation(
         outcome = Outcome.NO_MISTAKE
         explanation = tuple(describe_pass(run, report, result.counts.under_load))
     fields = {"outcome": outcome.value, "explanation": _render_text(explanation).splitlines(), "messages": report.blocks}
-    fields |= {"stalled": Outcome.NOT_FINISHED in dict(findings), "clients_ended": run.have_clients_ended}
+    fields |= {"stalled": Outcome.NOT_FINISHED in dict(findings), "finished": ending == "finished"}
+    fields["not_checked"] = [verdict.rule for verdict in report.unchecked]
     return replace(result, explanation=explanation, outcome_fields=fields)
 
 

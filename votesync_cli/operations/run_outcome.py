@@ -19,7 +19,7 @@ from votesync_cli.notes import Note
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.outcome import Outcome, RunState, decide_outcome, decide_outcome_so_far
 from votesync_cli.verify.unanswered import find_unanswered
-from votesync_cli.verify.verdict import Report, add_notes
+from votesync_cli.verify.verdict import Report, Status, add_notes
 
 
 class MissingFile(Inconclusive):
@@ -81,13 +81,19 @@ def add_outcome(report: Report, run_evidence: RunEvidence, evidence: Evidence, *
         advice = advise_fresh_start(project.directory)
     elif project and report.is_empty:
         advice = _advise_on_empty_file(report, run_evidence, project)
-    elif project and outcome_so_far is Outcome.NO_MISTAKE and _was_calm(run_evidence):
+    elif project and _has_passed_a_test(report, outcome_so_far) and _was_calm(run_evidence):
         step = "If the clients are done, test" if state.stalled_seconds else "Test"
         command = format_fresh_chaos("--kinds pause")
         advice = f"The run was calm, so a wrong vote can pass by luck. {step} with slow nodes:\n  {command}"
     if not report.failed_start and any(note.sentence.endswith(advice) for note in report.findings):
         advice = ""
     return replace(report, outcome=outcome.value, outcome_sentence=sentence, older_lines=older_lines, next_step=advice)
+
+
+def _has_passed_a_test(report: Report, outcome: Outcome) -> bool:
+    """Return whether the rounds were sorted, or else the critical sections of a lock did not overlap."""
+    is_exclusive = any(each.rule == "one-writer" and each.status is Status.PASS for each in report.verdicts)
+    return outcome is Outcome.NO_MISTAKE or (outcome is Outcome.ORDER_NOT_TESTED and is_exclusive)
 
 
 def _was_calm(run_evidence: RunEvidence) -> bool:

@@ -198,8 +198,9 @@ def test_the_end_of_a_delay_does_not_restart_a_killed_node(project):
 
 def test_a_failed_stop_is_a_violation_only_if_the_client_still_runs(project):
     class ShrinkingEngine(MemoryEngine):
-        def fetch_files(self, project):
+        def stop(self, project, name, timeout=10.0):
             self.remove(project, "client_5")
+            super().stop(project, name, timeout)
 
     engine = ShrinkingEngine(project, project.services, decided=1, written=0, queue=0)
     engine.faults = {"stop client_1": CommandFailed("It hangs.", ""), "stop client_5": CommandFailed("It does not exist.", "")}

@@ -109,7 +109,7 @@ def test_messages_from_before_the_run_are_no_load(solution):
     [
         pytest.param(TEN_MESSAGES, {}, "no-mistake", 0, id="the nodes serve them again"),
         pytest.param(OPEN_ROUND, {}, "not-tested", 3, id="the nodes hang within a round"),
-        pytest.param(b"", {"node0": 1}, "not-tested", 3, id="a node crashes"),
+        pytest.param(b"", {"node0": 1}, "possible-mistake", 1, id="a node crashes"),
         pytest.param(UNSORTED_ROUND, {}, "possible-mistake", 1, id="a round is unsorted, perhaps because of old votes"),
     ],
 )
@@ -123,7 +123,7 @@ def test_clients_that_had_finished_are_started_again_which_proves_no_mistake(sol
 
 def test_the_run_ends_early_once_the_clients_have_finished(solution):
     solution.pause = lambda project, _: solution.stop(project, "client0")
-    assert solution.judge("--for", "600s", code=3)["clients_ended"] is True
+    assert solution.judge("--for", "600s", code=3)["finished"] is True
 
 
 def test_a_pause_after_which_the_file_stays_as_it_is_is_not_passed(solution):
@@ -138,6 +138,7 @@ def test_nodes_that_hang_within_a_round_fail(solution):
     solution.project.output.write_bytes(TEN_MESSAGES)
     solution.text = TEN_MESSAGES + OPEN_ROUND
     assert solution.judge(code=1)["stalled"] is True
+    assert solution.services["client0"].state == "running"  # so that `verify` can show the stall
 
 
 @pytest.mark.smoke
