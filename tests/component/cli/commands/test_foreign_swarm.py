@@ -26,7 +26,7 @@ def swarm(monkeypatch):
 
 @pytest.fixture(scope="module")
 def directories(tmp_path_factory):
-    """`lab` was restored and runs on the swarm, `moved` was in its place before, and `trial` has restored journals."""
+    """`lab` was restored and runs on the swarm, `moved` was in its place before, and `trial` has journals that no host got."""
     top = tmp_path_factory.mktemp("projects")
     (top / "lab").mkdir()
     votesync(top / "lab", "generate", "--nodes", "3", *ON_SWARM)
