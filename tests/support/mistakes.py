@@ -70,7 +70,7 @@ def check_blame(said, mistake):
     """The error is quoted under the name of its service and, unless all wait for each other, before any other's lines."""
     quoted = re.findall(r"(?m)^ +(c\w+_\d) \| (.*)", said)
     if mistake is MISTAKES["deadlock"]:  # the last lines are in the table if they fit
-        quoted += re.findall(r"(?m)^(c\w+_\d) +running (.*)", said)
+        quoted += re.findall(r"(?m)^(c\w+_\d)  (.*)", said)
     assert any(service == mistake.service and mistake.shown in line for service, line in quoted), said
     if mistake is MISTAKES["deadlock"]:
         assert "has had no answer" in said
@@ -92,7 +92,7 @@ def check_commands(project, mistake, *up_words):
         return
     project.output.with_name("go").touch()
     with Terminal(project.command("tail", "--event", "round"), project.directory, **project.variables) as terminal:
-        until(lambda: re.search(rf"(\||running) .*{mistake.shown}", terminal.read()), "tail shows the mistake")
+        until(lambda: re.search(rf"(\||{mistake.service} ) .*{mistake.shown}", terminal.read()), "tail shows the mistake")
         terminal.process.send_signal(signal.SIGINT)
         assert terminal.wait() == 0
     check_blame(run("wait", "--timeout", "0.1", code=None).stderr, mistake)
