@@ -76,7 +76,7 @@ def is_separate(project: ComposeProject) -> bool:
 
 def is_other_identity(project: ComposeProject, swarm_id: str | None) -> bool:
     """Return whether a swarm's cluster with this identity, or without any, cannot be the project's."""
-    if swarm_id is None:
+    if swarm_id is None or not _read_identities(project.directory):  # a trial gets its identity at its first start
         return is_separate(project) and not has_name_on_swarm(project)
     return read_cluster_id(project) not in {None, swarm_id}
 

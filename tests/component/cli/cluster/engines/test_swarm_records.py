@@ -456,3 +456,9 @@ def test_a_separate_cluster_stays_its_directorys_after_another_one_has_started_i
     assert find_journal_place(project, engine) is Place.HOSTS
     engine.restore_records(project)
     assert not cluster_id.is_separate(project)
+
+
+def test_a_trial_that_has_not_started_differs_from_an_original_that_is_a_separate_cluster_itself(tmp_path):
+    trial = describe(tmp_path)
+    cluster_id.mark_as_separate(trial)
+    assert cluster_id.is_other_identity(trial, "7e57")
