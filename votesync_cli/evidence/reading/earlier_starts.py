@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import sys
+
 from votesync_cli.cluster.deploy.edited_scripts import describe_edited_script
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import UsageError, VotesyncError
@@ -74,7 +76,8 @@ def describe_failed_start(run_evidence: RunEvidence) -> str:
     project = run_evidence.project
     if project is None or project.node_kind.is_built_in:
         return ""
-    if refusal := _describe_refused_edit(run_evidence):
+    # This starts Compose, which a script's `verify` must not wait for.
+    if sys.stdout.isatty() and (refusal := _describe_refused_edit(run_evidence)):
         return refusal
     if not run_evidence.is_growing and describe_rollback(project):
         is_old = run_evidence.size and all(part.run and not part.is_edited for part in run_evidence.file_history.parts)
