@@ -16,6 +16,7 @@ from pathlib import Path
 
 from node_runtime.protocol.layout import STATE_DIR_NAME
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.lab.classroom.tar_check import require_intact_tar
 from votesync_cli.verify.findings import join_names
 
 MAX_UNPACKED_BYTES = 1 << 30
@@ -196,11 +197,7 @@ def _unpack_tar(archive: Path, target: Path) -> None:
         raise ValueError("this Python is too old to unpack a tar file safely, which needs 3.11.4")
     with tarfile.open(archive) as tar:
         _check_size(member.size for member in tar)
-        # Python takes a damaged header for the end of the archive, and stops before the checksum of a compressed one.
-        tar.fileobj.seek(tar.offset)
-        if tar.fileobj.read(tarfile.BLOCKSIZE) != bytes(tarfile.BLOCKSIZE):
-            raise ValueError("it is damaged or incomplete")
-        _check_size(map(len, iter(lambda: tar.fileobj.read(tarfile.RECORDSIZE), b"")))
+        require_intact_tar(archive, tar)
         tar.extractall(target, filter=_filter_member)
 
 

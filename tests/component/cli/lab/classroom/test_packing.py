@@ -125,3 +125,32 @@ def test_a_damaged_archive_is_not_graded(tmp_path, name, content):
     (tmp_path / name).write_bytes(content)
     with pytest.raises(NotGraded, match=f"{name} cannot be unpacked"):
         make_copy(tmp_path / name)
+
+
+@needs_tar
+@pytest.mark.parametrize("compression", [gzip, bz2, lzma])
+@pytest.mark.parametrize(
+    "tail",
+    [
+        pytest.param(bytes(10000), id="bsdtar has filled its last record with zeros"),
+        pytest.param(bytes(4), id="the padding is shorter than a header"),
+        pytest.param(b"\r\n", id="the download has added a line break"),
+    ],
+)
+def test_bytes_after_a_compressed_archive_are_no_damage(tmp_path, compression, tail):
+    (tmp_path / "al.tar").write_bytes(compression.compress(pack_tar()) + tail)
+    assert (make_copy(tmp_path / "al.tar") / "rule.py").read_bytes() == b"SIGN = +1"
+
+
+@needs_tar
+@pytest.mark.parametrize("compression", [gzip, bz2, lzma])
+def test_an_archive_that_a_parallel_compressor_has_split_into_streams_is_unpacked(tmp_path, compression):
+    tar = pack_tar() + bytes(1_000_000)
+    (tmp_path / "al.tar").write_bytes(compression.compress(tar[:1024]) + compression.compress(tar[1024:]))
+    assert (make_copy(tmp_path / "al.tar") / "rule.py").read_bytes() == b"SIGN = +1"
+
+
+@needs_tar
+def test_an_archive_with_a_checksum_needs_no_empty_block_at_its_end(tmp_path):
+    (tmp_path / "al.tgz").write_bytes(gzip.compress(pack_tar()[:2048]))
+    assert (make_copy(tmp_path / "al.tgz") / "rule.py").read_bytes() == b"SIGN = +1"

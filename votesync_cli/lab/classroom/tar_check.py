@@ -1,0 +1,55 @@
+"""Finds the damage in a tar file that Python's `tarfile` overlooks.
+
+It takes a damaged header for the end of the archive, and stops reading before the checksum of a compressed one.
+"""
+
+from __future__ import annotations
+
+import tarfile
+import zlib
+from collections.abc import Callable
+from importlib import import_module
+from pathlib import Path
+from typing import IO, Any
+
+_CHUNK = 64 * 1024
+_MAX_PADDING = 64 * 1024 * 1024  # bytes after the last member, with which `tar` fills a record
+_DAMAGED = "it is damaged or incomplete"
+# The key is the module with which `tarfile` reads the file. A Python may have been built without bz2 or lzma.
+_DECOMPRESSORS: dict[str, Callable[[], Any]] = {
+    "gzip": lambda: zlib.decompressobj(16 + zlib.MAX_WBITS),
+    "bz2": lambda: import_module("bz2").BZ2Decompressor(),
+    "lzma": lambda: import_module("lzma").LZMADecompressor(),
+}
+
+
+def require_intact_tar(path: Path, tar: tarfile.TarFile) -> None:
+    """Check an open archive whose members have all been listed. Raises: ValueError, OSError, or the decompressor's error."""
+    compression = type(tar.fileobj).__module__
+    tar.fileobj.seek(tar.offset)
+    end_block = tar.fileobj.read(tarfile.BLOCKSIZE)
+    if any(end_block):
+        raise ValueError(_DAMAGED)
+    if compression in _DECOMPRESSORS:
+        with path.open("rb") as file:
+            unchecked = tar.offset + len(end_block)
+            # A file may have several streams. What follows the last one, such as padding, is no part of the archive.
+            while unchecked > 0:
+                unchecked -= _read_stream(file, _DECOMPRESSORS[compression](), unchecked + _MAX_PADDING)
+    elif not end_block:  # without a checksum, only this block shows that no member is missing
+        raise ValueError(_DAMAGED)
+
+
+def _read_stream(file: IO[bytes], decompressor: Any, limit: int) -> int:
+    """Read one compressed stream with its checksum, and leave the file at its end. Return the size of its content."""
+    size = 0
+    content = b""
+    while not decompressor.eof:
+        # More of the file is read only once the earlier part gives no more content. Of that part, zlib hands back the rest.
+        data = getattr(decompressor, "unconsumed_tail", b"") if content else file.read(_CHUNK)
+        if size > limit or not (data or content):
+            raise ValueError(_DAMAGED)
+        content = decompressor.decompress(data, _CHUNK)
+        size += len(content)
+    file.seek(file.tell() - len(decompressor.unused_data))
+    return size
