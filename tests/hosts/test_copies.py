@@ -114,3 +114,19 @@ def test_a_trial_on_the_originals_ports_refuses_its_access_file(host, lab, engin
         assert trial.read_from_nodes() == ["before"]
     finally:
         trial.votesync("down", "-v")
+
+
+@pytest.mark.parametrize("engine_name", ["swarm"], indirect=True)
+def test_a_backup_that_has_gone_on_elsewhere_under_its_name_returns_to_the_swarm_with_recover(host, lab, engine_name, tmp_path):
+    lab.votesync("down")
+    successor = Lab(host, tmp_path)
+    successor.votesync("restore", "../saved.tar.gz", "-p", lab.directory.name, "--engine", "local")
+    for command in "up", "send later", "down":
+        successor.votesync(*command.split())
+    successor.fail("down", "-v", "--engine", "swarm")
+    try:
+        successor.votesync("recover", "--yes", "--engine", "swarm")
+        successor.votesync("up")
+        assert successor.votesync("file", "--messages").split() == ["before", "later"]
+    finally:
+        successor.votesync("down", "-v")

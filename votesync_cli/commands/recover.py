@@ -78,7 +78,8 @@ def recover(global_options: GlobalOptions, yes: YesOption = False) -> CommandRes
     require_own_data(project)
     with selection.project_lock(project):
         plan = read_plan(project)
-        with open_engine(replace(global_options, engine=plan.engine) if plan else global_options, project) as engine:
+        engine_options = replace(global_options, engine=plan.engine) if plan else global_options
+        with open_engine(engine_options, project, recovers=True) as engine:
             if plan is None or not yes:
                 remains, state = _read_recoverable(engine, project)
                 if state is ProjectState.JOURNALS_ON_HOSTS:

@@ -60,7 +60,7 @@ def compare_with_hosts(project: ComposeProject, connect: Callable[[], Engine]) -
         require_own_state(project)
         with contextlib.closing(connect()) as engine:
             place = find_journal_place(project, engine)
-            if place is Place.FOREIGN or (place in {Place.HERE, Place.WAITING} and not journals.runs_on_swarm(project)):
+            if place.is_foreign or (place in {Place.HERE, Place.WAITING} and not journals.runs_on_swarm(project)):
                 return HostsFile()  # as after `down -v`: this machine has all that is left
             size = engine.measure_remote_output(project)
             if size and not _has_same_end(engine, project, min(size, copied)):

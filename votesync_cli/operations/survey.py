@@ -240,7 +240,7 @@ def _survey_for_hosts(
     is_on_hosts = place not in {Place.HERE, Place.WAITING}
     unread = replace(survey, file_size=0, lost=(), has_majority=True) if is_on_hosts else survey  # copies may be partial
     has_data = survey.has_journals or remains is not None
-    needs_reading = place is Place.BOTH or (place is Place.HERE and has_data)
+    needs_reading = place in {Place.BOTH, Place.REPLACEABLE} or (place is Place.HERE and has_data)
     if not needs_reading or not project.node_kind.is_built_in or survey.is_recovery_unfinished:
         return unread
     from votesync_cli.operations.recovery.remains import read_remains  # imported late: most starts read no journal

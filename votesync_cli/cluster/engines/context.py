@@ -172,11 +172,13 @@ def read_project_or_empty(global_options: GlobalOptions, *, for_removal: bool = 
 
 
 @contextlib.contextmanager
-def open_engine(global_options: GlobalOptions, project: ComposeProject, *, only_reads: bool = False) -> Iterator[Engine]:
+def open_engine(
+    global_options: GlobalOptions, project: ComposeProject, *, only_reads: bool = False, recovers: bool = False
+) -> Iterator[Engine]:
     """Connect to the engine that runs this project, and close it when the block ends.
 
     Raises: CheckFailed if its `.votesync` is another project's, or is only partly restored, or if the engine's cluster is
-    another directory's, unless the command `only_reads`; EnvironmentFault.
+    another directory's, unless the command `only_reads`, or `recovers` in the place of a replaceable cluster; EnvironmentFault.
     """
     require_own_state(project)
     if os.path.exists(project.paths.restore):
@@ -191,7 +193,8 @@ def open_engine(global_options: GlobalOptions, project: ComposeProject, *, only_
         print_progress(f"Project {project.name} has no cluster, but {others[0]} has one in this directory: add -p {others[0]}.")
     with contextlib.closing(selection.select(global_options.engine or "auto", project)) as engine:
         # The engines of this machine know from which directory each service was started, and see no others.
-        if engine.capabilities.has_remote_files and find_journal_place(project, engine) is Place.FOREIGN:
+        place = find_journal_place(project, engine) if engine.capabilities.has_remote_files else Place.HERE
+        if place.is_foreign and not (recovers and place is Place.REPLACEABLE):
             problem = f"The swarm has another cluster named {project.name} than the one whose messages are in this directory."
             if not only_reads:
                 raise CheckFailed(problem, _advise_on_foreign_cluster(global_options, project))

@@ -30,6 +30,7 @@ def read_directory_facts(project: ComposeProject) -> DirectoryFacts:
         is_replaced=_is_replaced(project),
         prefers_swarm=selection.find_last_engine(project) == "swarm",
         has_name_on_swarm=journals.has_name_on_swarm(project),
+        has_own_name=project.paths.locate_last_engine_record(project.name).exists(),
         has_seen_swarm=project.paths.swarm.exists(),
         runs_on_swarm=journals.runs_on_swarm(project),
     )

@@ -28,6 +28,12 @@ class Place(Enum):
     HOSTS = auto()  # the swarm's hosts have them, and the copies on this machine may lack messages
     BOTH = auto()  # this machine and the swarm have different ones, and the user has to choose
     FOREIGN = auto()  # the swarm's cluster is proved to be another directory's, so no command here may change it
+    REPLACEABLE = auto()  # the same, but it is down and has this directory's own name, so `recover` may take its place
+
+    @property
+    def is_foreign(self) -> bool:
+        """Whether the swarm's cluster is another directory's."""
+        return self in {Place.FOREIGN, Place.REPLACEABLE}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -41,6 +47,7 @@ class DirectoryFacts:
     is_replaced: bool = False  # it was moved away, and a backup that was restored in its old place runs on the swarm
     prefers_swarm: bool = False  # the swarm is its last engine
     has_name_on_swarm: bool = False  # and that was under the name which the command uses
+    has_own_name: bool = False  # it was started or restored under the name which the command uses, on any engine
     has_seen_swarm: bool = False  # a command has listed a swarm's services from here
     runs_on_swarm: bool = False  # it has started the swarm's services, and has not removed them
 
@@ -66,12 +73,14 @@ def locate_journals(directory: DirectoryFacts, swarm: SwarmFacts | None = None) 
         if directory.are_journals_waiting:
             return Place.WAITING
         return Place.HOSTS if swarm is None and directory.prefers_swarm and not has_own_journals else Place.HERE
+    is_replaceable = has_own_journals and directory.has_own_name and not swarm.has_services
+    foreign = Place.REPLACEABLE if is_replaceable else Place.FOREIGN
     if swarm.has_other_identity or directory.is_replaced:
-        return Place.FOREIGN
+        return foreign
     if has_own_journals and not (swarm.has_services or directory.prefers_swarm):
         return Place.BOTH  # the project moves to a swarm, and `recover` may replace the journals there
     if directory.is_restored and (has_own_journals or (swarm.is_older and not directory.has_name_on_swarm)):
-        return Place.FOREIGN
+        return foreign
     if not swarm.has_services:
         return Place.BOTH if has_own_journals or swarm.is_older else Place.HOSTS
     # A directory that was recovered while its swarm was unreachable may still remove the old services.

@@ -53,6 +53,19 @@ def test_a_trial_that_0_15_0_has_started_knows_its_original_by_the_older_generat
     assert locate_journals(replace(COPIES, is_restored=True), replace(swarm, is_older=True)) is Place.FOREIGN
 
 
+@pytest.mark.parametrize(
+    ("has_own_name", "swarm", "place"),
+    [
+        pytest.param(True, DOWN, Place.REPLACEABLE, id="a backup has gone on under its name on Docker, and returns"),
+        pytest.param(True, RUNNING, Place.FOREIGN, id="the original still runs"),
+        pytest.param(False, DOWN, Place.FOREIGN, id="a trial gets the original's name from the shell"),
+    ],
+)
+def test_recover_may_replace_only_a_stopped_cluster_with_the_directorys_own_name(has_own_name, swarm, place):
+    directory = replace(LOCAL, is_restored=True, has_own_name=has_own_name)
+    assert locate_journals(directory, replace(swarm, has_other_identity=True)) is place
+
+
 def test_a_running_cluster_is_foreign_to_a_local_project_of_the_same_name():
     assert locate_journals(LOCAL, RUNNING) is Place.FOREIGN
 
