@@ -402,6 +402,15 @@ def test_an_unrelated_cluster_with_the_name_in_the_archive_is_no_obstacle(intact
     assert empty.rows(*RESTORE)[0]["keeps_identity"]
 
 
+def test_programs_go_on_after_the_loss_of_all_hosts_although_the_old_directory_still_exists(
+    intact, saved, empty, swarm, tmp_path
+):
+    record = json.dumps({"id": "original", "directory": str(tmp_path / "old")})
+    make_files(tmp_path / "old", f".votesync/cluster-id={record}")
+    saved.write_bytes(repack(intact, listed={"project/.votesync/cluster-id": record.encode()}, engine="swarm"))
+    assert "Programs go on with their access files" in empty.cli(*RESTORE, "--engine", "swarm").stdout
+
+
 def test_programs_are_not_said_to_go_on_while_their_cluster_runs_on_a_swarm(intact, saved, empty, swarm):
     run_lab(swarm, "original")
     saved.write_bytes(repack(intact, listed=IDENTITY, engine="swarm"))
