@@ -79,6 +79,8 @@ def add_outcome(report: Report, run_evidence: RunEvidence, evidence: Evidence, *
     advice = ""
     if project and (state.untested_code or older_lines):
         advice = advise_fresh_start(project.directory)
+    elif state.stopped_clients and not report.failed and not _was_calm(run_evidence):
+        advice = "chaos has tested this run, so go by its verdict. It ends by stopping the clients, which can crash a node."
     elif project and report.is_empty:
         advice = _advise_on_empty_file(report, run_evidence, project)
     elif project and _has_passed_a_test(report, outcome_so_far) and _was_calm(run_evidence):

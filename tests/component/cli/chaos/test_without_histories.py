@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+from dataclasses import replace
 
 import pytest
 
@@ -10,6 +11,7 @@ from tests.support.printing_nodes import NODE, Nodes
 from tests.support.verify_builders import blocks, closed_round, file_of, good_rounds
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.context import read_project
+from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.global_options import GlobalOptions
 
 COMPOSE = "services:\n" + NODE.format(0) + NODE.format(1) + "  client0: {image: a, x-votesync: {role: client}}\n"
@@ -138,7 +140,27 @@ def test_nodes_that_hang_within_a_round_fail(solution):
     solution.project.output.write_bytes(TEN_MESSAGES)
     solution.text = TEN_MESSAGES + OPEN_ROUND
     assert solution.judge(code=1)["stalled"] is True
-    assert solution.services["client0"].state == "running"  # so that `verify` can show the stall
+
+
+@pytest.mark.parametrize(
+    ("is_terminal", "state"),
+    [
+        pytest.param(True, "running", id="a student asks verify where the nodes hang"),
+        pytest.param(False, "exited", id="a script goes on with wait"),
+    ],
+)
+def test_after_a_stall_the_clients_are_left_running_only_on_a_terminal(solution, is_terminal, state):
+    solution.project.output.write_bytes(TEN_MESSAGES)
+    solution.text = TEN_MESSAGES
+    solution.run_chaos(is_terminal=is_terminal, code=3)
+    assert solution.services["client0"].state == state
+
+
+def test_nodes_that_run_older_code_after_a_failed_build_get_no_pass(solution):
+    run = recorder.open_run(solution.project, solution.name, {}, recorder.RunStart(store.now(), 0))
+    store.write_run(replace(run, has_failed_update=True))
+    solution.text = TEN_MESSAGES
+    assert solution.judge(code=3)["doubts"][0].startswith("these nodes run older code.")
 
 
 @pytest.mark.smoke

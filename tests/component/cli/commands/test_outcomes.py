@@ -144,6 +144,22 @@ def test_a_run_under_chaos_is_not_called_calm(lab):
     assert "calm" not in show(lab)
 
 
+def test_clients_that_chaos_may_have_stopped_are_explained(lab):
+    set_up_run(lab, GOOD, {"client1": {"exit_code": 137}})
+    assert "chaos" not in show(lab)
+    store.write_run(replace(store.current_run(lab.project), chaos=("seed-1",)))
+    assert "chaos has tested this run, so go by its verdict." in show(lab)
+
+
+def test_a_lock_whose_sections_did_not_overlap_leads_to_the_test_with_slow_nodes(lab):
+    lab.project.output.write_bytes(WITHOUT_VOTING)
+    assert "Test with slow nodes" not in show(lab)
+    now = time.time()
+    for turn in range(6):
+        lab.printed.setdefault(f"node{turn % 2}", []).extend([f"ENTER {now + turn}", f"LEAVE {now + turn + 0.5}"])
+    assert "Test with slow nodes" in show(lab)
+
+
 def test_a_pipe_and_strict_keep_the_table_of_all_rules(lab):
     lab.project.output.write_bytes(GOOD)
     assert lab.run("verify").endswith("passes 4 of 11 rules; 7 were not checked (6 blocks in 3 rounds).")
