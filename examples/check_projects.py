@@ -282,11 +282,11 @@ def check_calm_run(project: Project, result: Path, options: argparse.Namespace) 
     return Result(outcome, f"{reason} {summary['older_lines']}".strip(), summary["blocks"])
 
 
-def decide_paused_outcome(summary: dict[str, Any], required: int | None, *, has_stopped_early: bool) -> tuple[str, list[str]]:
-    """Return the outcome and its explanation, from the last row of `chaos --json`, which does not know what is required."""
+def decide_paused_outcome(summary: dict[str, Any], calm: dict[str, Any], required: int | None) -> tuple[str, list[str]]:
+    """Return the outcome and its explanation, from the last rows of `chaos --json` and of the calm run's `verify --json`."""
     outcome = summary["outcome"]
     count = summary["messages"]
-    if has_stopped_early:
+    if summary["finished"] and count < (required or 0) and outcome in ("no-mistake", "not-tested"):
         return "not-finished", [f"Not finished: the file has stopped with {count} of the {required} required messages."]
     is_complete = required is not None and count >= required
     if outcome != "no-mistake" and not (is_complete and outcome in ("not-finished", "not-tested")):
@@ -294,6 +294,9 @@ def decide_paused_outcome(summary: dict[str, Any], required: int | None, *, has_
     tested = summary.get("written", count)
     if outcome == "not-tested" or not summary["under_load"] or 2 * tested < count:
         return "not-tested", ["Not tested: too few of the messages were written under pauses. That is no mistake."]
+    if "session-order" in set(summary["not_checked"]) - set(calm["not_checked"]):
+        reason = "Possible mistake: only under pauses, a client's numbers repeat or have gaps. See output-under-pauses.txt."
+        return "possible-mistake", [reason]
     return "no-mistake", [f"No mistake found in {count} messages, after {summary['under_load']} pauses. That is no proof."]
 
 
@@ -304,13 +307,8 @@ def check_paused_run(project: Project, result: Path, options: argparse.Namespace
     words = f"chaos --kinds pause --seed 1 --for {options.pauses}s --drain {options.idle}s"
     summary = read_summary(project.run_votesync(f"{words} --json", seconds=options.pauses + COMMAND_SECONDS))
     (result / "output-under-pauses.txt").write_bytes(project.read_output())
-    lacks_messages = summary["finished"] and summary["messages"] < (options.messages or 0)
-    has_stopped_early = lacks_messages and summary["outcome"] in ("no-mistake", "not-tested")
-    outcome, lines = decide_paused_outcome(summary, options.messages, has_stopped_early=has_stopped_early)
     calm = json.loads((result / "verify.jsonl").read_bytes().splitlines()[-1])
-    if outcome == "no-mistake" and "session-order" in set(summary["not_checked"]) - set(calm["not_checked"]):
-        outcome = "possible-mistake"
-        lines = ["Possible mistake: only under pauses, a client's numbers repeat or have gaps. See output-under-pauses.txt."]
+    outcome, lines = decide_paused_outcome(summary, calm, options.messages)
     commands = ["votesync up --fresh", f"votesync {words}"]
     if others := " ".join(project.other_services):
         commands.insert(1, f"docker compose up --detach --build --force-recreate --no-deps {others}")

@@ -17,6 +17,12 @@ def decide(clients, *, required, written=30, verify="no-mistake", so_far="no-mis
     return SCRIPT["decide_outcome"](summary, clients, required)[0]
 
 
+def decide_under_pauses(*, required=30, not_checked_when_calm=(), **fields):
+    """Return the cell for a run of `chaos` that differs from a passed one in these fields of its JSON."""
+    passed = {"outcome": "no-mistake", "messages": 30, "under_load": 5, "finished": False, "not_checked": [], "explanation": []}
+    return SCRIPT["decide_paused_outcome"](passed | fields, {"not_checked": not_checked_when_calm}, required)[0]
+
+
 @pytest.mark.parametrize(
     ("clients", "outcome"),
     [
@@ -55,10 +61,20 @@ def test_a_broken_rule_counts_even_with_too_few_messages():
     ],
 )
 def test_a_file_that_stops_under_pauses_passes_with_the_required_messages_and_a_tested_pause(written, tested_pauses, outcome):
-    summary = {"outcome": "not-finished", "messages": written, "under_load": tested_pauses, "explanation": []}
-    assert SCRIPT["decide_paused_outcome"](summary, required=30, has_stopped_early=False)[0] == outcome
+    assert decide_under_pauses(outcome="not-finished", required=30, messages=written, under_load=tested_pauses) == outcome
 
 
 def test_a_run_that_was_mostly_over_before_the_pauses_is_no_pass():
-    summary = {"outcome": "no-mistake", "messages": 150, "written": 30, "under_load": 3, "explanation": []}
-    assert SCRIPT["decide_paused_outcome"](summary, required=150, has_stopped_early=False)[0] == "not-tested"
+    assert decide_under_pauses(required=150, messages=150, written=30) == "not-tested"
+
+
+def test_clients_that_give_up_under_pauses_have_not_finished():
+    assert decide_under_pauses(required=30, messages=27, finished=True) == "not-finished"
+
+
+def test_numbers_that_repeat_only_under_pauses_are_a_possible_mistake():
+    assert decide_under_pauses(not_checked=["session-order"]) == "possible-mistake"
+
+
+def test_clients_that_do_not_count_in_a_calm_run_need_not_count_under_pauses():
+    assert decide_under_pauses(not_checked=["session-order"], not_checked_when_calm=["session-order"]) == "no-mistake"
