@@ -18,7 +18,13 @@ from node_runtime import platform
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.capabilities import Capabilities
 from votesync_cli.cluster.engines.docker.podman import advise_on_podman
-from votesync_cli.cluster.project.project_files import hold_lock, make_directory, translate_os_errors, write_file
+from votesync_cli.cluster.project.project_files import (
+    hold_lock,
+    make_directory,
+    read_engine_record,
+    translate_os_errors,
+    write_file,
+)
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import EnvironmentFault, UsageError, VotesyncError, importing
 from votesync_cli.progress import print_progress, print_warning, report_activity
@@ -265,7 +271,5 @@ def undo_engine_record(project: ComposeProject) -> None:
 
 
 def _read_engine_name(path: Path) -> str | None:
-    with suppress_and_log(OSError):
-        text = path.read_text(encoding="utf-8").strip()
-        return text if text in ENGINES else None
-    return None
+    name = read_engine_record(path)
+    return name if name in ENGINES else None

@@ -14,6 +14,7 @@ from node_runtime.state_paths import StatePaths
 from votesync_cli.cluster.project.moves import list_entries
 from votesync_cli.cluster.project.own_records import has_own_journal
 from votesync_cli.cluster.project.project_files import (
+    read_engine_record,
     write_file,
 )
 from votesync_cli.cluster.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject, Service
@@ -201,18 +202,12 @@ def mark_recovered(project: ComposeProject, identities: Mapping[str, str]) -> No
 
 def runs_on_swarm(project: ComposeProject) -> bool:
     """Return whether the directory has started the project's services on a swarm, and has not removed them."""
-    return _names_swarm(project.paths.locate_engine_record(project.name))
+    return read_engine_record(project.paths.locate_engine_record(project.name)) == "swarm"
 
 
 def has_name_on_swarm(project: ComposeProject) -> bool:
     """Return whether the swarm is the directory's present or last engine under this very project name."""
-    return runs_on_swarm(project) or _names_swarm(project.paths.locate_last_engine_record(project.name))
-
-
-def _names_swarm(record: Path) -> bool:
-    with suppress_and_log(OSError):
-        return record.read_bytes().strip() == b"swarm"
-    return False
+    return runs_on_swarm(project) or read_engine_record(project.paths.locate_last_engine_record(project.name)) == "swarm"
 
 
 def is_fresh(node: Service) -> bool:

@@ -161,6 +161,23 @@ def remove_drafts(directory: Path) -> None:
             draft.unlink(missing_ok=True)
 
 
+def remove_unlocked_drafts(drafts: Iterable[Path]) -> None:
+    """Remove the drafts of commands that were killed. A running command holds a lock on its draft."""
+    for draft in drafts:
+        with suppress_and_log(OSError):  # it is finished by now, or is another user's, or the file system has no locks
+            with draft.open("r+b") as stream:
+                is_abandoned = platform.try_lock(stream.fileno())
+            if is_abandoned:
+                draft.unlink()
+
+
+def read_engine_record(record: Path) -> str:
+    """Return the name in a record of a project's engine, or "" if the record cannot be read."""
+    with suppress_and_log(OSError):
+        return record.read_text("utf-8", errors="replace").strip()
+    return ""
+
+
 def copy_file(source: str | Path, target: str | Path) -> None:
     """Copy a file, with its mode and times where the file system allows that.
 

@@ -14,7 +14,13 @@ from pathlib import Path
 from node_runtime import platform
 from node_runtime.file_system import file_size, ignore_refusal
 from votesync_cli.cluster.project.journals import timestamp
-from votesync_cli.cluster.project.project_files import file_starts_with, make_directory, relative_to_cwd, replace_atomically
+from votesync_cli.cluster.project.project_files import (
+    file_starts_with,
+    make_directory,
+    relative_to_cwd,
+    remove_unlocked_drafts,
+    replace_atomically,
+)
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import EnvironmentFault
@@ -71,21 +77,11 @@ def release_large_copy(project: ComposeProject) -> None:
             release_spare_copy(project)
 
 
-def _remove_drafts(directory: Path) -> None:
-    """Remove the unfinished copies of commands that were killed."""
-    for draft in directory.glob(".*.new"):
-        with suppress_and_log(FileNotFoundError, PermissionError):  # the draft is finished by now, or is another user's
-            with draft.open("r+b") as stream:
-                is_abandoned = platform.try_lock(stream.fileno())
-            if is_abandoned:
-                draft.unlink()
-
-
 def release_spare_copy(project: ComposeProject) -> None:
     """Remove the spare copy if the file has all of it, and otherwise say where it stays."""
     spare = project.paths.locate_spare_copy(project.name)
     with store.warn_on_failure(f"{relative_to_cwd(spare)} stays"):
-        _remove_drafts(spare.parent)
+        remove_unlocked_drafts(spare.parent.glob(".*.new"))
         if not project.nodes or not spare.is_file():
             return
         if project.output.is_file() and file_starts_with(project.output, spare):

@@ -23,7 +23,12 @@ from node_runtime.file_system import ignore_refusal
 from node_runtime.state_paths import StatePaths
 from votesync_cli import system
 from votesync_cli.cluster.engines.selection import ENGINES
-from votesync_cli.cluster.project.project_files import chown_to_invoking_user, file_error, translate_os_errors
+from votesync_cli.cluster.project.project_files import (
+    chown_to_invoking_user,
+    file_error,
+    remove_unlocked_drafts,
+    translate_os_errors,
+)
 from votesync_cli.cluster.project.services import OUTPUT_FILE
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CheckFailed, UsageError, check_format
@@ -124,13 +129,8 @@ def require_unused(path: Path) -> None:
 
 
 def remove_abandoned_drafts(directory: Path) -> None:
-    """Remove the unfinished archives of backups that were killed. A running backup holds a lock on its draft."""
-    for draft in directory.glob(f"{_DRAFT_PREFIX}*{_DRAFT_SUFFIX}"):
-        with suppress_and_log(OSError):  # it is another user's, or the file system has no locks
-            with draft.open("r+b") as file:
-                is_abandoned = platform.try_lock(file.fileno())
-            if is_abandoned:
-                draft.unlink()
+    """Remove the unfinished archives of backups that were killed."""
+    remove_unlocked_drafts(directory.glob(f"{_DRAFT_PREFIX}*{_DRAFT_SUFFIX}"))
 
 
 def write_archive(path: Path, members: Mapping[str, Spool | bytes], modes: Mapping[str, int]) -> None:
