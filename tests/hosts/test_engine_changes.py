@@ -33,7 +33,7 @@ def test_messages_follow_a_project_to_a_swarm_and_back_and_there_again(lab):
     assert lab.read_from_nodes() == ["one", "two", "three"]
 
 
-@pytest.mark.parametrize("options", [(), ("--engine", "local")])
+@pytest.mark.parametrize("options", [(), ("--engine", "local")], ids=["recovered on the swarm", "recovered on this machine"])
 def test_a_backup_is_continued_after_all_hosts_were_lost(lab, options):
     lab.votesync("up", "--engine", "swarm", "--nodes", "1", "--clients", "0")
     lab.votesync("send", "before")

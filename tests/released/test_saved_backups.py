@@ -23,7 +23,13 @@ def lab(tmp_path):
     project.cli("down", "--no-keep", "--engine", "local")
 
 
-@pytest.mark.parametrize("archive", [FORMAT_1, *sorted(HERE.glob("*/backup.tar.gz"))], ids=lambda path: path.parent.name)
+@pytest.mark.parametrize(
+    "archive",
+    [
+        pytest.param(FORMAT_1, id="a compacted log with a revoked key"),
+        *(pytest.param(path, id=f"made by release {path.parent.name}") for path in sorted(HERE.glob("*/backup.tar.gz"))),
+    ],
+)
 def test_a_stored_archive_is_restored_and_goes_on(lab, archive):
     lab.cli("restore", str(archive))
     lab.cli(*UP, "--clients", "0")  # the clients of a recorded project would add messages

@@ -51,7 +51,10 @@ def test_intact_journals_may_move_to_an_empty_swarm(lab):
     assert find_state(MemorySwarm(), lab) == "stopped"
 
 
-@pytest.mark.parametrize("harm", [delete_journals, damage_journals])
+@pytest.mark.parametrize(
+    "harm",
+    [pytest.param(delete_journals, id="a journal was deleted"), pytest.param(damage_journals, id="a journal is damaged")],
+)
 def test_no_node_moves_without_its_journal_since_it_could_vote_twice(lab, harm):
     harm(lab, 0)
     assert find_state(MemorySwarm(), lab) == "cannot move"
