@@ -11,12 +11,14 @@ from docker.errors import APIError
 
 from node_runtime import tls
 from tests.support.cli import votesync
+from tests.support.memory_engine import MemorySwarm
 from tests.support.projects import generated
-from tests.support.sketches import make_files
+from tests.support.sketches import make_files, node_state
 from tests.support.stopped_cluster import OUTPUT, has_run
 from votesync_cli.cluster.deploy.exits import explain_timeout
 from votesync_cli.cluster.deploy.plan import effective_operations, plan
 from votesync_cli.cluster.engines import cluster_id, selection
+from votesync_cli.cluster.engines.context import read_project
 from votesync_cli.cluster.engines.docker.sdk_errors import DockerUnusable
 from votesync_cli.cluster.engines.journal_facts import find_journal_place
 from votesync_cli.cluster.engines.swarm import labels
@@ -31,6 +33,9 @@ from votesync_cli.cluster.project.certificates import authority_of
 from votesync_cli.cluster.project.journal_place import Place
 from votesync_cli.cluster.project.state import Intent, ProjectState
 from votesync_cli.errors import CheckFailed, EnvironmentFault, TimedOut
+from votesync_cli.evidence.runs import recorder
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations.remove import remove_cluster
 from votesync_cli.operations.survey import diagnose_project
 from votesync_cli.operations.up.journal_move import move_journals
 from votesync_cli.operations.up.planned_backend import refuse_outage
@@ -411,6 +416,18 @@ def test_report_calls_the_copy_of_an_unreachable_swarm_stale(tmp_path):
     done = votesync(tmp_path, "report", "-p", "lab", "--html", "page.html", DOCKER_HOST=f"unix://{tmp_path}/off")
     assert "This copy may be stale" in done.stdout
     assert "may be stale" in (tmp_path / "page.html").read_text()
+
+
+@pytest.mark.smoke
+def test_report_calls_the_copy_stale_also_when_it_reads_the_run_that_down_has_recorded(tmp_path):
+    votesync(tmp_path, "generate", "--nodes", "1", "--engine", "swarm", "-p", "lab")
+    make_files(tmp_path, ".votesync/last-engine-lab=swarm", f"shared_data/node_0/output.txt={OUTPUT.decode()}")
+    project = read_project(GlobalOptions(file=tmp_path / "compose.yml", project="lab"))
+    recorder.ensure_open_run(project, "swarm")
+    remove_cluster(MemorySwarm(has_journals=True, services=[node_state(0)]), project)
+    done = votesync(tmp_path, "report", "-p", "lab", DOCKER_HOST=f"unix://{tmp_path}/off")
+    assert "Reading its recorded run" in done.stderr
+    assert "This copy may be stale" in done.stdout
 
 
 # --- the identity ---
