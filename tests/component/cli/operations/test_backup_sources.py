@@ -2,13 +2,16 @@
 
 import pytest
 
+from tests.support.backups import read_saved_file
 from tests.support.four_nodes import delete_journals, keep_only_copies, make_four_nodes
 from tests.support.memory_engine import MemoryEngine, MemorySwarm
 from tests.support.sketches import (
+    client_state,
     list_files,
     make_files,
     node_state,
 )
+from tests.support.stopped_cluster import OUTPUT, file_with
 from votesync_cli.cluster.engines import selection
 from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
 from votesync_cli.operations.backup.creation import create_backup
@@ -39,9 +42,10 @@ class Hosts(MemorySwarm):
         return (self.data / name / path.removeprefix("data/")).read_bytes()[offset:]
 
 
-def move_to_hosts(project, off):
+def move_to_volumes(project):
+    """Move the journals out of the project, as a start on a swarm does, and return their new directory."""
     selection.record_engine(project, "swarm")
-    return Hosts(project.paths.data.rename(project.directory.with_name("volumes")), off)
+    return project.paths.data.rename(project.directory.with_name("volumes"))
 
 
 def back_up(engine, project):
@@ -74,13 +78,56 @@ def test_nodes_that_run_on_another_directory_may_have_later_messages(lab):
         back_up(engine, lab)
 
 
+@pytest.mark.parametrize(
+    "service",
+    [
+        pytest.param(node_state(0, "exited", is_misplaced=True), id="a node that has stopped"),
+        pytest.param(client_state(0, is_misplaced=True), id="a running client"),
+    ],
+)
+def test_a_service_on_another_directory_is_no_obstacle_if_it_writes_no_journal(lab, service):
+    engine = MemoryEngine()
+    engine.services[service.service] = service
+    assert back_up(engine, lab).messages == 3
+
+
 def test_three_hosts_of_a_swarm_are_enough(lab):
-    assert back_up(move_to_hosts(lab, off=["cluster_sync_4"]), lab).messages == 3
+    assert back_up(Hosts(move_to_volumes(lab), off=["cluster_sync_4"]), lab).messages == 3
+
+
+def test_a_longer_file_on_this_machine_does_not_count_for_a_swarm(lab):
+    lab.output.write_bytes(file_with(4))
+    assert back_up(Hosts(move_to_volumes(lab), off=[]), lab).messages == 3
 
 
 def test_two_hosts_are_too_few_and_the_error_says_why_the_others_are_missing(lab):
     with pytest.raises(CheckFailed, match="Its host is off"):
-        back_up(move_to_hosts(lab, off=["cluster_sync_3", "cluster_sync_4"]), lab)
+        back_up(Hosts(move_to_volumes(lab), off=["cluster_sync_3", "cluster_sync_4"]), lab)
+
+
+class BusyHosts(Hosts):
+    """Hosts on which a file of each journal is gone when it is read, the first `failures` times, as during a compaction."""
+
+    def __init__(self, data, failures):
+        super().__init__(data, off=[])
+        self.failures_left = dict.fromkeys(self.services, failures)
+
+    def read_remote_file(self, project, name, path, offset, minimum):
+        if path.startswith("data/journal/") and self.failures_left[name]:
+            self.failures_left[name] -= 1
+            raise EnvironmentFault("The node has just deleted the file.", "")
+        return super().read_remote_file(project, name, path, offset, minimum)
+
+
+def test_journals_that_change_during_two_attempts_are_saved_by_the_third(lab, tmp_path):
+    back_up(BusyHosts(move_to_volumes(lab), failures=2), lab)
+    assert read_saved_file(tmp_path / "saved") == OUTPUT
+
+
+def test_journals_that_change_during_three_attempts_give_no_archive(lab, tmp_path):
+    with pytest.raises(CheckFailed, match="no majority"):
+        back_up(BusyHosts(move_to_volumes(lab), failures=3), lab)
+    assert not (tmp_path / "saved").exists()
 
 
 @pytest.mark.parametrize(

@@ -157,6 +157,11 @@ def test_no_journal_returns_once_a_node_has_started_on_the_swarm(lab):
     assert list_voters(lab) == []
 
 
+def test_no_journal_returns_after_a_failed_start_once_one_was_uploaded(lab):
+    fail_during_move(MemorySwarm(), lab, lambda: delete(lab, f"{UPLOADS}/cluster_sync_1"))
+    assert list_voters(lab) == []
+
+
 def test_up_on_this_machine_takes_waiting_journals_back(lab):
     uploads.stage_journals(lab)
     with move_journals(MemoryEngine(), lab):

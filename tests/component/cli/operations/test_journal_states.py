@@ -1,5 +1,7 @@
 """The state of a cluster of four nodes on this machine, whose majority is three."""
 
+import subprocess
+import sys
 from dataclasses import replace
 
 import pytest
@@ -159,6 +161,30 @@ def test_a_running_node_has_to_match_the_compose_file(lab, node, state):
     assert find_state(lab, [node]) == state
 
 
+HOLD_LOCK_AS_NODE_0 = """
+import sys
+from node_runtime.output_lock import lock_output
+print(lock_output(sys.argv[1], "lab", 0), flush=True)
+sys.stdin.read()
+"""
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="the test needs the file locks of Linux")
+@pytest.mark.parametrize(
+    ("node", "statuses", "state"),
+    [
+        pytest.param(node_state(0), [make_status(0)], "running", id="node 0 of this project runs"),
+        pytest.param(node_state(0), [make_status(0, role="refusing")], "file in use", id="it runs, but has not got the lock"),
+        pytest.param(node_state(0, "exited"), [], "file in use", id="it has stopped"),
+    ],
+)
+def test_a_lock_of_node_0_on_the_file_is_another_cluster_s_unless_our_node_0_writes(lab, node, statuses, state):
+    command = [sys.executable, "-c", HOLD_LOCK_AS_NODE_0, lab.shared_dir]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
+        assert holder.stdout.readline() == b"True\n"
+        assert find_state(lab, [node], statuses) == state
+
+
 @pytest.mark.parametrize(
     ("path", "target", "state"),
     [
@@ -217,3 +243,8 @@ def test_a_member_that_the_compose_file_no_longer_names_still_votes(lab):
 )
 def test_generate_knows_whose_up_can_continue_the_journals(lab, nodes, programs):
     assert warn_of_unfit_journals(sketch_project(lab.directory, nodes, settings={"first": 4})) == programs
+
+
+def test_generate_warns_that_compose_cannot_remove_a_member(lab, capsys):
+    warn_of_unfit_journals(sketch_project(lab.directory, 3, settings={"first": 4}))
+    assert "cannot change its members" in capsys.readouterr().err

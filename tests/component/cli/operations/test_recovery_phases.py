@@ -75,6 +75,26 @@ def test_journals_for_a_swarm_wait_for_its_hosts_and_cannot_vote_here(lab):
     assert "discard " + lab.name in swarm.calls
 
 
+def test_on_a_swarm_a_history_is_renamed_so_that_the_new_client_does_not_overwrite_it(lab):
+    make_files(lab.shared_dir, "history/client_1.jsonl=")
+    swarm = MemorySwarm()
+    install(lab, prepare(lab, swarm), swarm)
+    assert [path.name for path in lab.shared_dir.glob("history/*.jsonl")] == ["client_1.generation-0.jsonl"]
+
+
+def test_what_an_interrupted_preparation_has_left_is_not_installed(lab):
+    make_files(lab.paths.recovery, "cluster_sync_1/leftover", "history/leftover.jsonl")
+    install(lab, prepare(lab))
+    assert list(lab.directory.rglob("leftover*")) == []
+
+
+def test_old_journals_that_stay_on_the_disk_of_the_data_are_named_there(lab):
+    plan = prepare(lab)
+    old = phases.old_generation_dir(lab, plan).name
+    make_files(lab.directory, f".votesync/{old}/history/", f"{DATA}/{old}/cluster_sync_1/")
+    assert phases.list_old_journal_dirs(lab, plan) == [lab.directory / DATA / old]
+
+
 def test_the_acknowledgement_of_a_lost_message_is_retracted_and_the_original_history_is_kept(lab):
     fourth_ack = json.dumps({"event": "ok", "session": "writer", "seq": 4}) + "\n"
     make_files(lab.shared_dir, f"history/client_1.jsonl={fourth_ack}")
@@ -102,6 +122,15 @@ def test_a_resumed_recovery_loses_no_byte_of_the_file_that_it_finds(lab, found, 
     assert lab.output.read_bytes() == afterwards
     assert [path.read_bytes() for path in lab.shared_dir.glob("output-*")] == moved_aside
     assert (lab.directory / "hard-link").read_bytes() == found
+
+
+def test_a_recovery_that_was_not_interrupted_moves_a_longer_file_aside_and_overwrites_no_earlier_one(lab):
+    plan = prepare(lab)
+    lab.output.write_bytes(file_with(4))
+    make_files(lab.shared_dir, f"output-{plan.stamp}.txt=earlier")
+    install(lab, plan)
+    assert lab.output.read_bytes() == OUTPUT
+    assert {path.read_bytes() for path in lab.shared_dir.glob("output-*")} == {b"earlier", file_with(4)}
 
 
 def test_a_recovery_that_0_10_0_has_prepared_is_installed(lab):
@@ -166,6 +195,11 @@ def test_on_a_swarm_the_state_files_of_the_hosts_say_who_can_vote(tmp_path):
     volumes = shutil.copytree(project.paths.data, tmp_path / "volumes")
     keep_only_copies(project)
     assert read_remains(Hosts(), project, [node_state(0)]).quorum.able_to_vote == (0, 1, 2, 3)
+
+
+def test_a_journal_whose_host_is_off_is_not_called_gone(lab):
+    remains = read_remains(MemorySwarm(), lab, [node_state(1, problem="Its host is off.")])
+    assert remains.survivors[1].problem == "Its host is off"
 
 
 @pytest.mark.parametrize(

@@ -36,6 +36,12 @@ def test_the_file_is_completed_but_not_a_hard_link_to_it(lab, tmp_path):
     assert (tmp_path / "backup").read_bytes() == OUTPUT[:-5]
 
 
+def test_the_user_is_told_how_much_was_added(lab, progress):
+    lab.output.write_bytes(OUTPUT[:-5])
+    save_unwritten_messages(MemoryEngine(), lab)
+    assert progress[0].startswith("Added 5 bytes to ")
+
+
 def test_nothing_is_said_about_a_complete_file(lab, progress):
     save_unwritten_messages(MemoryEngine(), lab)
     assert progress == []
@@ -43,4 +49,9 @@ def test_nothing_is_said_about_a_complete_file(lab, progress):
 
 def test_a_node_without_a_mounted_journal_gets_a_warning(lab, capsys):
     save_unwritten_messages(MemoryEngine(), change_service(lab, 1, volumes=()))
+    assert "may have had messages that the file lacks" in capsys.readouterr().err
+
+
+def test_a_node_with_an_invalid_id_gets_a_warning(lab, capsys):
+    save_unwritten_messages(MemoryEngine(), change_service(lab, 1, environment={"ID": "x"}))
     assert "may have had messages that the file lacks" in capsys.readouterr().err
