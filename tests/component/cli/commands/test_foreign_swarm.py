@@ -26,7 +26,13 @@ def swarm(monkeypatch):
 
 @pytest.fixture(scope="module")
 def directories(tmp_path_factory):
-    """`lab` was restored and runs on the swarm, `moved` was in its place before, and `trial` has journals that no host got."""
+    """Four directories, from which the user addresses the swarm's cluster with `-p lab`.
+
+    - `lab` was restored from a backup, and has started that cluster.
+    - `copy` is a plain copy of `lab`, so it has the same cluster.
+    - `moved` was in the place of `lab` before the restore, so it has the cluster that the restore has replaced.
+    - `trial` is a second restore of the backup, with journals of its own that no host has got.
+    """
     top = tmp_path_factory.mktemp("projects")
     (top / "lab").mkdir()
     votesync(top / "lab", "generate", "--nodes", "3", *ON_SWARM)
@@ -38,15 +44,24 @@ def directories(tmp_path_factory):
     return top
 
 
-@pytest.mark.parametrize("name", ["trial", "moved"])
+@pytest.mark.parametrize(
+    "name",
+    [
+        pytest.param("trial", id="from a trial restore of the backup"),
+        pytest.param("moved", id="from the directory that a restore has replaced"),
+    ],
+)
 @pytest.mark.parametrize("command", COMMANDS)
 def test_a_directory_with_another_cluster_is_refused(swarm, directories, name, command):
+    """The name is not enough: a command that changes, saves or gives access to a cluster needs that cluster's directory."""
     error = votesync(directories / name, *command.split(), *ON_SWARM, code=1).stderr
     assert "The swarm has another cluster named lab" in error
     assert swarm.calls == []
 
 
-@pytest.mark.parametrize("name", ["lab", "copy"])
+@pytest.mark.parametrize(
+    "name", [pytest.param("lab", id="from the directory that started it"), pytest.param("copy", id="from a copy of that")]
+)
 def test_the_original_and_a_plain_copy_of_it_operate_the_cluster(swarm, directories, name):
     votesync(directories / name, "kill", "0", *ON_SWARM)
     assert swarm.calls == ["kill cluster_sync_1"]

@@ -131,23 +131,32 @@ def set_free_space(monkeypatch, free):
 
 
 @pytest.mark.parametrize(
-    ("free", "older", "note", "is_kept"),
+    ("sizes", "note", "spare_copies"),
     [
-        pytest.param(3, 0, "no copy of output.txt is kept: It has", False, id="no room for a copy"),
-        pytest.param(1000, 250, "may take only 0 more", False, id="older copies have used up the limit"),
-        pytest.param(50, 0, "is not kept after this command", False, id="room for a copy only during the command"),
-        pytest.param(1000, 0, "Restarted", True, id="plenty of room"),
+        pytest.param(
+            {"free": 3, "older_copy": 0},
+            "no copy of output.txt is kept: It has",
+            0,
+            id="the copy would take a third of the free space",
+        ),
+        pytest.param({"free": 1000, "older_copy": 250}, "may take only 0 more", 0, id="an older copy takes a quarter already"),
+        pytest.param({"free": 50, "older_copy": 0}, "is not kept after this command", 0, id="the copy takes 2 percent"),
+        pytest.param({"free": 1000, "older_copy": 0}, "Restarted", 1, id="the copy takes 0.1 percent"),
     ],
 )
-def test_the_copy_leaves_room_on_the_disk(sequence, monkeypatch, free, older, note, is_kept):
-    """The `free` space and the size of an `older` copy are multiples of the file's size."""
+def test_the_copy_leaves_room_on_the_disk(sequence, monkeypatch, sizes, note, spare_copies):
+    """`restart` makes a spare copy of the file, which the node may empty, if all copies fit into a quarter of the free space.
+
+    That copy stays after the command only if it takes at most 1 percent. No older copy is deleted to make room.
+    The `sizes` are multiples of the file's size.
+    """
     sequence.play("up")
     kept = sequence.directory / ".votesync" / "kept"
     kept.mkdir(exist_ok=True)
-    (kept / "output-old.txt").write_bytes(older * sequence.file.read_bytes())
-    set_free_space(monkeypatch, free * sequence.file.stat().st_size)
+    (kept / "output-old.txt").write_bytes(sizes["older_copy"] * sequence.file.read_bytes())
+    set_free_space(monkeypatch, sizes["free"] * sequence.file.stat().st_size)
     assert note in sequence.cli("restart", "node0")
-    assert bool(list(kept.glob("spare-*"))) == is_kept
+    assert len(list(kept.glob("spare-*"))) == spare_copies
     assert (kept / "output-old.txt").exists()
 
 

@@ -95,15 +95,15 @@ def test_no_member_leaves_whose_data_directory_is_a_link_to_the_whole_project(tm
 
 
 @pytest.mark.parametrize(
-    ("fresh", "wait", "intent"),
+    ("options", "intent"),
     [
-        pytest.param(True, True, Intent.DISCARD, id="up --fresh discards the data"),
-        pytest.param(False, True, Intent.WAIT, id="up waits for a working cluster"),
-        pytest.param(False, False, Intent.APPLY, id="up --no-wait only applies the compose file"),
+        pytest.param({"fresh": True, "wait": True}, Intent.DISCARD, id="up --fresh discards the data"),
+        pytest.param({"fresh": False, "wait": True}, Intent.WAIT, id="up waits for a working cluster"),
+        pytest.param({"fresh": False, "wait": False}, Intent.APPLY, id="up --no-wait only applies the compose file"),
     ],
 )
-def test_the_options_decide_what_up_needs_of_the_data(fresh, wait, intent):
-    assert choose_intent(MemoryEngine(), fresh=fresh, wait=wait) is intent
+def test_the_options_decide_what_up_needs_of_the_data(options, intent):
+    assert choose_intent(MemoryEngine(), **options) is intent
 
 
 def test_on_a_swarm_no_wait_skips_no_check():

@@ -5,6 +5,7 @@ import os
 import shutil
 from dataclasses import replace
 from types import SimpleNamespace
+from typing import NamedTuple
 
 import pytest
 
@@ -27,17 +28,29 @@ STATES = node_state(0), node_state(1), client_state(0), client_state(1)
 ROUND = "a\n" + "#" * 56 + "\n"
 
 
-def watch_starts(project, running, *starts, fails=False, **options):
-    """Start each list of services. A text among them is written to the file. Return the watch and the run."""
+class Start(NamedTuple):
+    """A step in which the command starts these services."""
+
+    services: list[str]
+
+
+class SetFile(NamedTuple):
+    """A step in which a program replaces the content of the shared file."""
+
+    content: str
+
+
+def watch_starts(project, *steps, running=(), fails=False, **options):
+    """Watch the steps of a command that finds these services `running`. Return the watch and the run."""
     recorder.ensure_open_run(project, "memory")
     store.write_run(replace(store.current_run(project), continues="earlier"))
     watch = FileWatch(project, [each if each.service in running else replace(each, state="exited") for each in STATES])
     with contextlib.suppress(KeyError), watch.record_starts():
-        for start in starts:
-            if isinstance(start, str):
-                make_files(project.directory, f"{FILE}={start}")
+        for step in steps:
+            if isinstance(step, SetFile):
+                make_files(project.directory, f"{FILE}={step.content}")
             else:
-                watch.prepare_start(start, **options)
+                watch.prepare_start(step.services, **options)
         if fails:
             raise KeyError
     return watch, store.current_run(project)
@@ -53,23 +66,33 @@ def watch_starts(project, running, *starts, fails=False, **options):
     ],
 )
 def test_a_start_records_which_nodes_may_run_other_code(tmp_path, kind, options, nodes):
-    _, run = watch_starts(sketch_project(tmp_path, 2, kind), [], "abc", [NODE_0, NODE_1], **options)
+    _, run = watch_starts(sketch_project(tmp_path, 2, kind), SetFile("abc"), Start([NODE_0, NODE_1]), **options)
     assert run.starts[0].nodes == nodes
 
 
 @pytest.mark.parametrize(
-    ("running", "names", "starts_clients", "keeps_clients"),
+    ("started", "starts_clients"),
     [
-        pytest.param([CLIENT_0], [CLIENT_0], True, False, id="the only running client is restarted"),
-        pytest.param([CLIENT_0], [CLIENT_1], True, True, id="a second client starts"),
-        pytest.param([CLIENT_0], [NODE_0], False, True, id="a node starts while a client runs"),
+        pytest.param(CLIENT_0, True, id="the running client is restarted"),
+        pytest.param(CLIENT_1, True, id="a second client starts"),
+        pytest.param(NODE_0, False, id="a node starts"),
     ],
 )
-def test_a_start_records_whether_clients_start_and_whether_others_go_on(
-    tmp_path, running, names, starts_clients, keeps_clients
-):
-    _, run = watch_starts(sketch_project(tmp_path, clients=2), running, names)
+def test_a_start_records_whether_a_client_starts(tmp_path, started, starts_clients):
+    _, run = watch_starts(sketch_project(tmp_path, clients=2), Start([started]), running=[CLIENT_0])
     assert run.starts[0].starts_clients is starts_clients
+
+
+@pytest.mark.parametrize(
+    ("started", "keeps_clients"),
+    [
+        pytest.param(CLIENT_0, False, id="the only running client is restarted"),
+        pytest.param(CLIENT_1, True, id="a second client starts"),
+        pytest.param(NODE_0, True, id="a node starts"),
+    ],
+)
+def test_a_start_records_whether_a_running_client_goes_on(tmp_path, started, keeps_clients):
+    _, run = watch_starts(sketch_project(tmp_path, clients=2), Start([started]), running=[CLIENT_0])
     assert run.starts[0].keeps_clients is keeps_clients
 
 
@@ -83,21 +106,23 @@ def test_a_start_records_whether_clients_start_and_whether_others_go_on(
     ],
 )
 def test_the_file_has_older_lines_if_a_start_may_follow_an_edit(tmp_path, kind, running, options, has_older_lines):
-    watch, _ = watch_starts(sketch_project(tmp_path, 2, kind), running, "abc", [NODE_0], **options)
+    watch, _ = watch_starts(sketch_project(tmp_path, 2, kind), SetFile("abc"), Start([NODE_0]), running=running, **options)
     assert watch.has_older_lines is has_older_lines
 
 
 @pytest.mark.parametrize(
     ("steps", "fails"),
     [
-        pytest.param([ROUND, [NODE_0], "x"], False, id="a node rewrites the file"),
-        pytest.param([ROUND, [NODE_0], "x"], True, id="the start fails afterwards"),
-        pytest.param([ROUND, [NODE_0], "x", [NODE_1]], False, id="another node starts afterwards"),
+        pytest.param([SetFile(ROUND), Start([NODE_0]), SetFile("x")], False, id="a node rewrites the file"),
+        pytest.param([SetFile(ROUND), Start([NODE_0]), SetFile("x")], True, id="the start fails afterwards"),
+        pytest.param(
+            [SetFile(ROUND), Start([NODE_0]), SetFile("x"), Start([NODE_1])], False, id="another node starts afterwards"
+        ),
     ],
 )
 def test_a_file_that_a_start_empties_is_kept_for_good(tmp_path, capsys, steps, fails):
     project = sketch_project(tmp_path, 2, EDITED)
-    _, run = watch_starts(project, [], *steps, fails=fails)
+    _, run = watch_starts(project, *steps, fails=fails)
     assert (project.state_dir / run.starts[0].old_file).read_text() == ROUND
     assert run.starts[0].old_file in capsys.readouterr().err
     assert run.starts[0].size == 0
@@ -113,38 +138,41 @@ def test_a_file_that_a_start_empties_is_kept_for_good(tmp_path, capsys, steps, f
     ],
 )
 def test_a_start_that_loses_no_round_continues_the_earlier_run(tmp_path, capsys, kind, before, after):
-    watch, run = watch_starts(sketch_project(tmp_path, 2, kind), [], before, [NODE_0], after)
+    watch, run = watch_starts(sketch_project(tmp_path, 2, kind), SetFile(before), Start([NODE_0]), SetFile(after))
     assert not watch.has_begun_again
     assert run.continues == "earlier"
     assert capsys.readouterr().err == ""
 
 
 @pytest.mark.parametrize(
-    ("running", "names", "advice"),
+    ("running", "started", "advice"),
     [
-        pytest.param([], [CLIENT_0, CLIENT_1], "The clients send", id="all clients start"),
-        pytest.param([CLIENT_1], [CLIENT_0], " restart clients", id="another client keeps running"),
-        pytest.param([NODE_0], [CLIENT_0], " start clients", id="another client has ended"),
+        pytest.param([], [CLIENT_0, CLIENT_1], "The clients send their messages again.", id="both clients start"),
+        pytest.param([CLIENT_1], [CLIENT_0], "run `votesync restart clients`", id="the other client keeps running"),
+        pytest.param([NODE_0], [CLIENT_0], "run `votesync start clients`", id="the other client has ended"),
     ],
 )
-def test_an_emptied_file_gets_advice_unless_all_clients_start(tmp_path, capsys, running, names, advice):
-    watch_starts(sketch_project(tmp_path, 2, EDITED, clients=2), running, "a", names, "")
+def test_after_a_start_has_emptied_the_file_the_user_learns_how_to_fill_it_again(tmp_path, capsys, running, started, advice):
+    """A client sends its messages when it starts, so a command is needed unless both clients have just started."""
+    watch_starts(sketch_project(tmp_path, 2, EDITED, clients=2), SetFile("a"), Start(started), SetFile(""), running=running)
     assert advice in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(
-    ("name", "source", "read_only", "is_kept"),
+    ("name", "source", "mode", "is_kept"),
     [
-        pytest.param(CLIENT_0, ".", False, True, id="the client mounts the project"),
-        pytest.param(CLIENT_0, ".", True, False, id="the mount is read-only"),
-        pytest.param(CLIENT_0, "code", False, False, id="the client mounts only its code"),
-        pytest.param(NODE_0, ".", False, False, id="only a node starts"),
+        pytest.param(CLIENT_0, ".", "rw", True, id="the client mounts the project"),
+        pytest.param(CLIENT_0, ".", "ro", False, id="the mount is read-only"),
+        pytest.param(CLIENT_0, "code", "rw", False, id="the client mounts only its code"),
+        pytest.param(NODE_0, ".", "rw", False, id="only a node starts"),
     ],
 )
-def test_beside_built_in_nodes_the_file_is_kept_from_a_client_that_can_write_it(tmp_path, name, source, read_only, is_kept):
-    mounts = Mount(tmp_path / "other", "/other"), Mount(tmp_path / source, "/app", read_only)
+def test_beside_built_in_nodes_the_file_is_copied_before_a_client_starts_that_can_write_it(
+    tmp_path, name, source, mode, is_kept
+):
+    mounts = Mount(tmp_path / "other", "/other"), Mount(tmp_path / source, "/app", read_only=mode == "ro")
     project = change_service(sketch_project(tmp_path, clients=1), 2, runs_votesync=False, volumes=mounts)
-    watch_starts(project, [], "a", [name])
+    watch_starts(project, SetFile("a"), Start([name]))
     assert bool(list_files(project.paths.kept)) is is_kept
 
 
@@ -165,7 +193,7 @@ def test_a_restart_changes_the_code_of_a_node_whose_script_was_edited(tmp_path, 
 
 
 def test_beside_nodes_of_the_user_s_any_service_may_empty_the_file(tmp_path):
-    watch, run = watch_starts(sketch_project(tmp_path, 2, EDITED), [], "a", ["db"])
+    watch, run = watch_starts(sketch_project(tmp_path, 2, EDITED), SetFile("a"), Start(["db"]))
     assert not watch.has_begun_again
     assert run.starts[0].old_file == "kept/spare-lab.txt"
 
@@ -173,18 +201,19 @@ def test_beside_nodes_of_the_user_s_any_service_may_empty_the_file(tmp_path):
 @pytest.mark.parametrize(
     ("steps", "said"),
     [
-        pytest.param(["a", [NODE_0]], "has little room", id="the copy is removed after the start"),
+        pytest.param([SetFile("a"), Start([NODE_0])], "has little room", id="the copy is removed after the start"),
         pytest.param(
-            ["a", [NODE_0], "a" * 99, [NODE_1], ""],
+            [SetFile("a"), Start([NODE_0]), SetFile("a" * 99), Start([NODE_1]), SetFile("")],
             "No copy of the old file could be kept",
             id="a file that was too large to copy is emptied",
         ),
     ],
 )
 def test_on_a_full_disk_the_user_learns_that_no_copy_is_left(tmp_path, monkeypatch, progress, steps, said):
+    """Of the 40 free bytes, a copy may take a quarter during the command, and 1 % after it."""
     monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(total=100, free=40))
     project = sketch_project(tmp_path, 2, EDITED)
-    watch_starts(project, [], *steps)
+    watch_starts(project, *steps)
     assert said in progress[-1]
     assert list_files(project.paths.kept) == set()
 
@@ -216,6 +245,7 @@ NEW_JOURNAL = [f"{DATA}/{NODE_0}/state"]
     ],
 )
 def test_a_rollback_restores_the_compose_file_unless_new_journals_need_it(tmp_path, nodes, before, during, options, text):
+    """The old compose file has two nodes, and the new one has `nodes`. `up` finds the files `before`, and adds `during`."""
     roll_back(tmp_path, nodes, before, during, **options)
     assert (tmp_path / "compose.yml").read_text() == text
 

@@ -101,6 +101,7 @@ def test_undetected_damage_fails_the_self_test():
 )
 @pytest.mark.parametrize("is_batched", [True, False], ids=["rounds of several messages", "rounds of one message"])
 def test_nothing_is_missed_that_a_kind_of_node_is_allowed_to_do(tmp_path, kind, has_histories, checks_node_ids, is_batched):
+    """An altered node id is a damage only if a history names the node that got the message, and that node has to write it."""
     rounds = ROUNDS[:4] if is_batched else [[block] for round_ in ROUNDS[:4] for block in round_]
     histories = read_histories(write_histories(tmp_path, rounds)) if has_histories else None
     result = tried(tmp_path, file_of(rounds), Evidence(histories, node_kind=kind))

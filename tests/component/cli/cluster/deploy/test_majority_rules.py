@@ -162,6 +162,7 @@ def test_an_update_stops_if_the_new_settings_do_not_explain_why_a_node_is_missin
 
 @pytest.mark.parametrize(("damaged", "intact", "unrepairable"), [(1, 1, 1), (1, 3, 0), (2, 2, 2), (2, 3, 0)])
 def test_half_of_the_nodes_cannot_repair_the_others(damaged, intact, unrepairable):
+    """A leader repairs damaged journals, and only intact nodes elect one. So they have to be more than half of all."""
     assert len(unrepairable_nodes(read_statuses("recovering " * damaged + "unhealthy " * intact))) == unrepairable
 
 

@@ -399,7 +399,8 @@ def test_after_a_failed_start_the_swarm_is_asked_for_the_journals(local_project,
     selection.record_last_engine(local_project, last)
     selection.record_engine(local_project, failed)
     selection.undo_engine_record(local_project)
-    assert (selection.recorded_engine(local_project), selection.find_last_engine(local_project)) == (None, "swarm")
+    assert selection.recorded_engine(local_project) is None
+    assert selection.find_last_engine(local_project) == "swarm"
 
 
 def test_the_copy_of_a_swarm_that_runs_under_another_name_says_so(tmp_path):

@@ -517,21 +517,22 @@ def test_a_terminal_gets_the_whole_path_of_a_move_to_an_unusual_place(tmp_path, 
 
 
 @pytest.mark.parametrize(
-    ("kind", "read_only", "context", "command", "places"),
+    ("node", "places"),
     [
-        pytest.param(BUILT_IN, False, None, (), [], id="built-in nodes read no other files"),
-        pytest.param(EDITED, False, None, (), ["app, shared_data/db"], id="a node can write to app and to shared_data"),
-        pytest.param(EDITED, True, None, (), ["shared_data/db"], id="app is mounted read-only"),
-        pytest.param(EDITED, False, "shared_data", (), ["app"], id="shared_data is the context of the build"),
-        pytest.param(EDITED, False, None, ("python", "/app/node.py"), ["shared_data/db"], id="app has the script of the node"),
+        pytest.param({"kind": BUILT_IN}, [], id="built-in nodes read no other files"),
+        pytest.param({}, ["app, shared_data/db"], id="a node can write to app and to shared_data"),
+        pytest.param({"read_only": True}, ["shared_data/db"], id="app is mounted read-only"),
+        pytest.param({"context": "shared_data"}, ["app"], id="shared_data is the context of the build"),
+        pytest.param({"command": ("python", "/app/node.py")}, ["shared_data/db"], id="app has the script of the node"),
     ],
 )
-def test_a_fresh_start_names_the_writable_places_that_stay_unless_they_have_source_code(
-    tmp_path, capsys, kind, read_only, context, command, places
-):
+def test_a_fresh_start_names_the_writable_places_that_stay_unless_they_have_source_code(tmp_path, capsys, node, places):
+    def sketch_node(kind=EDITED, *, read_only=False, context=None, command=()):
+        project = add_mount(sketch_project(tmp_path, 1, kind, inactive_services=("db",)), "app", read_only=read_only)
+        return change_service(project, 0, command=command, build=context and Build(tmp_path / context))
+
     make_files(tmp_path, "app/node.py", *(f"shared_data/{name}" for name in ("db", "empty/", "output-1.txt", "lost+found/a")))
-    project = add_mount(sketch_project(tmp_path, 1, kind, inactive_services=("db",)), "app", read_only=read_only)
-    removal.start_fresh(change_service(project, 0, command=command, build=context and Build(tmp_path / context)), [])
+    removal.start_fresh(sketch_node(**node), [])
     assert [line.partition("what is there: ")[2][:-1] for line in capsys.readouterr().err.splitlines()] == places
 
 
@@ -642,57 +643,53 @@ def test_a_link_in_the_cluster_s_directories_is_the_cluster_s_wherever_it_leads(
 
 
 @pytest.mark.parametrize(
-    ("remove", "nodes", "kind", "files", "deleted"),
+    ("remove", "project", "files", "deleted"),
     [
-        pytest.param(
-            removal.remove_markers, 2, BUILT_IN, [f"{FILE}="], [f"{MARKERS}/node_0"], id="the markers go if the file is empty"
-        ),
+        pytest.param(removal.remove_markers, {}, [f"{FILE}="], [f"{MARKERS}/node_0"], id="the markers go if the file is empty"),
         pytest.param(
             removal.remove_markers,
-            2,
-            BUILT_IN,
+            {},
             [f"{FILE}=", "shared_data/node_1/output.txt"],
             [],
             id="the markers stay while a node has a copy of the file",
         ),
-        pytest.param(removal.remove_markers, 0, BUILT_IN, [], [], id="the markers stay if the compose file is missing"),
+        pytest.param(removal.remove_markers, {"nodes": 0}, [], [], id="the markers stay if the compose file is missing"),
+        pytest.param(removal.clear_member_count, {}, [], [f"{DATA}/members"], id="the member count goes if no journal is left"),
         pytest.param(
-            removal.clear_member_count, 2, BUILT_IN, [], [f"{DATA}/members"], id="the member count goes if no journal is left"
+            removal.clear_member_count, {}, [f"{FIRST}/state"], [], id="the member count stays while a journal exists"
         ),
         pytest.param(
-            removal.clear_member_count, 2, BUILT_IN, [f"{FIRST}/state"], [], id="the member count stays while a journal exists"
+            removal.clear_member_count,
+            {"kind": WITHOUT_PEERS},
+            [],
+            [],
+            id="the member count stays if the roles are only assumed",
         ),
         pytest.param(
-            removal.clear_member_count, 2, WITHOUT_PEERS, [], [], id="the member count stays if the roles are only assumed"
+            removal.clear_member_count, {"nodes": 0}, [], [], id="the member count stays if the compose file is missing"
         ),
-        pytest.param(
-            removal.clear_member_count, 0, BUILT_IN, [], [], id="the member count stays if the compose file is missing"
-        ),
-        pytest.param(
-            removal.discard_recovery_plan, 2, BUILT_IN, [], [], id="the files of a recovery stay if no plan describes them"
-        ),
+        pytest.param(removal.discard_recovery_plan, {}, [], [], id="the files of a recovery stay if no plan describes them"),
         pytest.param(
             removal.discard_recovery_plan,
-            2,
-            BUILT_IN,
+            {},
             ['.votesync/recovery/plan.json={"generation": 0}'],
             [],
             id="a plan stays once the cluster has its generation",
         ),
         pytest.param(
             removal.discard_recovery_plan,
-            2,
-            BUILT_IN,
+            {},
             ['.votesync/recovery/plan.json={"generation": 1}'],
             [".votesync/recovery/plan.json", ".votesync/recovery/output.txt"],
             id="a plan whose installation has not begun goes with its files",
         ),
     ],
 )
-def test_a_record_is_deleted_only_when_it_protects_nothing(tmp_path, remove, nodes, kind, files, deleted):
+def test_a_record_is_deleted_only_when_it_protects_nothing(tmp_path, remove, project, files, deleted):
+    """Two built-in nodes have left a marker file, their member count, a file of a recovery, and the other `files`."""
     make_files(tmp_path, f"{MARKERS}/node_0", f"{DATA}/members", ".votesync/recovery/output.txt", *files)
     before = list_files(tmp_path)
-    remove(sketch_project(tmp_path, nodes, kind))
+    remove(sketch_project(tmp_path, **project))
     assert before - list_files(tmp_path) == set(deleted)
 
 

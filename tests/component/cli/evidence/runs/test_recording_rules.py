@@ -353,8 +353,17 @@ def test_each_copy_is_compared_to_its_end_and_one_that_cannot_be_read_is_missing
     assert [what.partition(":")[0] for what in run.missing] == ["the copy of node 3"]
 
 
-@pytest.mark.parametrize(("filled", "zeros", "size"), [(0, 9, 0), (5, 2, 7), (4096, 9000, 4096), (4097, 9000, 8192)])
+@pytest.mark.parametrize(
+    ("filled", "zeros", "size"),
+    [
+        pytest.param(0, 9, 0, id="nothing was written"),
+        pytest.param(5, 2, 7, id="the file ends within its first page"),
+        pytest.param(4096, 9000, 4096, id="one page is full"),
+        pytest.param(4097, 9000, 8192, id="the second page has one byte"),
+    ],
+)
 def test_a_journal_is_copied_up_to_its_last_used_page(tmp_path, filled, zeros, size):
+    """A page has 4,096 bytes. The journal has `filled` bytes of data, and then preallocated `zeros`, which cost no budget."""
     make_files(tmp_path, "journal/1=" + "a" * filled + "\0" * zeros)
     budget = CopyBudget(10**6, math.inf)
     gather.copy_journal(tmp_path / "journal", tmp_path / "copy", budget, what="it")
@@ -484,6 +493,7 @@ def test_the_user_learns_where_the_copy_of_a_rewritten_file_is(lab, tmp_path, pr
     ],
 )
 def test_a_copy_is_as_private_as_the_file(lab, group, mode, kept):
+    """If the copy has another group than the file, that group may do only what everybody may. -1 keeps the user's group."""
     if group > 0 and os.geteuid() != 0:
         pytest.skip("only root can give a file to any group")
     os.chown(lab.output, -1, group)

@@ -132,19 +132,31 @@ def test_on_a_terminal_each_round_follows_its_lines(two_rounds, has_times):
     assert " ".join(shown) == "ENTER LEAVE ENTER LEAVE first second └ next ENTER LEAVE third └ waiting"
 
 
-@pytest.mark.parametrize("units_per_second", [10**6, 1], ids=["timestamps in microseconds", "timestamps in whole seconds"])
-def test_without_sections_and_histories_a_round_follows_the_lines_that_led_to_it(run, units_per_second):
-    for sent, text in (1.1, "first"), (1.8, "second"), (5, "third"):
-        timestamp = int((START + sent) * units_per_second)
+@pytest.mark.parametrize(
+    "timestamps",
+    [
+        pytest.param(
+            [1_700_000_001_100_000, 1_700_000_001_800_000, 1_700_000_005_000_000], id="the client writes microseconds"
+        ),
+        pytest.param([1_700_000_001, 1_700_000_001, 1_700_000_005], id="the client writes whole seconds"),
+    ],
+)
+def test_without_sections_and_histories_a_round_follows_the_lines_that_led_to_it(run, timestamps):
+    """A round is shown after all lines that were printed before its client sent the next message.
+
+    The client sends at 1.1, 1.8 and 5 seconds. A timestamp in whole seconds counts as the end of that second.
+    """
+    for timestamp, text in zip(timestamps, ["first", "second", "third"], strict=True):
         run.append("output.txt", f"Container 0 \nMensagem: client 0 time: {timestamp} - message: {text}\n")
         run.end_round()
     for at in 1.5, 2.5, 6.5:
-        run.print(0, at, "voted")
+        run.print(node=0, at=at, text="voted")
     shown = re.findall("voted|first|second|third", run.tail_on_terminal())
     assert " ".join(shown) == "voted first voted second voted third"
 
 
 def test_a_client_that_has_finished_early_does_not_move_later_rounds_to_the_end(run):
+    """Ana sends nothing more that could date her round. It was complete when Bo's next round was, at 5 seconds."""
     for sent, client, text in (1, "ana", "first"), (3, "bo", "second"), (5, "bo", "third"):
         run.write(0, None, time=(START + sent) * 10**6, client=client, text=text)
         run.end_round()

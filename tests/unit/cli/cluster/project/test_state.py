@@ -144,44 +144,18 @@ def test_custom_nodes_are_told_nothing_of_journals_leaders_or_recovery(decisions
 # --- from each engine to each engine ---
 
 JOURNALS = {"has_journals": True, "members": 3, "file_size": 100}
-FILE = {"file_size": 100}
-HERE = "docker", "local"
-RECOVER = "recover --yes --engine TO", "up --engine TO"
-FETCH = "up --engine swarm", "down --engine swarm"
-# The directory's data, whether its journals are copies, whether the swarm has journals, the state, and the advised commands.
-WITHOUT_CHANGE = {
-    "journals, also after recover": (JOURNALS, False, False, ProjectState.STOPPED, None),
-    "only the file": (FILE, False, False, ProjectState.FILE_ONLY, ("recover --engine TO",)),
-    "nothing": ({}, False, False, ProjectState.NEW, None),
-}
-TO_HOSTS = WITHOUT_CHANGE | {
-    "a lost journal": (JOURNALS | {"lost": (1,)}, False, False, ProjectState.CANNOT_MOVE, RECOVER),
-    "old journals there": (JOURNALS, False, True, ProjectState.TWO_CLUSTERS, ("up --engine FROM", *RECOVER)),
-    "a running cluster there": (JOURNALS | {"has_services": True}, False, True, ProjectState.IN_USE, ("up --engine FROM",)),
-}
-TO_OTHER_HOSTS = WITHOUT_CHANGE | {"copies of lost journals": (JOURNALS, True, False, ProjectState.CANNOT_MOVE, RECOVER)}
-FROM_HOSTS = TO_OTHER_HOSTS | {
-    "copies": (JOURNALS, True, True, ProjectState.JOURNALS_ON_HOSTS, (*FETCH, *RECOVER)),
-    "a copy of the file": (FILE, False, True, ProjectState.JOURNALS_ON_HOSTS, (*FETCH, *RECOVER)),
-    "no copy": ({}, False, True, ProjectState.JOURNALS_ON_HOSTS, (*FETCH, *RECOVER)),
-    "copies, no answer": (JOURNALS, True, None, ProjectState.JOURNALS_ON_HOSTS, (FETCH[0], *RECOVER)),
-    "the file, no answer": (FILE, False, None, ProjectState.FILE_ONLY, ("recover --engine TO",)),
-}
-MOVES = [
-    pytest.param(source, target, case, id=f"{source} to {target}, {name}")
-    for sources, targets, cases in (
-        (HERE, HERE, WITHOUT_CHANGE),
-        (HERE, ["swarm"], TO_HOSTS),
-        (["swarm"], HERE, FROM_HOSTS),
-        (["swarm"], ["swarm"], TO_OTHER_HOSTS),
-    )
-    for source, target, (name, case) in itertools.product(sources, targets, cases.items())
-]
+ONLY_THE_FILE = {"file_size": 100}
+NOTHING = {}
+HERE = "docker", "local"  # the engines that keep the journals in the project's directory
+ENGINES = (*HERE, "swarm")
 
 
-@pytest.mark.parametrize(("source", "target", "case"), MOVES)
-def test_messages_follow_a_project_to_any_engine_or_it_is_refused(source, target, case):
-    data, has_only_copies, hosts_have_journals, state, commands = case
+def diagnose_move(source, target, data, *, hosts_have_journals=False, has_only_copies=False):
+    """Return what `up --engine TARGET` finds in a directory with this `data`, whose cluster last ran on `source`.
+
+    `hosts_have_journals` is None if the swarm does not answer. `has_only_copies` says that the directory's journals were
+    fetched from a swarm, so that no node can vote with them.
+    """
     change = EngineChange(
         is_to_hosts=target == "swarm",
         local_engine=next(engine for engine in (target, source, "docker") if engine in HERE),
@@ -190,9 +164,109 @@ def test_messages_follow_a_project_to_any_engine_or_it_is_refused(source, target
     )
     survey = Survey(name="lab", nodes=3, available=3, engine_change=change if "swarm" in (source, target) else None, **data)
     with advise_for(ProjectFlags(engine=target)):
-        diagnosis = decide_state(survey)
+        return decide_state(survey)
+
+
+def list_advice(diagnosis):
+    """Return the advised commands that keep the messages."""
+    return re.findall("`votesync ([^`]+)`", diagnosis.next_step.partition("To start over")[0])
+
+
+def list_refused(diagnosis):
+    return [
+        command for command, intent in (("start", Intent.START), ("up --fresh", Intent.DISCARD)) if diagnosis.prevents(intent)
+    ]
+
+
+@pytest.mark.parametrize("source", ENGINES)
+@pytest.mark.parametrize("target", ENGINES)
+@pytest.mark.parametrize(
+    ("data", "state"),
+    [
+        pytest.param(JOURNALS, ProjectState.STOPPED, id="the directory has all journals, as after recover"),
+        pytest.param(NOTHING, ProjectState.NEW, id="there is no data"),
+    ],
+)
+def test_a_project_changes_to_any_engine_if_no_message_stays_behind(source, target, data, state):
+    diagnosis = diagnose_move(source, target, data)
     assert diagnosis.state is state
-    assert diagnosis.prevents(Intent.START) == (commands is not None)
-    assert diagnosis.prevents(Intent.DISCARD) == (state is ProjectState.IN_USE), "--fresh starts empty"
-    advised = re.findall("`votesync ([^`]+)`", diagnosis.next_step.partition("To start over")[0])
-    assert advised == [each.replace("FROM", source).replace("TO", target) for each in commands or ["up --engine TO"]]
+    assert list_refused(diagnosis) == []
+    assert list_advice(diagnosis) == [f"up --engine {target}"]
+
+
+@pytest.mark.parametrize("source", ENGINES)
+@pytest.mark.parametrize("target", ENGINES)
+def test_a_file_without_journals_needs_a_recovery_on_any_engine(source, target):
+    diagnosis = diagnose_move(source, target, ONLY_THE_FILE)
+    assert diagnosis.state is ProjectState.FILE_ONLY
+    assert list_refused(diagnosis) == ["start"]
+    assert list_advice(diagnosis) == [f"recover --engine {target}"]
+
+
+@pytest.mark.parametrize("source", HERE)
+def test_a_cluster_that_has_lost_a_journal_moves_to_a_swarm_only_by_a_recovery(source):
+    diagnosis = diagnose_move(source, "swarm", JOURNALS | {"lost": (1,)})
+    assert diagnosis.state is ProjectState.CANNOT_MOVE
+    assert list_refused(diagnosis) == ["start"]
+    assert list_advice(diagnosis) == ["recover --yes --engine swarm", "up --engine swarm"]
+
+
+@pytest.mark.parametrize("source", HERE)
+def test_if_the_swarm_has_old_journals_the_user_stays_here_or_replaces_them_by_a_recovery(source):
+    diagnosis = diagnose_move(source, "swarm", JOURNALS, hosts_have_journals=True)
+    assert diagnosis.state is ProjectState.TWO_CLUSTERS
+    assert list_refused(diagnosis) == ["start"]
+    assert list_advice(diagnosis) == [f"up --engine {source}", "recover --yes --engine swarm", "up --engine swarm"]
+
+
+@pytest.mark.parametrize("source", HERE)
+def test_not_even_a_fresh_start_replaces_another_cluster_that_runs_on_the_swarm(source):
+    diagnosis = diagnose_move(source, "swarm", JOURNALS | {"has_services": True}, hosts_have_journals=True)
+    assert diagnosis.state is ProjectState.IN_USE
+    assert list_refused(diagnosis) == ["start", "up --fresh"]
+    assert list_advice(diagnosis) == [f"up --engine {source}"]
+
+
+@pytest.mark.parametrize("target", ENGINES)
+def test_copies_of_journals_that_the_swarm_has_lost_need_a_recovery_on_any_engine(target):
+    diagnosis = diagnose_move("swarm", target, JOURNALS, has_only_copies=True, hosts_have_journals=False)
+    assert diagnosis.state is ProjectState.CANNOT_MOVE
+    assert list_refused(diagnosis) == ["start"]
+    assert list_advice(diagnosis) == [f"recover --yes --engine {target}", f"up --engine {target}"]
+
+
+@pytest.mark.parametrize("target", HERE)
+@pytest.mark.parametrize(
+    "directory",
+    [
+        pytest.param({"data": JOURNALS, "has_only_copies": True}, id="the journals were fetched earlier"),
+        pytest.param({"data": ONLY_THE_FILE}, id="only the file was fetched"),
+        pytest.param({"data": NOTHING}, id="nothing was fetched"),
+    ],
+)
+def test_a_project_leaves_a_swarm_by_fetching_the_latest_messages_with_down_and_recovering_them(target, directory):
+    diagnosis = diagnose_move("swarm", target, **directory, hosts_have_journals=True)
+    assert diagnosis.state is ProjectState.JOURNALS_ON_HOSTS
+    assert list_refused(diagnosis) == ["start"]
+    assert list_advice(diagnosis) == [
+        "up --engine swarm",
+        "down --engine swarm",
+        f"recover --yes --engine {target}",
+        f"up --engine {target}",
+    ]
+
+
+@pytest.mark.parametrize("target", HERE)
+def test_if_the_swarm_does_not_answer_the_user_tries_it_again_or_recovers_the_copies(target):
+    diagnosis = diagnose_move("swarm", target, JOURNALS, has_only_copies=True, hosts_have_journals=None)
+    assert diagnosis.state is ProjectState.JOURNALS_ON_HOSTS
+    assert list_refused(diagnosis) == ["start"]
+    assert list_advice(diagnosis) == ["up --engine swarm", f"recover --yes --engine {target}", f"up --engine {target}"]
+
+
+@pytest.mark.parametrize("target", HERE)
+def test_if_the_swarm_does_not_answer_and_only_the_file_was_fetched_that_is_recovered(target):
+    diagnosis = diagnose_move("swarm", target, ONLY_THE_FILE, hosts_have_journals=None)
+    assert diagnosis.state is ProjectState.FILE_ONLY
+    assert list_refused(diagnosis) == ["start"]
+    assert list_advice(diagnosis) == [f"recover --engine {target}"]

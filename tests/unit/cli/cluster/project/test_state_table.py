@@ -9,12 +9,9 @@ CUSTOM = {"keeps_journals": False}
 NOTHING = {"has_journals": False, "file_size": 0}
 FILE_WAS_CUT = {"compacted_bytes": 2}  # the file has only one byte
 COMPACTED = {"is_compacted": True, "has_copies": True, "compacted_bytes": 1}
-
-
-def move(*, is_to_hosts, hosts_have_journals):
-    return {
-        "engine_change": EngineChange(is_to_hosts=is_to_hosts, local_engine="local", hosts_have_journals=hosts_have_journals)
-    }
+TO_EMPTY_SWARM = EngineChange(is_to_hosts=True, local_engine="local", hosts_have_journals=False)
+TO_SWARM_WITH_JOURNALS = EngineChange(is_to_hosts=True, local_engine="local", hosts_have_journals=True)
+FROM_SWARM_WITH_JOURNALS = EngineChange(is_to_hosts=False, local_engine="local", hosts_have_journals=True)
 
 
 def diagnose(fields):
@@ -174,26 +171,19 @@ def test_nodes_of_the_user_s_start_only_on_data_that_fits_them(fields, state):
     assert diagnose(CUSTOM | fields).state.label == state
 
 
-@pytest.mark.parametrize(
-    ("fields", "state"),
-    [
-        pytest.param(move(is_to_hosts=True, hosts_have_journals=True), "two clusters", id="to a swarm that has journals too"),
-        pytest.param(
-            move(is_to_hosts=False, hosts_have_journals=True),
-            "journals on hosts",
-            id="from a swarm that still has the journals",
-        ),
-        pytest.param(
-            move(is_to_hosts=True, hosts_have_journals=True) | COMPACTED | FILE_WAS_CUT,
-            "backup needed",
-            id="to a swarm, with a file that lacks compacted rounds",
-        ),
-        pytest.param(
-            move(is_to_hosts=True, hosts_have_journals=False) | {"has_journals": False},
-            "file only",
-            id="to a swarm, with only the file",
-        ),
-    ],
-)
-def test_a_project_does_not_change_its_engine_if_its_messages_cannot_follow(fields, state):
-    assert diagnose(fields).state.label == state
+def test_journals_do_not_move_to_a_swarm_that_has_its_own_since_one_log_would_be_lost():
+    assert diagnose({"engine_change": TO_SWARM_WITH_JOURNALS}).state.label == "two clusters"
+
+
+def test_nodes_do_not_start_on_this_machine_while_a_swarm_has_their_journals():
+    assert diagnose({"engine_change": FROM_SWARM_WITH_JOURNALS}).state.label == "journals on hosts"
+
+
+def test_lost_messages_are_reported_before_a_conflict_with_a_swarm():
+    """The journals have dropped the first 100 bytes, and the file was cut to 60. Only a backup has the other 40."""
+    cut_file = COMPACTED | {"compacted_bytes": 100, "file_size": 60}
+    assert diagnose(cut_file | {"engine_change": TO_SWARM_WITH_JOURNALS}).state.label == "backup needed"
+
+
+def test_a_file_whose_journals_were_deleted_needs_a_recovery_before_it_moves_to_a_swarm():
+    assert diagnose({"has_journals": False, "engine_change": TO_EMPTY_SWARM}).state.label == "file only"

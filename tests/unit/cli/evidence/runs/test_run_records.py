@@ -36,19 +36,22 @@ def test_a_running_client_is_stored_only_beside_nodes_of_the_user_s(kind, count)
 
 
 @pytest.mark.parametrize(
-    ("containers", "before", "after"),
+    ("containers", "has_other_nodes"),
     [
-        pytest.param(["a", "b", "c"], False, False, id="a node was added"),
-        pytest.param(["a", None], False, False, id="a node has no container"),
-        pytest.param(["a", "x"], False, True, id="a node has a new container"),
-        pytest.param(["a", "b"], True, True, id="an earlier recording has noticed it"),
+        pytest.param(["first", "second", "added"], False, id="a node was added"),
+        pytest.param(["first", None], False, id="a node has no container"),
+        pytest.param(["first", "new"], True, id="a node has a new container"),
     ],
 )
-def test_a_run_remembers_that_compose_has_replaced_a_node(containers, before, after):
-    run = replace(RUN, containers={"cluster_sync_1": "a", "cluster_sync_2": "b"}, has_other_nodes=before)
-    assert (
-        add_services(run, [node_state(node, container=each) for node, each in enumerate(containers)]).has_other_nodes is after
-    )
+def test_a_run_notices_by_the_container_that_compose_has_replaced_a_node(containers, has_other_nodes):
+    run = replace(RUN, containers={"cluster_sync_1": "first", "cluster_sync_2": "second"}, has_other_nodes=False)
+    nodes = [node_state(node, container=container) for node, container in enumerate(containers)]
+    assert add_services(run, nodes).has_other_nodes is has_other_nodes
+
+
+def test_a_run_remembers_a_replaced_node_that_an_earlier_recording_has_noticed():
+    run = replace(RUN, containers={"cluster_sync_1": "first", "cluster_sync_2": "second"}, has_other_nodes=True)
+    assert add_services(run, [node_state(0, container="first"), node_state(1, container="second")]).has_other_nodes is True
 
 
 def test_the_nodes_of_an_old_run_are_known_by_their_logs_and_exit_codes(tmp_path):

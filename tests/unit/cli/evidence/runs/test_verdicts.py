@@ -15,30 +15,50 @@ UNCHECKED = "NOT CHECKED"
 
 
 def add_check(verdict, status, rule="no-loss", size=9, sha256="a", command="verify", **fields):
+    """Return the verdict after `command` has given one rule this status, for a file of this size and hash."""
     rows = [{"rule": rule, "status": status, **fields}, {"verdict": "FAIL" if status == "FAIL" else "PASS", "size": size}]
     return verdict.with_check(command, rows, NOON, sha256)
 
 
+@pytest.mark.parametrize("status", ["PASS", "FAIL"])
+def test_a_result_stands_if_a_later_check_of_the_same_file_lacks_the_evidence(status):
+    stored = add_check(RunVerdict(), status, command="grade")
+    assert add_check(stored, UNCHECKED).rows[0]["status"] == status
+
+
 @pytest.mark.parametrize(
-    ("first", "details", "second", "status"),
-    [
-        pytest.param("FAIL", {}, UNCHECKED, "FAIL", id="the evidence of a failure is gone"),
-        pytest.param("PASS", {}, UNCHECKED, "PASS", id="the evidence of a pass is gone"),
-        pytest.param("FAIL", {}, "PASS", "PASS", id="a whole check now passes"),
-        pytest.param("PASS", {}, "FAIL", "FAIL", id="a whole check now fails"),
-        pytest.param("FAIL", {"sha256": ""}, UNCHECKED, "FAIL", id="an old version stored the failure without a hash"),
-        pytest.param("FAIL", {"sha256": "other"}, UNCHECKED, UNCHECKED, id="the file that failed was replaced"),
-        pytest.param(
-            "FAIL", {"rule": "one-writer", "size": 5}, UNCHECKED, "FAIL", id="the file has grown since two nodes overlapped"
-        ),
-        pytest.param("PASS", {"rule": "one-writer", "size": 5}, UNCHECKED, UNCHECKED, id="the file has grown since a pass"),
-        pytest.param("FAIL", {"found_by": "grade", "size": 5}, "PASS", "FAIL", id="grade saw a failure that verify cannot see"),
-    ],
+    ("earlier", "later"),
+    [pytest.param("FAIL", "PASS", id="the rule now holds"), pytest.param("PASS", "FAIL", id="the rule is now broken")],
 )
-def test_a_result_stands_while_it_applies_to_the_file_and_a_later_check_knows_less(first, details, second, status):
-    stored = add_check(RunVerdict(), first, command="grade", **details)
-    verdict = add_check(stored, second, details.get("rule", "no-loss"))
-    assert verdict.rows[0]["status"] == status
+def test_a_later_check_with_all_evidence_replaces_the_result(earlier, later):
+    stored = add_check(RunVerdict(), earlier, command="grade")
+    assert add_check(stored, later).rows[0]["status"] == later
+
+
+def test_a_failure_that_an_old_version_stored_without_a_hash_stands_for_a_file_of_the_same_size():
+    stored = add_check(RunVerdict(), "FAIL", command="grade", size=9, sha256="")
+    assert add_check(stored, UNCHECKED, size=9, sha256="new").rows[0]["status"] == "FAIL"
+
+
+def test_a_failure_says_nothing_about_a_file_that_has_replaced_the_checked_one():
+    stored = add_check(RunVerdict(), "FAIL", command="grade", sha256="old")
+    assert add_check(stored, UNCHECKED, sha256="new").rows[0]["status"] == UNCHECKED
+
+
+def test_two_nodes_that_wrote_at_once_remain_a_failure_after_the_file_has_grown():
+    stored = add_check(RunVerdict(), "FAIL", rule="one-writer", command="grade", size=5)
+    assert add_check(stored, UNCHECKED, rule="one-writer", size=9).rows[0]["status"] == "FAIL"
+
+
+def test_a_pass_says_nothing_about_a_file_that_has_grown_since():
+    stored = add_check(RunVerdict(), "PASS", rule="one-writer", command="grade", size=5)
+    assert add_check(stored, UNCHECKED, rule="one-writer", size=9).rows[0]["status"] == UNCHECKED
+
+
+def test_no_later_pass_removes_a_failure_that_grade_saw_while_the_nodes_ran():
+    """Such a failure, which has `found_by`, leaves no evidence that `verify` could find."""
+    stored = add_check(RunVerdict(), "FAIL", command="grade", found_by="grade", size=5)
+    assert add_check(stored, "PASS", size=9).rows[0]["status"] == "FAIL"
 
 
 def test_a_failure_that_stands_fails_the_run_and_names_the_command_that_found_it():
@@ -57,6 +77,7 @@ def test_a_failure_that_stands_fails_the_run_and_names_the_command_that_found_it
     ],
 )
 def test_of_two_partial_checks_the_larger_one_stands(first, second, kept):
+    """`first` and `second` are the numbers of messages for which each check had evidence."""
     verdict = add_check(RunVerdict(), UNCHECKED, coverage={"checked": first}, detail="first")
     assert add_check(verdict, UNCHECKED, coverage={"checked": second}, detail="second").rows[0]["detail"] == kept
 
