@@ -3,10 +3,12 @@
 import subprocess
 import sys
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
 from node_runtime.net.faults.store import save_faults
+from node_runtime.recovery.survivors import OldJournal
 from tests.support.four_nodes import damage_journals, delete, delete_journals, make_four_nodes
 from tests.support.memory_engine import MemoryEngine
 from tests.support.sketches import (
@@ -17,10 +19,10 @@ from tests.support.sketches import (
     node_state,
     sketch_project,
 )
-from tests.support.stopped_cluster import file_with
+from tests.support.stopped_cluster import file_with, has_run
 from votesync_cli.cluster.engines.base import ContainerFacts, NodeStatus
 from votesync_cli.cluster.project.node_kinds import EDITED
-from votesync_cli.operations.recovery.remains import read_remains
+from votesync_cli.operations.recovery.remains import find_compacted_bytes, read_remains
 from votesync_cli.operations.survey import diagnose_project, warn_of_unfit_journals
 
 pytestmark = pytest.mark.smoke
@@ -163,6 +165,8 @@ def test_a_running_node_has_to_match_the_compose_file(lab, node, state):
 
 HOLD_LOCK_AS_NODE_0 = """
 import sys
+from types import SimpleNamespace
+from node_runtime.recovery.survivors import OldJournal, count_voters
 from node_runtime.output_lock import lock_output
 print(lock_output(sys.argv[1], "lab", 0), flush=True)
 sys.stdin.read()
@@ -248,3 +252,29 @@ def test_generate_knows_whose_up_can_continue_the_journals(lab, nodes, programs)
 def test_generate_warns_that_compose_cannot_remove_a_member(lab, capsys):
     warn_of_unfit_journals(sketch_project(lab.directory, 3, settings={"first": 4}))
     assert "cannot change its members" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("node", "is_newer"),
+    [
+        pytest.param(node_state(0), False, id="node 0 runs, so its journal may only have been read last"),
+        pytest.param(node_state(0, "exited"), True, id="node 0 has stopped, so the others were put back from a copy"),
+        pytest.param(node_state(1), True, id="only another node runs"),
+    ],
+)
+def test_a_decided_round_that_only_node_0_has_proves_older_journals_unless_that_node_runs(lab, tmp_path, node, is_newer):
+    later = sketch_project(tmp_path / "later/lab", 4)
+    has_run(later, file_with(4))
+    delete_journals(lab, 0)
+    later.nodes[0].data_dir.rename(lab.nodes[0].data_dir)
+    assert bool(read_remains(MemoryEngine(), lab, [node]).newer) is is_newer
+
+
+def test_the_file_has_to_reach_only_as_far_as_the_least_compacted_journal(tmp_path, monkeypatch):
+    compacted_bytes_by_node = {0: 500, 1: 900}
+
+    def load_checkpoints(journal):
+        return SimpleNamespace(base=SimpleNamespace(round=SimpleNamespace(end=compacted_bytes_by_node[journal.owner.node])))
+
+    monkeypatch.setattr(OldJournal, "load_checkpoints", load_checkpoints)  # only a running node compacts a journal
+    assert find_compacted_bytes(sketch_project(tmp_path, 2)) == 500

@@ -1,5 +1,6 @@
 """`down -v` saves the acknowledged messages that the file lacks, before it deletes the journals."""
 
+import io
 import os
 
 import pytest
@@ -11,7 +12,7 @@ from tests.support.sketches import (
 )
 from tests.support.stopped_cluster import OUTPUT
 from votesync_cli.operations.remove import remove_cluster
-from votesync_cli.operations.unwritten import save_unwritten_messages
+from votesync_cli.operations.unwritten import _FileWriter, save_unwritten_messages
 
 pytestmark = pytest.mark.smoke
 
@@ -55,3 +56,11 @@ def test_a_node_without_a_mounted_journal_gets_a_warning(lab, capsys):
 def test_a_node_with_an_invalid_id_gets_a_warning(lab, capsys):
     save_unwritten_messages(MemoryEngine(), change_service(lab, 1, environment={"ID": "x"}))
     assert "may have had messages that the file lacks" in capsys.readouterr().err
+
+
+def test_no_byte_after_the_acknowledged_ones_is_saved():
+    stream = io.BytesIO()
+    writer = _FileWriter(stream, size=len(b"acknowledged"))
+    writer.write_file(0, b"acknowledged, proposed")
+    writer.write_file(22, b", and also proposed")
+    assert stream.getvalue() == b"acknowledged"

@@ -128,7 +128,7 @@ def test_a_damaged_archive_is_not_graded(tmp_path, name, content):
 
 
 @needs_tar
-@pytest.mark.parametrize("compression", [gzip, bz2, lzma])
+@pytest.mark.parametrize("compression", [gzip, bz2, lzma], ids=["tar.gz", "tar.bz2", "tar.xz"])
 @pytest.mark.parametrize(
     "tail",
     [
@@ -143,7 +143,7 @@ def test_bytes_after_a_compressed_archive_are_no_damage(tmp_path, compression, t
 
 
 @needs_tar
-@pytest.mark.parametrize("compression", [gzip, bz2, lzma])
+@pytest.mark.parametrize("compression", [gzip, bz2, lzma], ids=["tar.gz", "tar.bz2", "tar.xz"])
 def test_an_archive_that_a_parallel_compressor_has_split_into_streams_is_unpacked(tmp_path, compression):
     tar = pack_tar() + bytes(1_000_000)
     (tmp_path / "al.tar").write_bytes(compression.compress(tar[:1024]) + compression.compress(tar[1024:]))
