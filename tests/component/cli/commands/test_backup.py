@@ -440,6 +440,10 @@ def test_a_trial_is_another_cluster_of_the_next_generation(intact, saved, empty)
 def test_a_restore_beside_the_original_s_directory_is_separate_only_while_its_cluster_exists(
     lab, saved, empty, monkeypatch, has_journals, separate
 ):
+    """A separate cluster gets its own identity, so that a trial cannot be taken for the original.
+
+    If the original is lost, the restore has to take its place.
+    """
     monkeypatch.setitem(selection.ENGINES, "swarm", lambda: MemorySwarm(has_journals=has_journals))
     record_cluster_id(lab.project)
     lab.cli(*BACKUP)
@@ -453,6 +457,7 @@ def test_a_restore_beside_the_original_s_directory_is_separate_only_while_its_cl
     [pytest.param(IDENTITY, id="the original's directory is gone"), pytest.param({}, id="only Compose has run the original")],
 )
 def test_without_proof_a_restore_is_no_separate_cluster(intact, saved, empty, identity):
+    """Unless the original is known to exist, the restore is taken to replace it, and keeps its identity."""
     saved.write_bytes(repack(intact, listed=identity))
     empty.cli(*RESTORE)
     assert not is_separate(sketch_project(empty.directory))

@@ -48,6 +48,7 @@ def test_nothing_stops_if_the_file_cannot_be_moved(lab):
     ],
 )
 def test_a_program_that_ignores_sigterm_is_killed_unless_the_compose_file_gives_it_time(lab, keys, call):
+    """Waiting for such a program only delays the start, unless the user has asked for the time or for a hook."""
     lab.project.file.write_text(COMPOSE.replace("x-votesync", f"{keys} x-votesync"), "utf-8")
     lab.ignoring_sigterm = {"client0"}
     lab.run("up", "--fresh", "--no-wait")
@@ -77,6 +78,7 @@ def test_an_empty_file_stays_for_nodes_that_need_it(lab):
     ],
 )
 def test_a_mount_is_named_unless_it_is_known_to_be_source_code(lab, tmp_path, keys, mount, is_named):
+    """The nodes may find old state in a mount that a fresh start does not move, so the user is told of it."""
     (tmp_path / "src").mkdir()
     (tmp_path / "src/Dockerfile").write_text("FROM a\n", "utf-8")
     (tmp_path / "compose.yml").write_text(COMPOSE.replace("volumes: [", f"{keys} volumes: ['{mount}:/app', "), "utf-8")
@@ -117,6 +119,7 @@ def test_only_the_first_start_has_the_menu(lab):
     ],
 )
 def test_only_a_restart_of_all_nodes_advises_a_fresh_start(lab, target, count):
+    """A restart of all nodes may follow an edit, and the file then mixes the lines of two versions of the code."""
     assert lab.run("restart", target).count(ADVICE) == count
 
 
@@ -129,6 +132,7 @@ def test_only_a_restart_of_all_nodes_advises_a_fresh_start(lab, target, count):
     ],
 )
 def test_a_fresh_start_is_advised_if_the_clients_ended_before_the_nodes_started(lab, command, age_of_nodes, count):
+    """Such nodes have got no message, so the file says nothing about their code."""
     now = time.time()
     lab.services = {name: replace(each, started_at=now - age_of_nodes) for name, each in lab.services.items()}
     lab.services["client0"] = replace(lab.services["client0"], state="exited", exit_code=0, ended_at=now - 20)

@@ -213,6 +213,7 @@ def test_a_dead_thread_is_not_hidden_by_clients_that_have_finished(lab):
 
 @pytest.mark.parametrize(("content", "code"), [(GOOD, 0), (UNSORTED, 1)], ids=["good", "unsorted"])
 def test_after_a_start_that_was_rolled_back_the_old_file_tests_nothing(lab, content, code):
+    """The exit code is about the file, whereas the outcome is about the current code, which has written none of it."""
     lab.project.output.write_bytes(content)
     roll_back(lab)
     assert read_totals(lab, code)["outcome"] == "not-tested"
@@ -317,6 +318,7 @@ def test_a_rule_that_compared_nothing_is_not_listed_as_passed(lab):
 
 @pytest.mark.parametrize(("content", "code"), [(GOOD, 0), (UNSORTED, 1)], ids=["good", "unsorted"])
 def test_a_file_that_these_nodes_have_not_written_tests_nothing(lab, content, code):
+    """The exit code is about the file, whereas the outcome is about the current code, which has written none of it."""
     lab.project.output.write_bytes(content)
     record_start(lab, keeps_nodes=False)
     assert read_totals(lab, code)["outcome"] == "not-tested"
@@ -335,6 +337,7 @@ def test_a_violation_with_one_older_line_says_so(lab, start):
 
 @pytest.mark.parametrize("state", [{"container": "second"}, {"started_at": 1e10}], ids=["compose up", "compose restart"])
 def test_after_a_start_by_compose_the_lines_may_be_older(lab, state):
+    """Compose does not record how long the file was at its start, so it is unknown which lines the current code wrote."""
     lab.project.output.write_bytes(UNSORTED)
     lab.change("node0", **state)
     assert show(lab, code=1).endswith(f"lines may be from an earlier start. {ADVICE}")

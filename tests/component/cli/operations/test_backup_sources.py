@@ -65,6 +65,7 @@ def test_three_journals_are_enough(lab):
     ],
 )
 def test_fewer_journals_give_no_archive(lab, tmp_path, lost, reason):
+    """Only a majority of the four journals is sure to have every acknowledged message."""
     delete_journals(lab, *lost)
     with pytest.raises(CheckFailed, match=reason):
         back_up(MemoryEngine(), lab)

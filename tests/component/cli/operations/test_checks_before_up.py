@@ -47,6 +47,7 @@ def test_a_fresh_start_is_refused_while_another_cluster_uses_a_journal(tmp_path)
     ],
 )
 def test_a_fresh_start_is_refused_while_built_in_nodes_may_exist(tmp_path, kind, files, recorded_kind):
+    """Built-in nodes may be serving a live log, so the user has to remove them with `down` first."""
     project = sketch_project(tmp_path, 1, kind)
     make_files(tmp_path, FILE, *files)
     if recorded_kind:

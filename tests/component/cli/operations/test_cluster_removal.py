@@ -57,6 +57,7 @@ def list_signals(engine):
     ],
 )
 def test_clients_end_before_nodes_and_only_a_program_that_ignores_sigterm_is_killed(engine, project, ignoring, calls):
+    """A client may need its node while it stops, and waiting for a program that ignores the signal gains nothing."""
     engine.ignoring_sigterm = ignoring
     remove_cluster(engine, project)
     assert list_signals(engine) == calls

@@ -66,6 +66,7 @@ def watch_starts(project, *steps, running=(), fails=False, **options):
     ],
 )
 def test_a_start_records_which_nodes_may_run_other_code(tmp_path, kind, options, nodes):
+    """A program of the user's may be read from a mount at each start. A built-in node changes only with a new service."""
     _, run = watch_starts(sketch_project(tmp_path, 2, kind), SetFile("abc"), Start([NODE_0, NODE_1]), **options)
     assert run.starts[0].nodes == nodes
 
@@ -79,6 +80,7 @@ def test_a_start_records_which_nodes_may_run_other_code(tmp_path, kind, options,
     ],
 )
 def test_a_start_records_whether_a_client_starts(tmp_path, started, starts_clients):
+    """A client that starts may count from its first number again, which `verify` must not take for a wrong order."""
     _, run = watch_starts(sketch_project(tmp_path, clients=2), Start([started]), running=[CLIENT_0])
     assert run.starts[0].starts_clients is starts_clients
 
@@ -106,6 +108,10 @@ def test_a_start_records_whether_a_running_client_goes_on(tmp_path, started, kee
     ],
 )
 def test_the_file_has_older_lines_if_a_start_may_follow_an_edit(tmp_path, kind, running, options, has_older_lines):
+    """Older lines are those that an earlier version of the user's code may have written.
+
+    Bringing one node back while others run suggests no edit.
+    """
     watch, _ = watch_starts(sketch_project(tmp_path, 2, kind), SetFile("abc"), Start([NODE_0]), running=running, **options)
     assert watch.has_older_lines is has_older_lines
 
@@ -170,6 +176,7 @@ def test_after_a_start_has_emptied_the_file_the_user_learns_how_to_fill_it_again
 def test_beside_built_in_nodes_the_file_is_copied_before_a_client_starts_that_can_write_it(
     tmp_path, name, source, mode, is_kept
 ):
+    """Any program of the user's that can write the file may empty it when it starts."""
     mounts = Mount(tmp_path / "other", "/other"), Mount(tmp_path / source, "/app", read_only=mode == "ro")
     project = change_service(sketch_project(tmp_path, clients=1), 2, runs_votesync=False, volumes=mounts)
     watch_starts(project, SetFile("a"), Start([name]))
@@ -245,7 +252,10 @@ NEW_JOURNAL = [f"{DATA}/{NODE_0}/state"]
     ],
 )
 def test_a_rollback_restores_the_compose_file_unless_new_journals_need_it(tmp_path, nodes, before, during, options, text):
-    """The old compose file has two nodes, and the new one has `nodes`. `up` finds the files `before`, and adds `during`."""
+    """Journals that were begun for four nodes cannot be started with a file of two.
+
+    The old compose file has two nodes, and the new one has `nodes`. `up` finds the files `before`, and adds `during`.
+    """
     roll_back(tmp_path, nodes, before, during, **options)
     assert (tmp_path / "compose.yml").read_text() == text
 

@@ -68,6 +68,7 @@ def test_no_node_moves_without_its_journal_since_it_could_vote_twice(lab, harm):
     ],
 )
 def test_copies_start_no_cluster_but_do_not_hinder_the_one_on_the_hosts(lab, swarm, state):
+    """Copies that were fetched from the hosts may lack later votes, so no node may vote with them."""
     keep_only_copies(lab)
     assert find_state(swarm, lab) == state
 

@@ -137,6 +137,7 @@ def test_up_updates_the_generation_only_in_a_compose_file_that_is_as_generated(t
     ],
 )
 def test_nodes_with_links_may_have_written_journals_like_the_built_in_ones(tmp_path, links, state):
+    """The user's nodes may be built on votesync's, so only the service `links` shows which of the two ran last."""
     make_files(tmp_path, f"{FIRST}/state=VSST")
     observed = [*links, node_state(0, "exited")]
     assert diagnose_project(MemoryEngine(), sketch_project(tmp_path, 2, LINKED), observed=observed).state.label == state

@@ -88,6 +88,7 @@ def catch_missing_file(evidence):
     ],
 )
 def test_a_verdict_is_stored_only_with_the_user_s_own_run_and_its_own_evidence(tmp_path, source, overrides, word):
+    """Other evidence says nothing certain about the run, and an archive is unpacked only for the check."""
     evidence = find_evidence(tmp_path, source, overrides=overrides)
     assert record_verdict(evidence, "verify", [{"verdict": "PASS"}]).word == "PASS"
     assert read_verdict(evidence.run.path).word == word
@@ -124,6 +125,7 @@ def test_a_stored_failure_fails_a_run_that_has_no_file(tmp_path):
     ],
 )
 def test_a_stored_verdict_leaves_out_the_directories_of_this_machine(tmp_path, source, typed, names):
+    """The verdict is packed with the run and given to others, who should not learn the user's paths."""
     with advise_for(ProjectFlags(file=typed and tmp_path / typed)):
         assert set(name_paths(tmp_path, verification.list_private_directories(find_evidence(tmp_path, source)))) == names
 
@@ -167,6 +169,7 @@ def test_what_was_written_after_the_file_was_measured_is_not_checked(tmp_path):
     ],
 )
 def test_only_a_named_copy_may_have_the_line_ends_of_windows(tmp_path, source, is_named, exit_code):
+    """An editor or a transfer may have converted a copy. In the nodes' own file, such line ends are a damage."""
     evidence = find_evidence(tmp_path, source, CONTENT.replace(b"\n", b"\r\n"))
     assert check_run(evidence, CheckOptions(evidence.file if is_named else None)).report.exit_code == exit_code
 
@@ -182,6 +185,10 @@ def test_only_a_named_copy_may_have_the_line_ends_of_windows(tmp_path, source, i
     ],
 )
 def test_votes_that_a_recovery_gave_up_are_left_out_only_if_the_journals_cover_the_file(tmp_path, journal_rounds, status):
+    """Only the journals tell a round that was given up from one that the file should have.
+
+    Where they end early, the vote logs may be the only evidence against the rest of the file, so they count.
+    """
     for node in range(2):
         write(tmp_path / DATA, node, chain(ROUNDS[:journal_rounds]), journal_rounds)
     report = check_run(find_evidence(tmp_path, logs=write_logs(tmp_path, GIVEN_UP_ROUNDS))).report
@@ -210,6 +217,7 @@ def test_votes_that_a_recovery_gave_up_are_left_out_if_the_journals_refute_the_e
     ],
 )
 def test_a_lost_log_is_mentioned_only_if_it_explains_missing_votes(tmp_path, kind, data, logged_rounds, notes):
+    """In a damaged file, the damage itself may be why the logs do not cover a round."""
     logs = write_logs(tmp_path, ROUNDS[:logged_rounds])
     evidence = find_evidence(tmp_path, "project", data, kind, logs=logs, lost_vote_notes=["A log is lost."])
     assert check_run(evidence).report.notes == notes
@@ -251,6 +259,7 @@ class LateLogEngine(MemoryEngine):
     ],
 )
 def test_only_the_log_of_a_running_node_is_read_again_until_it_covers_the_file(tmp_path, state, covered_bytes):
+    """A leader logs a round after it is written, so the log of a running node may be behind the file for a moment."""
     evidence = find_evidence(tmp_path, data=b"ab", services=[node_state(0, state)])
     engine = LateLogEngine()
     engine.services = {"cluster_sync_1": node_state(0, state)}
@@ -270,6 +279,10 @@ def test_only_the_log_of_a_running_node_is_read_again_until_it_covers_the_file(t
     ],
 )
 def test_the_journals_are_those_that_the_user_has_asked_about(tmp_path, source, option, names):
+    """The journals have to be of the same run as the file, so a recorded run uses its own, and --journals overrides both.
+
+    A project lists the directory of every node, even one without a journal, so that the check reports it as missing.
+    """
     make_files(tmp_path, f"{DATA}/cluster_sync_1/journal/", ".votesync/runs/run/journals/recorded/journal/", "named/journal/")
     evidence = find_evidence(tmp_path, source, overrides=EvidenceOverrides(journals=option and tmp_path / option))
     assert [path.name for path in checking.read_for_checker(evidence).journals] == names
@@ -292,6 +305,7 @@ def test_a_node_without_a_data_directory_has_no_journal(tmp_path):
     ],
 )
 def test_the_journals_explain_a_lost_file_but_restore_only_the_project_s_own(tmp_path, fields, options, advises_up):
+    """`up` restores the file of the current project, but not a copy that was fetched from a swarm."""
     write(tmp_path / DATA, 0, chain(ROUNDS), 2, 2, nodes=1)
     report = check_run(find_evidence(tmp_path, **fields), CheckOptions(**options)).report
     assert len(report.diagnoses) == 1
@@ -334,6 +348,7 @@ def test_a_client_that_crashed_counts_as_failed_but_not_one_that_was_stopped(tmp
     ],
 )
 def test_a_message_is_unanswered_while_it_is_missing_or_awaited(tmp_path, is_given_up, written_rounds, unanswered):
+    """A message that was written after its client had given up keeps nobody waiting."""
     evidence = find_evidence(tmp_path, data=file_of(ROUNDS[:written_rounds]))
     *lines, _last_answer, done = history_lines(ROUNDS, "0")
     write_history(evidence.history / "0.jsonl", [*lines, done] if is_given_up else lines)
@@ -367,6 +382,10 @@ def describe_new_nodes(evidence, services, can_advise=True):
     ],
 )
 def test_a_standalone_project_is_told_how_to_test_its_edited_node(tmp_path, data, clients, advice):
+    """The edited code has written nothing yet, so it needs new messages.
+
+    Wrong lines of the old code would fail every later check, so the user then has to start over.
+    """
     evidence = find_evidence(tmp_path, data=data)
     evidence = replace(evidence, project=make_standalone(evidence.project))
     assert advice in describe_new_nodes(evidence, [node_state(0), *clients])
@@ -390,6 +409,10 @@ def test_nobody_is_told_to_test_code_that_is_not_of_their_project(tmp_path, kind
     ],
 )
 def test_a_failure_mentions_the_edited_source_unless_the_run_is_from_an_archive(tmp_path, source, is_said):
+    """An edit of the nodes' source may be the cause of the failure.
+
+    A run does not record that source, so the one of the project around it is used, and an archive has no such project.
+    """
     make_files(tmp_path, "node_runtime/node.py")
     evidence = find_evidence(tmp_path, source, JUNK)
     report = check_run(replace(evidence, project=evidence.project and make_standalone(evidence.project))).report

@@ -27,7 +27,10 @@ ROUNDS = chain(good_rounds(4, sessions=1))
     ],
 )
 def test_every_round_that_a_majority_may_have_had_is_saved(voters, others, decided, saved):
-    """A number is the last round in a journal, and None a lost one. The `others` are learners or former members."""
+    """Such a round may have been acknowledged, and `down -v` is about to delete the journals that have it.
+
+    A number is the last round in a journal, and None a lost one. The `others` are learners or former members.
+    """
     survivors = [Survivor(locate_journal(LOCAL_DISK, TAG, node, "")) for node in range(len(voters + others))]
     for survivor, last in zip(survivors, voters + others, strict=True):
         if last:

@@ -86,6 +86,7 @@ def test_every_acknowledged_message_has_to_be_in_the_file(tmp_path, sent, writte
     ],
 )
 def test_every_message_in_the_file_has_to_be_one_that_was_sent(tmp_path, sent, written, result):
+    """Only the complete history of a client proves that it has not sent a message."""
     assert result in describe_rule(check_history(tmp_path, sent, written), "no-invention")
 
 
@@ -115,7 +116,10 @@ def test_only_60_characters_of_a_lost_message_are_quoted(tmp_path):
     ],
 )
 def test_a_message_may_not_follow_one_that_was_sent_after_its_answer(tmp_path, clock_of_b, status):
-    """a2 was sent at 20."""
+    """The file has a2 before b1, which is wrong only if one clock shows that b1 was answered before a2 was sent.
+
+    a2 was sent at 20.
+    """
     histories = [write_short_history(tmp_path, "1 2"), write_short_history(tmp_path, "1", "b", **clock_of_b)]
     assert verdicts(tmp_path, write_messages("a1 a2 b1"), histories)["real-time"].status == status
 
@@ -144,6 +148,10 @@ def test_a_duplicate_and_an_invention_are_shown_with_what_was_expected(tmp_path,
     ],
 )
 def test_a_message_with_another_time_is_another_message(tmp_path, time, found):
+    """Rounds are sorted by the client's time, so a node has to write it exactly as it was sent.
+
+    `01` and `1.0` are no times that a client of the JSON protocol can send, so the report quotes only the text for them.
+    """
     verdict = verdicts(tmp_path, ROUND.replace(b"time: 1", b"time: " + time), [write_short_history(tmp_path, "1")])["no-loss"]
     assert f'"1" with time 1, was acknowledged, but line 1 of the file has {found} in its place' in describe(verdict)
 
@@ -156,7 +164,10 @@ def test_a_message_with_another_time_is_another_message(tmp_path, time, found):
     ],
 )
 def test_messages_in_other_words_are_not_lost_if_they_are_in_order(tmp_path, texts, result):
-    """A node has written messages 2 and 3 as their bare time and text."""
+    """A line with the time and the text of a message may be that message, so it proves neither a loss nor a pass.
+
+    A node has written messages 2 and 3 as their bare time and text.
+    """
     data = b"".join(FREE_FORM.replace(b"hello", text.encode()) for text in texts) + ROUND
     rules = verdicts(tmp_path, data, [write_short_history(tmp_path, "1 2 3")])
     assert describe(rules["no-loss"]).startswith(result)
@@ -172,7 +183,10 @@ def test_messages_in_other_words_are_not_lost_if_they_are_in_order(tmp_path, tex
     ],
 )
 def test_of_two_messages_with_one_number_the_answers_decide_whether_the_first_may_be_written(tmp_path, first, second, failed):
-    """`first` and `second` are the answers that each has got. The file has only the first message."""
+    """An acknowledged message has to be in the file, a rejected one must not be, and an unanswered one may be.
+
+    `first` and `second` are the answers that each has got. The file has only the first message.
+    """
     checked = report(tmp_path, ROUND, record_attempts(tmp_path, (1, 1, *first), (1, 2, *second)))
     assert [each.rule for each in checked.failed] == failed
 
@@ -227,7 +241,10 @@ def test_a_message_in_a_malformed_line_is_not_lost(tmp_path):
     ],
 )
 def test_only_a_node_of_the_user_s_may_write_a_message_under_its_own_id(tmp_path, kind, options, result):
-    """The client sent both messages to node 0, but the block of the second names node 1."""
+    """Nodes of the user's may pass a message on, whereas a built-in node always names the node that got it from the client.
+
+    The client sent both messages to node 0, but the block of the second names node 1.
+    """
     rules = verdicts(
         tmp_path, ROUND + closed_round((1, "a", 2, "2")), [write_short_history(tmp_path, "1 2", **options)], node_kind=kind
     )

@@ -83,6 +83,10 @@ def write_last_round(directory, voters, learners=""):
     ],
 )
 def test_the_last_round_of_the_file_has_to_be_in_the_journals_of_a_majority(tmp_path, voters, learners, result):
+    """A round may be written only after more than half of the voters have stored it in the same term.
+
+    A missing or replaced journal may have had it, so the rule is not checked if that journal would make the difference.
+    """
     write_last_round(tmp_path, voters, learners)
     assert describe(judge(tmp_path, file_of(ROWS[:2]))).startswith(result)
 
@@ -111,6 +115,7 @@ def test_the_decided_file_ends_with_the_last_round_that_a_majority_has(tmp_path,
     ],
 )
 def test_only_whole_journals_of_both_voters_prove_that_a_file_is_too_long(tmp_path, nodes, lost, status):
+    """Otherwise the last rounds of the file may be in a journal, or in a part of one, that the check does not have."""
     for node in nodes:
         place = write(tmp_path, node, ROUNDS[:2], decided=2, nodes=2)
         for name in lost:
@@ -183,6 +188,7 @@ def write_compacted(directory, node=0, nodes=1, decided=4, sessions=b""):
     ],
 )
 def test_a_compacted_journal_covers_the_whole_file(tmp_path, changed, size, result):
+    """The checkpoint has hashes of the deleted rounds, so an edit there is still found, but only as a range of bytes."""
     write_compacted(tmp_path, decided=3)
     data = file_of(ROWS).replace(b"message: %d" % changed, b"message: x")[:size]
     assert describe(judge(tmp_path, data)).startswith(result)
@@ -251,6 +257,7 @@ def change_second_frame(directory, change, *, is_promised=True):
     ],
 )
 def test_a_journal_that_ends_early_is_incomplete_but_not_damaged(tmp_path, change):
+    """A copy of a running node's journal can end anywhere, which is no fault of that node."""
     journal = change_second_frame(tmp_path, change)
     assert len(journal) == 1
     assert not journal.is_complete
@@ -266,6 +273,7 @@ def test_a_journal_that_ends_early_is_incomplete_but_not_damaged(tmp_path, chang
     ],
 )
 def test_a_journal_is_damaged_if_a_promised_frame_has_changed(tmp_path, change):
+    """The node has recorded that this frame was stored, so an unfinished write cannot explain other bytes there."""
     journal = change_second_frame(tmp_path, change)
     assert len(journal) == 1
     assert journal.damage
@@ -293,6 +301,7 @@ def test_a_write_that_a_crash_tore_before_it_was_promised_leaves_a_complete_jour
     ],
 )
 def test_only_one_empty_segment_may_follow_the_end(tmp_path, name, content, result):
+    """A node may have begun its next segment, but any later one shows that a segment with rounds may be missing."""
     place = write(tmp_path, 0, ROUNDS, 4, nodes=1)
     (place / "journal" / name).write_bytes(content * 100)
     assert describe(judge(place, file_of(ROWS))).startswith(result)
@@ -381,6 +390,7 @@ def test_a_later_list_of_members_does_not_decide_an_earlier_round(tmp_path):
     ],
 )
 def test_a_shared_file_has_to_have_what_any_node_has_fsynced(tmp_path, synced, result):
+    """Fsynced bytes survive a crash, so their absence is a loss. Other decided rounds may not have been written yet."""
     for node, count in enumerate(synced):
         write(tmp_path, node, ROUNDS, 4, count, nodes=2)
     assert describe(judge(tmp_path, file_of(ROWS[:1]))).startswith(result)

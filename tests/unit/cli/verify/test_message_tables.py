@@ -48,6 +48,7 @@ from votesync_cli.verify.rules_copies import check_copies
     ],
 )
 def test_without_a_history_a_jump_in_the_numbers_gets_only_a_remark(tmp_path, written, evidence, remark):
+    """A client may send any numbers in any order, so only its history could prove that the nodes are at fault."""
     checked = report(tmp_path, write_messages(written), **evidence)
     assert checked.failed == ()
     assert checked.notes == ()
@@ -64,6 +65,7 @@ def test_without_a_history_a_jump_in_the_numbers_gets_only_a_remark(tmp_path, wr
     ],
 )
 def test_a_gap_in_what_the_user_s_nodes_wrote_gets_a_note_but_fails_no_rule(tmp_path, written, text):
+    """A gap in a client's count suggests a lost message, but without a history nothing proves that it was sent."""
     checked = report(tmp_path, write_messages(written), **CUSTOM)
     (note,) = checked.notes
     assert text in note
@@ -139,6 +141,7 @@ def test_a_message_in_the_user_s_own_words_is_checked_as_far_as_possible(tmp_pat
     ],
 )
 def test_only_a_separator_lets_time_1_follow_time_2(tmp_path, between, result):
+    """Messages are sorted only within a round, and nothing but a separator ends a round."""
     data = blocks((0, "a", 2, "2")) + between + closed_round((0, "a", 1, "1"))
     assert result in describe_rule(report(tmp_path, data), "order")
 
@@ -193,6 +196,7 @@ def test_a_missing_space_after_the_node_fails_in_a_generated_project(tmp_path):
     ],
 )
 def test_the_zeros_of_a_power_cut_get_a_remedy_if_the_project_has_journals(tmp_path, end, journals, has_remedy):
+    """A power cut can leave zeros in place of bytes that were not synced, and only the journals still have those bytes."""
     checked = report(tmp_path, ROUND + end, journals=[tmp_path / name for name in journals], is_project=True)
     assert bool(checked.notes) is has_remedy
 
@@ -211,6 +215,10 @@ def test_the_zeros_of_a_power_cut_get_a_remedy_if_the_project_has_journals(tmp_p
     ],
 )
 def test_the_copies_that_differ_from_the_most_common_content_are_wrong(tmp_path, contents, violation):
+    """Each node writes its copy at its own pace, so a copy that is a prefix of the others is only behind.
+
+    If two contents are equally common, it is unknown which is right, so all are named.
+    """
     copies = {node: tmp_path / str(node) for node in range(4)}
     for node, content in enumerate(contents):
         copies[node].write_text(content)

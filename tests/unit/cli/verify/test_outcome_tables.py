@@ -130,6 +130,10 @@ SO_FAR = {
 
 @pytest.mark.parametrize(("report", "state", "outcome"), SO_FAR.values(), ids=SO_FAR)
 def test_the_outcome_so_far_overlooks_only_that_the_run_goes_on(report, state, outcome):
+    """The messages that are there can be judged while the clients still run.
+
+    A crash, or a stop with an open round or an unanswered message, is itself a finding, so that run stays unfinished.
+    """
     assert decide_outcome_so_far(report, state)[0] == outcome
 
 
@@ -246,6 +250,10 @@ TERMINALS = {
 
 @pytest.mark.parametrize(("verdict", "fields", "parts"), TERMINALS.values(), ids=TERMINALS)
 def test_a_terminal_shows_only_the_parts_that_help_in_this_situation(verdict, fields, parts):
+    """A student gets the outcome and the next step, because a file can pass every rule although its nodes hang.
+
+    The rules are left out where they would mislead: for an empty file, a hang, or code that has never run.
+    """
     assert list_parts(verdict, is_brief=True, **fields) == parts
 
 

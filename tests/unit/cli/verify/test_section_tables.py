@@ -44,6 +44,10 @@ def test_mixed_lines_show_an_overlap_that_the_printed_sections_do_not(tmp_path):
     ],
 )
 def test_one_writer_fails_if_the_nodes_sections_for_two_messages_overlap(tmp_path, times, kind, result):
+    """Nodes keep their logs when the file is deleted, so an overlap may be from an earlier file.
+
+    Each of the two rounds took a section, so an overlap counts only if it involves one of the last two.
+    """
     sections = PrintedSections([CriticalSection(enter, leave, node) for node, (enter, leave) in enumerate(times)])
     checked = report(tmp_path, write_messages("a1 a2"), node_kind=kind, sections=sections)
     assert describe_rule(checked, "one-writer").startswith(result)
@@ -58,7 +62,10 @@ def test_one_writer_fails_if_the_nodes_sections_for_two_messages_overlap(tmp_pat
     ],
 )
 def test_an_overlap_counts_if_it_surely_follows_the_first_message(tmp_path, attempts, overlap, status):
-    """The client sends at 10, 20 and so on, and the file has the message with the text 1. `overlap` is on the same clock."""
+    """Nodes keep their logs when the file is deleted, so an earlier overlap may be from another file.
+
+    The client sends at 10, 20 and so on, and the file has the message with the text 1. `overlap` is on the same clock.
+    """
     moment = 2 * 10**15 + overlap
     sections = PrintedSections(
         [CriticalSection(moment + shift, moment + shift + 2, node) for node, shift in enumerate([-1, 0, 9])]

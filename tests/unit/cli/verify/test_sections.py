@@ -319,6 +319,7 @@ def test_times_may_be_in_seconds_or_smaller_units(time):
     ],
 )
 def test_a_time_counts_as_the_usual_languages_print_it(time, microseconds):
+    """A number after a comma may be a port or a node, so one section does not prove it to be a fraction of a second."""
     assert read([f"ENTER {time}", f"LEAVE {time}"]) == [CriticalSection(microseconds, microseconds, 0)]
 
 
@@ -335,6 +336,10 @@ def test_a_time_counts_as_the_usual_languages_print_it(time, microseconds):
     ],
 )
 def test_only_a_clock_after_a_comma_shows_an_overlap_within_a_second(first, second, overlaps):
+    """A port or a counter that is taken for decimals would show overlaps that never happened.
+
+    So the numbers count only if they never go back, rise in too many sections for chance, and start over with a new second.
+    """
     outputs = [
         [f"{('ENTER', 'LEAVE')[index % 2]} {NOW // 10}{time}" for index, time in enumerate(times.split())]
         for times in (first, second)

@@ -86,6 +86,10 @@ def check_majority(directory, events):
     ],
 )
 def test_a_round_passes_with_the_votes_of_more_than_half_of_the_voters(tmp_path, events, count):
+    """A vote for several rounds counts for each of them, even in a later term, unless a later leader has replaced the round.
+
+    The voters are the members at the time of the round, without the learners.
+    """
     verdict = check_majority(tmp_path, events)
     assert verdict.status == "PASS"
     assert verdict.detail == f"1 round with at least {count} votes"
@@ -108,6 +112,11 @@ def test_a_round_passes_with_the_votes_of_more_than_half_of_the_voters(tmp_path,
     ],
 )
 def test_a_round_fails_if_the_leader_decided_it_with_half_of_the_votes(tmp_path, events, count):
+    """A `decided` line lists the votes that the leader has counted, so lost lines cannot excuse too few of them.
+
+    But a round that no log shows may have removed one voter, so the votes are held against the smallest cluster that is
+    possible.
+    """
     verdict = check_majority(tmp_path, events)
     assert verdict.status == "FAIL"
     assert f"got only {count} votes" in verdict.counterexample.what
@@ -132,6 +141,10 @@ def test_a_round_fails_if_the_leader_decided_it_with_half_of_the_votes(tmp_path,
     ],
 )
 def test_a_round_is_not_checked_if_the_logs_prove_neither_a_majority_nor_a_wrong_decision(tmp_path, events):
+    """Logs may lack lines, so too few votes prove a violation only in a `decided` line, and only for a known number of voters.
+
+    A majority is proved only by different voters that have accepted the same proposal.
+    """
     assert check_majority(tmp_path, events).status == "NOT CHECKED"
 
 
@@ -190,6 +203,10 @@ SECOND_TURN_AGAIN = grant(attempt=1, turn=1, turns=[[2, 1, 5, 10]])
     ],
 )
 def test_one_writer_fails_if_a_grant_or_a_write_is_out_of_turn(events, violation):
+    """One node writes at a time because the only leader of a term grants a round only after the one before is written.
+
+    A grant divides the round into turns, and either the owner of a turn or the leader writes exactly its bytes.
+    """
     findings = check_writers(load(*events), ROUND_STARTS).findings
     assert findings.count == 1
     assert violation in findings.description
@@ -225,6 +242,10 @@ def test_one_writer_accepts_every_log_that_correct_nodes_can_leave(events):
     ],
 )
 def test_one_writer_covers_only_the_rounds_whose_writer_the_logs_show(events, coverage):
+    """A round is written under a grant or by a repair, so one of the two has to be in the logs.
+
+    A grant that is out of order after a lost line may or may not be a violation, so its round does not count.
+    """
     assert str(check_writers(load(*events), ROUND_STARTS).coverage) == coverage
 
 
@@ -270,6 +291,7 @@ def test_a_log_of_a_later_version_is_refused():
     ],
 )
 def test_json_that_a_node_prints_is_an_event_only_if_it_has_the_fields_of_a_vote_log(fields, is_event):
+    """A node of the user's may print JSON of its own, which must not be taken for evidence."""
     assert (decode_event(b"node | " + json.dumps(event("stop", ts=1, mono=1) | fields).encode()) is not None) is is_event
 
 
@@ -324,7 +346,10 @@ def repaired(ts, start, end, node=0):
     ],
 )
 def test_the_parts_of_one_repair_are_joined(events, repairs):
-    """A repair is its first byte, its end, and the file that keeps the replaced bytes."""
+    """A node logs one repair in parts that follow each other at once, in time and in the file.
+
+    A repair is its first byte, its end, and the file that keeps the replaced bytes.
+    """
     assert [(each.start, each.end, each.kept) for each in load(*events).list_file_repairs()] == repairs
 
 
@@ -357,7 +382,10 @@ KNOWN, UNKNOWN = ballot(round=2, digest="aa"), ballot(round=3)
     ],
 )
 def test_a_log_is_the_project_s_up_to_its_last_round_that_a_journal_has(events, own, other_rounds):
-    """After a restore, the journals have only the KNOWN round. `own` numbers the events that count, from 1."""
+    """A digest covers all earlier rounds, so what a process has logged before a known round is of the same history.
+
+    After a restore, the journals have only the KNOWN round. `own` numbers the events that count, from 1.
+    """
     journals = [SimpleNamespace(digest=lambda _: b""), SimpleNamespace(digest=lambda _: b"\xaa")]
     selected = select_own_votes([b"text", *encode_lines(events)], journals)
     assert sorted(json.loads(line)["ts"] for line in selected.lines) == own
@@ -379,6 +407,7 @@ def test_other_text_and_a_repeated_line_are_no_events():
     ids=["two clusters", "three clusters", "the beginning is read again"],
 )
 def test_only_the_votes_of_the_newest_cluster_count(later, digests):
+    """A new cluster, as after `up --fresh`, uses the same round numbers again, so older votes are about another file."""
     assert [digest for _, digest in load(*votes(0), start(1), *votes(0, digest="second"), *later).votes] == digests
 
 

@@ -71,6 +71,10 @@ def recreate(node, cause=Cause.SETTINGS):
     ],
 )
 def test_only_the_nodes_that_the_cluster_works_with_are_recreated_one_at_a_time(tmp_path, last_two, answers, working):
+    """Recreating one node at a time keeps a majority for the clients, to which a node that does not work adds nothing.
+
+    A node may still answer as healthy just after a failure, so the state of its service counts too.
+    """
     observed = [node_state(0), node_state(1), node_state(2, **last_two), node_state(3, **last_two), client_state(0)]
     monitor = script_monitor(answers, project=sketch_project(tmp_path, 4))
     steps = rolling_update.disruptive_steps(monitor, [recreate(node) for node in range(4)], observed)
@@ -100,6 +104,7 @@ def continue_update(answers, *, wait=True, is_upgrade=False, check_alive=lambda 
     ],
 )
 def test_the_next_node_is_updated_when_all_members_have_caught_up(answers, groups):
+    """Stopping a node while another is behind could cost the majority. The leader comes last, so that it changes only once."""
     assert continue_update(answers) == groups
 
 
@@ -135,6 +140,10 @@ def _no_time_to_rejoin(monkeypatch):
     ],
 )
 def test_if_a_node_does_not_rejoin_the_others_are_updated_at_once_unless_a_majority_remains(answers, wait, groups):
+    """Some settings, such as TLS, work only once all nodes have them, so waiting for the updated node would never end.
+
+    The update goes on one at a time only if a majority works without both the missing nodes and the next one.
+    """
     assert continue_update(answers, wait=wait) == groups
 
 
@@ -155,6 +164,11 @@ def test_if_a_node_does_not_rejoin_the_others_are_updated_at_once_unless_a_major
     ],
 )
 def test_an_update_stops_if_the_new_settings_do_not_explain_why_a_node_is_missing(progress, answers, is_upgrade, reason):
+    """Recreating the others at once interrupts the clients.
+
+    It helps only if new settings keep the updated node from its peers. The sign of that is an updated node which answers as
+    unhealthy although no fault is active.
+    """
     with pytest.raises(TimedOut, match=reason):
         continue_update(answers, is_upgrade=is_upgrade)
     assert progress == ["Stopped the update. Still running as before: cluster_sync_1, cluster_sync_2"]
@@ -168,6 +182,7 @@ def test_half_of_the_nodes_cannot_repair_the_others(damaged, intact, unrepairabl
 
 @pytest.mark.parametrize(("count", "connections", "is_ready"), [(2, 0, False), (2, 1, True), (4, 1, False), (4, 2, True)])
 def test_a_node_that_reaches_half_of_the_nodes_is_not_ready(count, connections, is_ready):
+    """A node reaches itself and its `connections`, and these have to be a majority of the `count` nodes."""
     answer = HEALTHY | {"leader": 0, "peers": {str(peer): {"connected": peer < connections} for peer in range(count - 1)}}
     nodes = [NodeStatus("node", node, "running", answer) for node in range(count)]
     assert (unmet_conditions(nodes) == ()) is is_ready
@@ -243,6 +258,7 @@ def list_members(*voters, **fields):
     ],
 )
 def test_a_node_is_retired_once_the_leader_has_removed_it(tmp_path, lists, lost, retired):
+    """Retiring a node moves its journal aside, so only the decided lists of the present leader count."""
     project = sketch_project(tmp_path, 3)
     gone = []
     membership.change_members(ScriptedLeader(project, [*lists, list_members(0, 1, 2)]), project, range(9), gone.append, lost)
@@ -322,6 +338,7 @@ def test_only_the_node_that_is_down_may_be_replaced(tmp_path):
     ],
 )
 def test_only_a_built_in_leader_hands_over_before_it_stops(tmp_path, kind, name, calls):
+    """A handover spares the clients an election, but only built-in nodes are known to understand the request."""
     project = sketch_project(tmp_path, 4, kind)
     engine = MemoryEngine(project, project.nodes)
     membership.transfer_leadership(engine, project, name)

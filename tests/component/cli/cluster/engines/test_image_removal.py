@@ -72,6 +72,7 @@ class ImageStore:
     ],
 )
 def test_a_tag_is_removed_only_if_it_is_an_unused_second_name(tmp_path, tags, used, removed):
+    """Removing the last name would delete the image. A container that uses the tag may be that of a copy of the project."""
     api = ImageStore({"a": {"RepoTags": tags}}, used)
     remove_project_tags(api, sketch_project(tmp_path))
     assert api.removed == removed

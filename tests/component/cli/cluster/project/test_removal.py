@@ -147,6 +147,11 @@ def add_mount(project, source, **options):
     ],
 )
 def test_a_fresh_start_moves_only_what_is_known_to_be_the_cluster_s_data(tmp_path, kind, files, moved):
+    """A fresh start moves what the new cluster would continue, and leaves what may be the user's or another service's.
+
+    No node reads data that was moved aside, or a journal that `recover` has prepared but not installed. In a directory that
+    another service mounts, only the names that votesync itself writes show a file to be the cluster's.
+    """
     make_files(tmp_path, *files)
     assert list(plan(sketch_project(tmp_path, 1, kind))) == moved
 
@@ -181,6 +186,10 @@ def test_fresh_starts_in_quick_succession_keep_every_file(tmp_path):
     ],
 )
 def test_an_empty_file_of_root_is_replaced_by_one_with_the_permissions_of_its_directory(user, directory_mode, new_mode):
+    """A hand-written node may need the empty file, but cannot write root's.
+
+    Whoever may write the directory can write the new one.
+    """
     with become_ordinary_user(f"{FILE}=", of_root=[FILE], mode=0o644) as directory:
         project = change_service(sketch_project(directory, 1, HAND_WRITTEN), 0, user=user)
         project.shared_dir.chmod(directory_mode)
@@ -250,6 +259,10 @@ def test_a_common_data_directory_is_made_again_with_its_permissions(tmp_path):
     ],
 )
 def test_existing_paths_that_other_services_mount_for_themselves_are_protected(tmp_path, document, mounts):
+    """A fresh start leaves the `mounts` in place, because they may hold another program's data.
+
+    A node's data directory stays the cluster's if the other service is a client, or declares the same DATA_DIR as the node.
+    """
     make_files(tmp_path, "a", f"{FIRST}/", f"compose.yml={json.dumps(document)}")
     assert name_paths(tmp_path, list_other_mounts(sketch_project(tmp_path, 2, LINKED, clients=2))) == mounts
 
@@ -329,6 +342,10 @@ def test_a_part_of_a_data_directory_moves_within_it_if_nothing_else_can_be_writt
     ],
 )
 def test_a_link_to_another_disk_stays_unless_it_leads_to_more_than_the_node_s_data(tmp_path, kind, files, target):
+    """The link stays so that the new data goes to the same disk.
+
+    If the disk has other files, emptying it would move those too.
+    """
     with use_other_disk(tmp_path) as disk:
         (tmp_path / "disk").symlink_to(disk)
         make_files(tmp_path, *files, f"{FIRST}>disk")
@@ -344,6 +361,7 @@ def test_a_link_to_another_disk_stays_unless_it_leads_to_more_than_the_node_s_da
     ],
 )
 def test_nothing_moves_from_one_disk_to_another(tmp_path, source, target, is_possible):
+    """Such a move would be a copy, for which the other disk may be too small."""
     with use_other_disk(tmp_path) as disk:
         (tmp_path / "disk").symlink_to(disk)
         make_files(disk, "a")
@@ -371,6 +389,7 @@ def test_the_content_of_a_directory_moves_whole_or_not_at_all(tmp_path):
     ],
 )
 def test_a_move_syncs_the_directory_that_it_leaves_and_the_one_that_it_enters(tmp_path, monkeypatch, target, synced):
+    """A rename changes both directories, and is safe from a power cut only when both are synced."""
     make_files(tmp_path, "a/data/state")
     is_synced = watch_syncs(monkeypatch)
     moves.move_path(tmp_path / "a/data", tmp_path / target)
@@ -410,6 +429,7 @@ def test_a_move_syncs_the_directory_that_it_leaves_and_the_one_that_it_enters(tm
     ],
 )
 def test_data_of_root_is_not_moved_and_the_hint_names_only_the_cluster_s(of_root, mode, mounts, hint):
+    """The user will paste the `chown`, so it must not change the owner of another service's files."""
     files = f"{FIRST}/state", f"{FIRST}/journal/", f"{DATA}/db", "shared_data/", mount_in_other_service(*mounts)
     with become_ordinary_user(*files, of_root=of_root, mode=mode) as directory, pytest.raises(EnvironmentFault) as caught:
         plan(sketch_project(directory, clients=1))
@@ -436,6 +456,7 @@ def test_a_directory_of_root_can_only_be_renamed_in_its_place():
     ],
 )
 def test_a_state_directory_of_root_gets_a_warning_only_if_the_nodes_have_data_in_it(capsys, kind, warnings):
+    """The record of the owner keeps a copy of the project away from this data, so it is missed only where there is data."""
     with become_ordinary_user(".votesync/", "shared_data/", of_root=[".votesync"]) as directory:
         record_owner(sketch_project(directory, 1, kind))
         assert list_files(directory) == {"shared_data/.votesync-owner"}
@@ -527,6 +548,8 @@ def test_a_terminal_gets_the_whole_path_of_a_move_to_an_unusual_place(tmp_path, 
     ],
 )
 def test_a_fresh_start_names_the_writable_places_that_stay_unless_they_have_source_code(tmp_path, capsys, node, places):
+    """Nodes of the user's may keep state wherever they can write, and would find it again after the fresh start."""
+
     def sketch_node(kind=EDITED, *, read_only=False, context=None, command=()):
         project = add_mount(sketch_project(tmp_path, 1, kind, inactive_services=("db",)), "app", read_only=read_only)
         return change_service(project, 0, command=command, build=context and Build(tmp_path / context))
@@ -606,6 +629,10 @@ def test_a_service_that_has_no_data_of_a_node_gets_no_note(tmp_path, progress, k
     ],
 )
 def test_down_with_volumes_deletes_only_journals_inside_the_state_directory(tmp_path, kind, files, removed, left):
+    """What a link leads to outside of `.votesync` is not votesync's to delete.
+
+    The empty directories of custom nodes stay as the proof that these nodes have lost nothing, and can continue the file.
+    """
     make_files(tmp_path, FILE, *files)
     assert name_paths(tmp_path, removal.remove_journals(sketch_project(tmp_path, 2, kind))) == removed
     assert list_files(tmp_path) == {FILE, *left}
@@ -686,7 +713,12 @@ def test_a_link_in_the_cluster_s_directories_is_the_cluster_s_wherever_it_leads(
     ],
 )
 def test_a_record_is_deleted_only_when_it_protects_nothing(tmp_path, remove, project, files, deleted):
-    """Two built-in nodes have left a marker file, their member count, a file of a recovery, and the other `files`."""
+    """Markers keep nodes that have lost their journals from starting on the file, so they stay while it may have content.
+
+    The member count keeps a cluster of another size off the journals, and a plan is needed to finish a recovery that has begun.
+    Without a compose file that declares the nodes, it is unknown whether a file or a journal is left.
+    """
+    # Two built-in nodes have left a marker file, their member count, a file of a recovery, and the other `files`.
     make_files(tmp_path, f"{MARKERS}/node_0", f"{DATA}/members", ".votesync/recovery/output.txt", *files)
     before = list_files(tmp_path)
     remove(sketch_project(tmp_path, **project))

@@ -77,6 +77,7 @@ def set_disk(monkeypatch, total, free):
     ],
 )
 def test_a_run_records_whether_it_began_with_an_empty_file(lab, size, began_empty):
+    """No earlier run counts as evidence for a run that began empty, so that is recorded only if it is certain."""
     assert open_run(lab, size).began_empty is began_empty
 
 
@@ -96,6 +97,7 @@ def test_a_run_continues_the_last_one_only_if_the_file_has_lines(lab):
     ],
 )
 def test_a_run_ends_when_a_node_loses_its_log(lab, kind, role, ends):
+    """The engine deletes a node's log with its container, so the run has to be recorded before that."""
     steps = [Operation("nothing", "other", "node"), Operation(kind, "service", role)]
     start = recorder.prepare_run_start(make_engine(lab), lab, steps, is_new_cluster=False)
     assert (start.ended_run is not None) is ends
@@ -112,6 +114,10 @@ TWO_ROUNDS = chain(good_rounds(2))
     ],
 )
 def test_a_run_on_a_deleted_file_begins_after_the_last_run_if_the_journals_restore_that(lab, journal, size):
+    """The nodes write a deleted file again from their journals, and those bytes are still the work of the last run.
+
+    If the journals end elsewhere, the logs of that run do not describe them.
+    """
     write(lab.paths.data, 0, journal, 0)
     lab.output.unlink()
     store.write_run(replace(open_run(lab), size=TWO_ROUNDS[-1].end))
@@ -148,6 +154,10 @@ def test_a_first_start_that_fails_opens_no_run(lab):
     ],
 )
 def test_a_run_records_the_containers_of_its_nodes_only_on_this_machine(lab, capabilities, containers):
+    """A different container later shows that Compose has replaced a node, whose log then lacks the beginning of the run.
+
+    On a swarm, a log outlives its container, so there is nothing to notice.
+    """
     engine = MemoryEngine()
     engine.services = {"cluster_sync_1": node_state(0, container="a"), "client_1": client_state(0, container="b")}
     engine.capabilities = capabilities
@@ -231,6 +241,11 @@ def test_a_run_shares_its_file_with_the_last_one_that_has_evidence(lab):
     ],
 )
 def test_two_runs_share_only_files_that_are_appended_to_and_unchanged_journals(lab, tmp_path, name, added, is_shared):
+    """Two runs share a file by a hard link, so the earlier run must be able to get its own version back.
+
+    A history only grows, so its old length is recorded and is enough for that. No length is recorded for a journal or a vote
+    log, whose old bytes may change too.
+    """
     earlier = open_run(lab)
     make_files(earlier.path, f"{name}={LARGE}")
     make_files(tmp_path / "stage", f"{name}={LARGE}{added}")
@@ -256,6 +271,10 @@ def test_a_shared_file_that_replaces_the_copy_of_an_earlier_run_is_synced(lab, t
     ],
 )
 def test_a_shorter_log_replaces_a_recorded_one_only_if_it_has_reached_its_limit(lab, new, recorded):
+    """A log that was shortened at its size limit is a later state of the same log.
+
+    Any other shorter log is of a new service, and would overwrite the only evidence of the old one.
+    """
     make_files(open_run(lab).path, f"votes/cluster_sync_1.log={START + VOTE * 4}")
     run = recorder.record_run(make_engine(lab, new), lab)
     assert (run.path / "votes/cluster_sync_1.log").read_text() == recorded
@@ -270,6 +289,7 @@ def test_a_shorter_log_replaces_a_recorded_one_only_if_it_has_reached_its_limit(
     ],
 )
 def test_the_final_log_of_a_node_is_saved_only_whole(lab, monkeypatch, cut_logs, free, log):
+    """The run has an earlier copy of the log, and a cut one might hold less than that."""
     set_disk(monkeypatch, 1000, free)
     run = replace(open_run(lab), cut_logs=cut_logs)
     make_files(run.path, "votes/cluster_sync_1.log=old")
@@ -321,6 +341,7 @@ def test_the_times_of_what_the_user_s_nodes_print_are_recorded_unless_the_links_
     ],
 )
 def test_a_file_of_three_bytes_comes_before_a_history_of_two_if_it_fits(lab, room, missing):
+    """The file is what `verify` checks, and a history is only evidence about it."""
     make_files(lab.shared_dir, "history/a.jsonl=12")
     run = recorder.record_run(MemoryEngine(), lab, budget=CopyBudget(room, math.inf))
     assert [what.split()[0] for what in run.missing] == missing
@@ -335,6 +356,10 @@ def test_a_file_of_three_bytes_comes_before_a_history_of_two_if_it_fits(lab, roo
     ],
 )
 def test_the_size_of_a_copy_is_recorded_only_if_the_run_has_its_content(tmp_path, room, copies):
+    """The run stores the longest copy, so the size alone describes a copy that is a prefix of it.
+
+    A copy that differs has to be stored too, or else it would pass for such a prefix.
+    """
     make_files(tmp_path / "shared_data", "node_0/output.txt=abc", "node_1/output.txt=xy", "node_2/output.txt=a")
     assert (
         recorder.record_run(MemoryEngine(), sketch_project(tmp_path, 4, copies=True), budget=CopyBudget(room, math.inf)).copies
@@ -429,7 +454,10 @@ def test_a_copy_that_is_behind_need_not_have_what_was_acknowledged(lab, tmp_path
     ],
 )
 def test_a_growing_file_is_measured_at_the_end_of_a_round(lab, tmp_path, monkeypatch, written, wait, size):
-    """A round has 59 bytes. The nodes finish three rounds while the command waits."""
+    """A file that is measured within a round would look incomplete.
+
+    A round has 59 bytes. The nodes finish three rounds while the command waits.
+    """
     rounds = (b"a\n" + SEPARATOR) * 3
     lab.output.write_bytes(rounds[:written])
     monkeypatch.setattr(time, "sleep", lambda _: lab.output.write_bytes(rounds))
@@ -454,6 +482,7 @@ def test_a_growing_file_is_measured_at_the_end_of_a_round(lab, tmp_path, monkeyp
     ],
 )
 def test_the_file_is_kept_once_and_no_other_content_is_lost(lab, before, copy, after):
+    """The spare copy is replaced only if the file still has all of it. Otherwise it stays under another name."""
     make_files(lab.paths.kept, *before)
     assert file_copies.keep_file(lab) == lab.paths.kept / copy
     assert sorted(path.read_text() for path in lab.paths.kept.iterdir()) == after
@@ -467,6 +496,7 @@ def test_the_file_is_kept_once_and_no_other_content_is_lost(lab, before, copy, a
     ],
 )
 def test_the_file_of_an_ended_run_serves_as_the_copy(lab, has_ended):
+    """An open run may be recorded again, which replaces its file."""
     run = recorder.record_run(MemoryEngine(), lab, end=has_ended)
     assert (file_copies.keep_for_good(lab, file_copies.keep_file(lab)) == run.path / "output.txt") is has_ended
 

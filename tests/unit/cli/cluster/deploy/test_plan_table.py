@@ -34,6 +34,7 @@ LAB = Path("/lab")
     ],
 )
 def test_a_service_of_another_profile_stays_in_a_hand_written_project(kind, fields, reasons):
+    """Compose leaves the services of other profiles alone too, but removes those that have no replicas."""
     steps = list_steps(sketch_project(LAB, 1, kind, **fields), [node_state(1)], {})
     assert [step.reason for step in steps if step.kind == "remove"] == reasons
 
@@ -66,6 +67,10 @@ def test_a_service_of_another_profile_stays_in_a_hand_written_project(kind, fiel
     ],
 )
 def test_a_running_client_of_the_user_s_is_recreated_with_a_node(kind, client, recreated, step):
+    """Recreating a node ends its connections, and a client of the user's may not connect again.
+
+    A client that has finished is left alone, because it would send its messages once more.
+    """
     recreations = dict.fromkeys(recreated, Recreation(Cause.SETTINGS, "edited"))
     _, other_node, last = list_steps(
         sketch_project(LAB, 2, kind, clients=1), [node_state(0), node_state(1), client], recreations
@@ -109,5 +114,6 @@ def test_a_finished_job_runs_again_before_new_nodes_even_if_a_client_keeps_runni
     ],
 )
 def test_a_node_does_not_wait_for_a_client_that_it_only_links(name, condition, awaited):
+    """Clients start after the nodes, so that they find them ready. Only `depends_on` reverses that order."""
     project = sketch_project(LAB, 2, EDITED, clients=2, dependencies=DependencyGraph({name: {"client_2": condition}}))
     assert order_start(project).list_needed([name]) == awaited

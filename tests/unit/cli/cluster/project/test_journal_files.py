@@ -34,6 +34,7 @@ def test_the_journal_of_a_running_node_that_has_left_the_file_is_not_the_project
     ],
 )
 def test_a_locked_journal_of_a_node_that_does_not_run_is_another_project_s(tmp_path, running, projects, user):
+    """Only a running node holds that lock. The result is the other project's name, "" if that is unknown, or None."""
     project = change_service(sketch_project(tmp_path, 3), 2, volumes=())
     make_files(tmp_path, *(f".votesync/engine-{name}" for name in projects))
     with lock_data_dir(tmp_path / FIRST):
@@ -77,6 +78,11 @@ def test_a_locked_journal_of_a_node_that_does_not_run_is_another_project_s(tmp_p
     ],
 )
 def test_a_journal_is_lost_only_if_something_shows_that_it_existed(tmp_path, kind, files, lost):
+    """A built-in node leaves a marker file beside the shared file, which shows that it had a journal.
+
+    The user's nodes leave none, and may need no data. So they count as lost only if there is a file, and nothing is left of the
+    cluster that wrote it.
+    """
     make_files(tmp_path, *files)
     assert journals.find_lost_journals(sketch_project(tmp_path, 2, kind)) == lost
 
@@ -95,6 +101,10 @@ def test_a_journal_is_lost_only_if_something_shows_that_it_existed(tmp_path, kin
     ],
 )
 def test_the_built_in_node_is_recognized_by_the_content_of_its_files(tmp_path, files, has_run):
+    """Another program may use the same file names.
+
+    A marker file outlives the journal, so it counts only until another program writes to the data directory.
+    """
     make_files(tmp_path, *files)
     assert has_run_own_node(sketch_project(tmp_path).nodes[0]) is has_run
 
@@ -126,7 +136,10 @@ def test_marker_files_name_a_cluster_only_if_there_is_one(tmp_path, markers, clu
 def test_the_recorded_number_of_members_counts_unless_the_journals_contradict_it(
     tmp_path, record, journals_of, members, initial
 ):
-    """The record has the present and the initial number. Each journal says that the cluster began with four nodes."""
+    """A journal that does not list its own node among the first members proves nothing alone.
+
+    The record has the present and the initial number. Each journal says that the cluster began with four nodes.
+    """
     project = sketch_project(tmp_path)
     make_files(tmp_path, f"{DATA}/members={record}")
     for node in journals_of:

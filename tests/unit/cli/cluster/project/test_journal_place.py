@@ -26,6 +26,7 @@ in_any_state = pytest.mark.parametrize("swarm", [pytest.param(RUNNING, id="runni
     ],
 )
 def test_a_directory_without_a_cluster_of_its_own_operates_the_swarms(directory, swarm):
+    """A swarm knows a cluster only by its name, and any directory with the keys may operate it."""
     assert locate_journals(directory, swarm) is Place.HOSTS
 
 
@@ -39,6 +40,7 @@ def test_a_directory_without_a_cluster_of_its_own_operates_the_swarms(directory,
     ],
 )
 def test_a_restore_separates_two_directories(directory, swarm):
+    """The two have the same name but different journals, so a command in one must not change the cluster of the other."""
     assert locate_journals(directory, swarm) is Place.FOREIGN
 
 
@@ -84,6 +86,7 @@ def test_a_running_cluster_is_foreign_to_a_local_project_of_the_same_name():
     ],
 )
 def test_journals_on_both_sides_are_no_proof_of_a_foreign_cluster(directory, swarm):
+    """One project can have left journals in both places, so the user has to choose between them."""
     assert locate_journals(directory, swarm) is Place.BOTH
 
 

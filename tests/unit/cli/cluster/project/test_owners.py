@@ -63,6 +63,7 @@ def test_a_copy_with_a_link_leads_to_the_data_of_its_original(tmp_path, part, ev
     ],
 )
 def test_a_hard_link_matters_if_a_service_changes_the_file_in_place(tmp_path, name, is_foreign):
+    """A write in place changes the file of both projects, whereas replacing a file ends the link."""
     make_files(tmp_path / "lab", COMPOSE, name)
     record_start(tmp_path / "lab", tmp_path / "lab")
     copy = shutil.copytree(tmp_path / "lab", tmp_path / "copy", copy_function=os.link)

@@ -50,5 +50,6 @@ def test_a_cluster_with_its_first_members_needs_no_further_addresses():
     ],
 )
 def test_peers_are_direct_unless_the_user_has_chosen_other_addresses_than_those_of_the_nodes(peers, is_direct):
+    """The local engine supplies the addresses of direct peers itself, which must not bypass a proxy or another machine."""
     project = make_project(peers)
     assert has_direct_peers(project, project.nodes[0]) == is_direct

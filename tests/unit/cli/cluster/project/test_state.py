@@ -205,6 +205,7 @@ def test_a_file_without_journals_needs_a_recovery_on_any_engine(source, target):
 
 @pytest.mark.parametrize("source", HERE)
 def test_a_cluster_that_has_lost_a_journal_moves_to_a_swarm_only_by_a_recovery(source):
+    """A node without its journal could vote twice, so `recover` has to make new journals for all nodes."""
     diagnosis = diagnose_move(source, "swarm", JOURNALS | {"lost": (1,)})
     assert diagnosis.state is ProjectState.CANNOT_MOVE
     assert list_refused(diagnosis) == ["start"]
@@ -229,6 +230,7 @@ def test_not_even_a_fresh_start_replaces_another_cluster_that_runs_on_the_swarm(
 
 @pytest.mark.parametrize("target", ENGINES)
 def test_copies_of_journals_that_the_swarm_has_lost_need_a_recovery_on_any_engine(target):
+    """Copies that were fetched from the hosts may lack later votes, so no node may vote with them."""
     diagnosis = diagnose_move("swarm", target, JOURNALS, has_only_copies=True, hosts_have_journals=False)
     assert diagnosis.state is ProjectState.CANNOT_MOVE
     assert list_refused(diagnosis) == ["start"]
@@ -245,6 +247,7 @@ def test_copies_of_journals_that_the_swarm_has_lost_need_a_recovery_on_any_engin
     ],
 )
 def test_a_project_leaves_a_swarm_by_fetching_the_latest_messages_with_down_and_recovering_them(target, directory):
+    """The hosts may have messages that were written after anything was last fetched to this machine."""
     diagnosis = diagnose_move("swarm", target, **directory, hosts_have_journals=True)
     assert diagnosis.state is ProjectState.JOURNALS_ON_HOSTS
     assert list_refused(diagnosis) == ["start"]

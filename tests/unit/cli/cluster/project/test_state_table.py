@@ -35,6 +35,7 @@ def diagnose(fields):
     ],
 )
 def test_a_cluster_whose_data_fits_its_nodes_only_has_to_be_started(fields, advice):
+    """A majority of the old members can change the size of the cluster, and lost settings can be read from the data."""
     diagnosis = diagnose(fields)
     assert diagnosis.state.label == "stopped"
     assert advice in str(diagnosis)
@@ -99,6 +100,11 @@ def test_a_cluster_whose_data_fits_its_nodes_only_has_to_be_started(fields, advi
     ],
 )
 def test_data_that_does_not_fit_the_nodes_gets_the_step_that_keeps_the_messages(fields, state, advice):
+    """While a majority of the journals is left, the cluster can replace the others itself.
+
+    Without that majority, `recover` makes new journals from what remains. Compacted rounds are in no journal, so only a copy of
+    the file or a backup has them.
+    """
     diagnosis = diagnose(fields)
     assert diagnosis.state.label == state
     assert advice in str(diagnosis)
@@ -168,6 +174,10 @@ def test_the_faults_with_which_the_nodes_would_start_again_are_named():
     ],
 )
 def test_nodes_of_the_user_s_start_only_on_data_that_fits_them(fields, state):
+    """Nodes that have lost their data, or find that of another cluster, might contradict the file.
+
+    Nodes that already exist are left to decide that for themselves.
+    """
     assert diagnose(CUSTOM | fields).state.label == state
 
 

@@ -27,7 +27,10 @@ RUN = store.Run(Path("run"), "lab", "local", 1, 0, NOON, NOON, NOON, final=True)
     ],
 )
 def test_a_running_client_is_stored_only_beside_nodes_of_the_user_s(kind, count):
-    """The first `count` services are stored. Only the last one is a client that runs and has never restarted."""
+    """The user's clients may keep no history, and then only a client that still runs shows that the run hangs.
+
+    The first `count` services are stored. Only the last one is a client that runs and has never restarted.
+    """
     services = [node_state(0), node_state(1, "exited", exit_code=3), client_state(0, "exited", exit_code=0)]
     services += [client_state(1, restarts=1), client_state(2)]
     run = add_services(replace(RUN, node_kind=kind.name), services)
@@ -44,6 +47,7 @@ def test_a_running_client_is_stored_only_beside_nodes_of_the_user_s(kind, count)
     ],
 )
 def test_a_run_notices_by_the_container_that_compose_has_replaced_a_node(containers, has_other_nodes):
+    """A new container has a new log, so the logs may then cover only the end of the run."""
     run = replace(RUN, containers={"cluster_sync_1": "first", "cluster_sync_2": "second"}, has_other_nodes=False)
     nodes = [node_state(node, container=container) for node, container in enumerate(containers)]
     assert add_services(run, nodes).has_other_nodes is has_other_nodes
@@ -138,6 +142,10 @@ def find_history(directory, runs, kind=BUILT_IN, *, cluster_exists):
     ],
 )
 def test_the_recorded_votes_of_a_run_count_if_the_file_has_the_bytes_that_it_added(tmp_path, runs, history):
+    """Votes for other bytes would make a correct file fail, so a run counts only for a part of `abc` that it wrote.
+
+    It also counts if `up` has recorded that such a run continues it, so that an edit does not hide the evidence against it.
+    """
     assert find_history(tmp_path, runs, cluster_exists=True) == history
 
 
@@ -150,6 +158,7 @@ def test_the_recorded_votes_of_a_run_count_if_the_file_has_the_bytes_that_it_add
     ],
 )
 def test_after_down_the_last_run_counts_unless_the_file_may_be_a_new_one(tmp_path, kind, recorded, history):
+    """The user's nodes have no journals, so nothing tells a file with other content from one that they have begun anew."""
     assert find_history(tmp_path, [(recorded, {})], kind, cluster_exists=False) == history
 
 

@@ -95,6 +95,10 @@ def test_of_two_partial_checks_the_larger_one_stands(first, second, kept):
     ],
 )
 def test_a_failure_of_chaos_stays_and_is_stored(tmp_path, of_chaos, of_verify, word, failed):
+    """`chaos` sees failures that leave no evidence, so no later pass refutes them.
+
+    It gets a row of its own only if `verify` names no broken rule.
+    """
     verdict = RunVerdict()
     for result in of_chaos:
         verdict = verdict.with_check("chaos", [{"verdict": result}], NOON)
@@ -114,7 +118,10 @@ def test_a_failure_of_chaos_stays_and_is_stored(tmp_path, of_chaos, of_verify, w
     ],
 )
 def test_a_failure_that_an_old_version_of_grade_has_stored_stays(tmp_path, detail, word):
-    """Old versions did not store who found a failure. Only `grade` used the counterexample as the detail."""
+    """`grade` sees failures that leave no evidence, so a later pass of `verify` does not refute them.
+
+    Old versions did not store who found a failure. Only `grade` used the counterexample as the detail.
+    """
     row = {"rule": "no-loss", "status": "FAIL", "detail": detail, "counterexample": {"what": "lost", "places": []}}
     (tmp_path / "verdict.json").write_text(json.dumps({"verify": [row, "damaged", {"verdict": "FAIL"}, None, {}]}))
     assert read_verdict(tmp_path).word == "FAIL"

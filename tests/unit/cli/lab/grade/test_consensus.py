@@ -242,7 +242,10 @@ def test_a_phase_shows_whether_a_node_is_needed_only_if_that_node_alone_has_fail
     ],
 )
 def test_a_node_is_suspected_if_working_nodes_stop_in_each_kind_of_its_absence(loads, absences, fields, suspect):
-    """`loads` says for each run without a fault whether the nodes worked. They stop without node 1 in the `absences`."""
+    """One bug can stop the nodes in one kind of absence, so only all kinds together suggest a central node.
+
+    `loads` says for each run without a fault whether the nodes worked. They stop without node 1 in the `absences`.
+    """
     runs = [ScenarioResult("all-at-once", 1, (), dependence=Dependence(has_worked)) for has_worked in loads]
     runs += [ScenarioResult(name, 1, (), dependence=Dependence(stopped_without={1, 3})) for name in absences]
     assert replace(ScoreCard(GradeSetup("node"), tuple(runs)), **fields).suspect == suspect

@@ -100,6 +100,10 @@ def judge(promise, **changes):
     ],
 )
 def test_a_promise_is_not_exercised_if_the_run_could_not_have_broken_it(promise, changes, reason):
+    """A program earns nothing for a promise that was never at risk.
+
+    For example, nothing can be lost without an acknowledgement, and nothing can be written twice without a retry.
+    """
     finding = judge(promise, **changes)
     assert finding.grade is Grade.NOT_EXERCISED
     assert reason in finding.reason
@@ -147,6 +151,7 @@ def test_a_promise_is_kept_if_the_run_could_have_broken_it_and_did_not(promise, 
     ],
 )
 def test_a_promise_is_broken_by_a_violation_that_waiting_nodes_do_not_explain(promise, changes):
+    """Nodes that hang may still be about to write the separator, but no later write sorts a round or undoes a cut."""
     assert judge(promise, **changes).grade is Grade.BROKEN
 
 
