@@ -39,6 +39,7 @@ class FileLoad(NamedTuple):
     last_write: float  # seconds into the run
     ending: Ending
     noun: str = "pause"  # or "fault"
+    keeps_stall: bool = False  # the clients are left running after a stall, without which `verify` does not show it
 
 
 def list_doubts(report: Report, load: FileLoad, *, has_stopped_clients: bool) -> Iterator[tuple[RunOutcome, str]]:
@@ -82,10 +83,11 @@ def _describe_shortage(load: FileLoad) -> str:
 
 def _describe_stall(report: Report, load: FileLoad) -> str:
     clients = ", although clients still ran" if load.clients else ""
+    command = "verify" if load.keeps_stall else "logs"
     return (
         f"the file stopped at {load.last_write:.2f} s with {plural(report.blocks, 'message')}{clients}."
         f" It grew after {plural(load.tested, load.noun)}, but not after the last {load.untested}."
-        " If the clients have sent everything, let them exit. Otherwise the nodes are stuck, and `verify` shows where"
+        f" If the clients have sent everything, let them exit. Otherwise the nodes are stuck, and `{command}` shows where"
     )
 
 

@@ -150,6 +150,7 @@ class ChaosRun:
             last_write=max(0, written_at - self.started_at),
             ending=ending,
             noun=self.noun,
+            keeps_stall=self.is_brief and not self.controls_clients,
         )
 
     def _print_last_news(self) -> None:

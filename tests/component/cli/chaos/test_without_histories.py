@@ -156,6 +156,12 @@ def test_after_a_stall_the_clients_are_left_running_only_on_a_terminal(solution,
     assert solution.services["client0"].state == state
 
 
+def test_a_stall_whose_clients_are_stopped_is_shown_by_the_logs(solution):
+    solution.project.output.write_bytes(TEN_MESSAGES)
+    solution.text = TEN_MESSAGES
+    assert solution.judge(code=3)["doubts"][-1].endswith("the nodes are stuck, and `logs` shows where")
+
+
 def test_nodes_that_run_older_code_after_a_failed_build_get_no_pass(solution):
     run = recorder.open_run(solution.project, solution.name, {}, recorder.RunStart(store.now(), 0))
     store.write_run(replace(run, has_failed_update=True))
