@@ -124,6 +124,7 @@ def test_a_backup_that_has_gone_on_elsewhere_under_its_name_returns_to_the_swarm
     for command in "up", "send later", "down":
         successor.votesync(*command.split())
     successor.fail("down", "-v", "--engine", "swarm")
+    assert "A recovery replaces that cluster" in successor.run("recover", "--engine", "swarm").stderr
     try:
         successor.votesync("recover", "--yes", "--engine", "swarm")
         successor.votesync("up")

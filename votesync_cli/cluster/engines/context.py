@@ -194,11 +194,14 @@ def open_engine(
     with contextlib.closing(selection.select(global_options.engine or "auto", project)) as engine:
         # The engines of this machine know from which directory each service was started, and see no others.
         place = find_journal_place(project, engine) if engine.capabilities.has_remote_files else Place.HERE
-        if place.is_foreign and not (recovers and place is Place.REPLACEABLE):
+        if place.is_foreign:
             problem = f"The swarm has another cluster named {project.name} than the one whose messages are in this directory."
-            if not only_reads:
+            if only_reads:
+                print_warning(f"{problem} This is about the swarm's cluster.")
+            elif recovers and place is Place.REPLACEABLE:
+                print_warning(f"{problem} A recovery replaces that cluster, whose data stays in its old volumes.")
+            else:
                 raise CheckFailed(problem, _advise_on_foreign_cluster(global_options, project))
-            print_warning(f"{problem} This is about the swarm's cluster.")
         yield engine
 
 
