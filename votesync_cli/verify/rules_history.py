@@ -348,8 +348,8 @@ def _quote_message(sent: MessageContent, other: MessageContent | None) -> str:
     text = printable_text(sent.text)
     if len(text) > _MAX_QUOTED_CHARS:
         text = f"{text[:_MAX_QUOTED_CHARS]}…"
-    if other is not None and other.text == sent.text and sent.time >= 0:
-        return f'"{text}" with time {sent.time}'
+    if other is not None and other.text == sent.text:
+        return f'"{text}" with time {sent.time}' if sent.time >= 0 else f'"{text}" with a time in another form'
     return f'"{text}"'
 
 

@@ -143,14 +143,14 @@ def test_a_duplicate_and_an_invention_are_shown_with_what_was_expected(tmp_path,
     ("time", "found"),
     [
         pytest.param(b"10", '"1" with time 10', id="a node writes its own time"),
-        pytest.param(b"01", '"1"', id="a node adds a leading zero"),
-        pytest.param(b"1.0", '"1"', id="a node writes the time as a float"),
+        pytest.param(b"01", '"1" with a time in another form', id="a node adds a leading zero"),
+        pytest.param(b"1.0", '"1" with a time in another form', id="a node writes the time as a float"),
     ],
 )
 def test_a_message_with_another_time_is_another_message(tmp_path, time, found):
     """Rounds are sorted by the client's time, so a node has to write it exactly as it was sent.
 
-    `01` and `1.0` are no times that a client of the JSON protocol can send, so the report quotes only the text for them.
+    `01` and `1.0` are no times that a client of the JSON protocol can send.
     """
     verdict = verdicts(tmp_path, ROUND.replace(b"time: 1", b"time: " + time), [write_short_history(tmp_path, "1")])["no-loss"]
     assert f'"1" with time 1, was acknowledged, but line 1 of the file has {found} in its place' in describe(verdict)
