@@ -150,6 +150,7 @@ def test_nodes_that_hang_within_a_round_fail(solution):
     ],
 )
 def test_after_a_stall_the_clients_are_left_running_only_on_a_terminal(solution, is_terminal, state):
+    """`verify` shows a stall only while the clients run, whereas `wait` ends only once they have exited."""
     solution.project.output.write_bytes(TEN_MESSAGES)
     solution.text = TEN_MESSAGES
     solution.run_chaos(is_terminal=is_terminal, code=3)

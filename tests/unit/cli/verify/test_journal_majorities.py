@@ -86,6 +86,7 @@ def test_the_last_round_of_the_file_has_to_be_in_the_journals_of_a_majority(tmp_
     """A round may be written only after more than half of the voters have stored it in the same term.
 
     A missing or replaced journal may have had it, so the rule is not checked if that journal would make the difference.
+    In the file, that round begins at line 4, and the text of its message is in line 5.
     """
     write_last_round(tmp_path, voters, learners)
     assert describe(judge(tmp_path, file_of(ROWS[:2]))).startswith(result)

@@ -266,9 +266,16 @@ def test_every_wrong_turn_is_counted():
     ],
 )
 def test_an_invalid_line_is_counted_and_not_used(line, field):
-    index = load(line, event("stop", MAX_NODES))
+    """The user's nodes write their own vote logs, so a field may have a value that no correct node logs."""
+    index = load(line)
     assert index.event_count == 0
     assert index.unusable == {f"`{field}` of `{line['event']}`": 1}
+
+
+def test_a_line_of_a_node_that_no_cluster_can_have_is_ignored():
+    index = load(event("stop", MAX_NODES))
+    assert index.event_count == 0
+    assert index.unusable == {}
 
 
 def test_the_first_members_are_the_fewest_that_a_node_started_with():

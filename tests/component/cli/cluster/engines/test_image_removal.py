@@ -115,7 +115,7 @@ def test_a_tag_that_cannot_be_removed_is_no_error(tmp_path, status):
         ),
         pytest.param(
             {"a": {}, "b": {"ParentId": "a", "RepoTags": ["mine"]}},
-            {"cache": {"image": ["c"], "other": []}},
+            {"cache": {"image": ["c"]}},
             "",
             "ab",
             id="a is the parent of an image that the user has tagged",
@@ -130,7 +130,10 @@ def test_a_tag_that_cannot_be_removed_is_no_error(tmp_path, status):
     ],
 )
 def test_a_built_image_is_removed_only_if_nothing_needs_it(tmp_path, images, record, removed, remembered):
-    """The project has built the images a and b. It remembers those that it may have to remove later."""
+    """The project has built the images a and b. It remembers those that it may have to remove later.
+
+    An image is needed if it has a name, is in the `cache` of a service's last build, or is the parent of such an image.
+    """
     project = sketch_project(tmp_path)
     write_image_record(project.state_dir, ImageRecord(created=["a", "b"], **record))
     api = ImageStore(images)

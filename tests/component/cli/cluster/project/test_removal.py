@@ -344,7 +344,8 @@ def test_a_part_of_a_data_directory_moves_within_it_if_nothing_else_can_be_writt
 def test_a_link_to_another_disk_stays_unless_it_leads_to_more_than_the_node_s_data(tmp_path, kind, files, target):
     """The link stays so that the new data goes to the same disk.
 
-    If the disk has other files, emptying it would move those too.
+    If the disk has other files, emptying it would move those too. A custom node may give its files any names, so all of them
+    count as its data.
     """
     with use_other_disk(tmp_path) as disk:
         (tmp_path / "disk").symlink_to(disk)

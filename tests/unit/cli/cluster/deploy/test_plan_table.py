@@ -114,6 +114,9 @@ def test_a_finished_job_runs_again_before_new_nodes_even_if_a_client_keeps_runni
     ],
 )
 def test_a_node_does_not_wait_for_a_client_that_it_only_links(name, condition, awaited):
-    """Clients start after the nodes, so that they find them ready. Only `depends_on` reverses that order."""
+    """As in Compose, a service waits for those in its `links`.
+
+    But clients start after the nodes, so that they find them ready, and only `depends_on` reverses that order.
+    """
     project = sketch_project(LAB, 2, EDITED, clients=2, dependencies=DependencyGraph({name: {"client_2": condition}}))
     assert order_start(project).list_needed([name]) == awaited
