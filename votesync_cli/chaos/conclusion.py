@@ -83,7 +83,7 @@ def _describe_shortage(load: FileLoad) -> str:
 
 def _describe_stall(report: Report, load: FileLoad) -> str:
     clients = ", although clients still ran" if load.clients else ""
-    command = "verify" if load.keeps_stall else "logs"
+    command = "verify" if load.keeps_stall else "tail --no-follow"
     return (
         f"the file stopped at {load.last_write:.2f} s with {plural(report.blocks, 'message')}{clients}."
         f" It grew after {plural(load.tested, load.noun)}, but not after the last {load.untested}."

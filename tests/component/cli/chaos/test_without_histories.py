@@ -157,10 +157,10 @@ def test_after_a_stall_the_clients_are_left_running_only_on_a_terminal(solution,
     assert solution.services["client0"].state == state
 
 
-def test_a_stall_whose_clients_are_stopped_is_shown_by_the_logs(solution):
+def test_a_stall_whose_clients_are_stopped_is_shown_by_tail(solution):
     solution.project.output.write_bytes(TEN_MESSAGES)
     solution.text = TEN_MESSAGES
-    assert solution.judge(code=3)["doubts"][-1].endswith("the nodes are stuck, and `logs` shows where")
+    assert solution.judge(code=3)["doubts"][-1].endswith("the nodes are stuck, and `tail --no-follow` shows where")
 
 
 def test_nodes_that_run_older_code_after_a_failed_build_get_no_pass(solution):
