@@ -120,7 +120,7 @@ def test_a_trial_on_the_originals_ports_refuses_its_access_file(host, lab, engin
 def test_a_backup_that_has_gone_on_elsewhere_under_its_name_returns_to_the_swarm_with_recover(host, lab, engine_name, tmp_path):
     lab.votesync("down")
     successor = Lab(host, tmp_path)
-    successor.votesync("restore", "../saved.tar.gz", "-p", lab.directory.name, "--engine", "local")
+    successor.votesync("restore", "../saved.tar.gz", "-p", lab.directory.name, "--engine", "docker")
     for command in "up", "send later", "down":
         successor.votesync(*command.split())
     successor.fail("down", "-v", "--engine", "swarm")
