@@ -131,13 +131,11 @@ class Lifecycle:
 
     def inspect_settled(self, name: str) -> ProcessState:
         """Return the state of a service. If it has just exited, first wait until its supervisor has written the exit code."""
-
-        def is_settled() -> bool:
+        for _ in poll_for(_KILL_TIMEOUT, 0.005):
             current = self.inspect(name)
-            return current.main is not None or current.supervisor is None
-
-        _wait_until(is_settled, _KILL_TIMEOUT)
-        return self.inspect(name)
+            if current.main is not None or current.supervisor is None:
+                break
+        return current
 
     def find_exit_time(self, record: ServiceRecord) -> float | None:
         """Return when the supervisor wrote a service's exit code, in Unix seconds, or None if it has not."""

@@ -33,6 +33,9 @@ from tests.support.ports import RESERVED
 from tests.support.waiting import until
 from votesync_cli.cluster.engines.local import ports
 from votesync_cli.cluster.engines.local.engine import LocalEngine
+from votesync_cli.cluster.engines.local.lifecycle import Lifecycle, ProcessState
+from votesync_cli.cluster.engines.local.processes import MarkedProcess
+from votesync_cli.cluster.engines.local.state import LocalState
 from votesync_cli.cluster.project.services import Port
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
 
@@ -131,6 +134,22 @@ def test_the_exit_code_is_awaited_if_the_machine_is_busy(local, waiter):
     slow.start()
     assert seen(local, waiter).exit_code == 0
     slow.join()
+
+
+def test_a_service_that_ends_while_it_is_observed_is_never_exited_without_its_exit_code(tmp_path):
+    main = MarkedProcess(11, "marker", is_main=True, is_stopped=False)
+    supervisor = MarkedProcess(10, "marker", is_main=False, is_stopped=False)
+    running = ProcessState("running", main, supervisor)
+    before_code_is_written = ProcessState("exited", supervisor=supervisor)
+    states = iter([running, before_code_is_written, ProcessState("exited", exit_code=0)])
+
+    class EndingService(Lifecycle):
+        def inspect(self, name):
+            return next(states)
+
+    lifecycle = EndingService(tmp_path, LocalState(str(tmp_path)))
+    assert lifecycle.inspect_settled("client_1").state == "running"
+    assert lifecycle.inspect_settled("client_1").exit_code == 0
 
 
 def test_a_killed_supervisor_loses_only_the_exit_code(local, waiter):
