@@ -16,7 +16,8 @@ from pathlib import Path
 
 from node_runtime.protocol.layout import STATE_DIR_NAME
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
-from votesync_cli.lab.classroom.tar_check import require_intact_tar
+from votesync_cli.lab.classroom.tar_check import check_tar
+from votesync_cli.progress import print_warning
 from votesync_cli.verify.findings import join_names
 
 MAX_UNPACKED_BYTES = 1 << 30
@@ -93,7 +94,7 @@ def prepare_copy(submission: Path, copy: Path, has_program: Callable[[Path], boo
         shutil.copytree(submission, copy, symlinks=True, ignore=_list_uncopied)
         _normalize_files(copy)
     else:
-        _unpack_archive(submission, copy)
+        _unpack_archive(submission, copy, submission.name)
     found = _find_folders(copy, has_program)
     errors = []
     if not found:
@@ -102,7 +103,7 @@ def prepare_copy(submission: Path, copy: Path, has_program: Callable[[Path], boo
             while os.path.lexists(target):
                 target = target.with_name(f"{target.name}_")
             try:
-                _unpack_archive(archive, target)
+                _unpack_archive(archive, target, f"{archive.name} in {submission.name}")
             except UnreadableArchive as error:
                 errors.append(error)
                 shutil.rmtree(target)
@@ -152,12 +153,12 @@ def _find_folders(folder: Path, has_program: Callable[[Path], bool]) -> list[Pat
     return [found for subfolder in subfolders for found in _find_folders(subfolder, has_program)]
 
 
-def _unpack_archive(archive: Path, target: Path) -> None:
+def _unpack_archive(archive: Path, target: Path, shown_name: str) -> None:
     """Unpack an archive to a new folder, outside of which nothing is written. Raises: UnreadableArchive, OSError."""
     target.mkdir()
     try:
         if tarfile.is_tarfile(archive):
-            _unpack_tar(archive, target)
+            _unpack_tar(archive, target, shown_name)
         elif archive.suffix.lower() == ".zip":
             _unpack_zip(archive, target)
         else:
@@ -192,12 +193,13 @@ def _unpack_zip(archive: Path, target: Path) -> None:
         path.unlink()
 
 
-def _unpack_tar(archive: Path, target: Path) -> None:
+def _unpack_tar(archive: Path, target: Path, shown_name: str) -> None:
     if not hasattr(tarfile, "data_filter"):
         raise ValueError("this Python is too old to unpack a tar file safely, which needs 3.11.4")
     with tarfile.open(archive) as tar:
         _check_size(member.size for member in tar)
-        require_intact_tar(archive, tar)
+        if not check_tar(archive, tar):
+            print_warning(f"{shown_name} lacks the end marker of a tar file. Check that it has all of the student's files.")
         tar.extractall(target, filter=_filter_member)
 
 

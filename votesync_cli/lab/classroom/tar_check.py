@@ -23,8 +23,13 @@ _DECOMPRESSORS: dict[str, Callable[[], Any]] = {
 }
 
 
-def require_intact_tar(path: Path, tar: tarfile.TarFile) -> None:
-    """Check an open archive whose members have all been listed. Raises: ValueError, OSError, or the decompressor's error."""
+def check_tar(path: Path, tar: tarfile.TarFile) -> bool:
+    """Check an open archive whose members have all been listed. Return whether it is known that no member is missing.
+
+    Without a checksum, only the empty last block shows that. A cut upload lacks it, and so does an archive that was not closed.
+
+    Raises: ValueError, OSError, or the decompressor's error.
+    """
     compression = type(tar.fileobj).__module__
     tar.fileobj.seek(tar.offset)
     end_block = tar.fileobj.read(tarfile.BLOCKSIZE)
@@ -36,8 +41,7 @@ def require_intact_tar(path: Path, tar: tarfile.TarFile) -> None:
             # A file may have several streams. What follows the last one, such as padding, is no part of the archive.
             while unchecked > 0:
                 unchecked -= _read_stream(file, _DECOMPRESSORS[compression](), unchecked + _MAX_PADDING)
-    elif not end_block:  # without a checksum, only this block shows that no member is missing
-        raise ValueError(_DAMAGED)
+    return compression in _DECOMPRESSORS or bool(end_block)
 
 
 def _read_stream(file: IO[bytes], decompressor: Any, limit: int) -> int:

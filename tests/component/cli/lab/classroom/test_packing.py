@@ -117,7 +117,8 @@ def test_a_tar_file_that_was_renamed_for_the_upload_is_unpacked(tmp_path):
         pytest.param("al.tgz", gzip.compress(pack_tar(), 0).replace(b"+1", b"-1"), id="only the checksum shows a changed byte"),
         pytest.param("al.tar.xz", lzma.compress(pack_tar())[:-20] + bytes(20), id="the end of the file is overwritten"),
         pytest.param("al.tar.bz2", bz2.compress(pack_tar())[:-4], id="the last bytes are missing"),
-        pytest.param("al.tar", pack_tar()[:1024], id="the upload has ended between two files"),
+        pytest.param("al.tar", pack_tar()[:1540], id="the upload has ended within a file"),
+        pytest.param("al.tar", pack_tar()[:1100], id="the upload has ended within a header"),
         pytest.param("al.tar", pack_tar().replace(b"rule", b"mule"), id="the header of the second file is damaged"),
     ],
 )
@@ -125,6 +126,22 @@ def test_a_damaged_archive_is_not_graded(tmp_path, name, content):
     (tmp_path / name).write_bytes(content)
     with pytest.raises(NotGraded, match=f"{name} cannot be unpacked"):
         make_copy(tmp_path / name)
+
+
+@needs_tar
+def test_a_tar_file_that_was_never_closed_is_unpacked_with_a_warning(tmp_path, capsys):
+    """An upload that has ended between two files looks the same, so only the teacher can find out."""
+    (tmp_path / "al").mkdir()
+    (tmp_path / "al/lab.tar").write_bytes(pack_tar()[:2048])
+    assert (make_copy(tmp_path / "al") / "rule.py").read_bytes() == b"SIGN = +1"
+    assert "lab.tar in al lacks the end marker" in capsys.readouterr().err
+
+
+@needs_tar
+def test_a_whole_tar_file_gives_no_warning(tmp_path, capsys):
+    (tmp_path / "al.tar").write_bytes(pack_tar())
+    make_copy(tmp_path / "al.tar")
+    assert capsys.readouterr().err == ""
 
 
 @needs_tar
