@@ -93,6 +93,14 @@ class ChaosRun:
         """
         return self.project.node_kind.is_built_in or not self.only_pauses or has_histories(self.project)
 
+    @property
+    def keeps_stall(self) -> bool:
+        """Whether the clients keep running after a stall, so that `verify` can show it.
+
+        They do so only on a terminal. A script may go on with `wait`, which needs the clients to end.
+        """
+        return self.is_brief and not self.controls_clients
+
     def read_time(self) -> float:
         """Return the Unix time as if nobody had set the clock since this run was created."""
         return (self.clock_zero + now_mono()) / 1e6
@@ -150,7 +158,7 @@ class ChaosRun:
             last_write=max(0, written_at - self.started_at),
             ending=ending,
             noun=self.noun,
-            keeps_stall=self.is_brief and not self.controls_clients,
+            keeps_stall=self.keeps_stall,
         )
 
     def _print_last_news(self) -> None:

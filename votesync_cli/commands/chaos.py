@@ -229,8 +229,7 @@ def _run_chaos(
     result = _judge_run(run, checked, traffic, settings, ending, failures, obstacle)
     _save_verdict(checked.run_evidence, result)
     # This follows the check, since a correct node need not survive the end of its client.
-    # On a terminal, a stall is left for `verify` to show. A script may go on with `wait`, which needs the clients to end.
-    if not run.controls_clients and (ending == "writing" or (ending == "stalled" and not run.is_brief)):
+    if not run.controls_clients and (ending == "writing" or (ending == "stalled" and not run.keeps_stall)):
         run.print_step("Stopping the clients. The nodes keep running.")
         problems = evaluation.stop_clients(engine, project)
         show_status_line("")
