@@ -158,7 +158,7 @@ def test_the_recorded_votes_of_a_run_count_if_the_file_has_the_bytes_that_it_add
     ],
 )
 def test_after_down_the_last_run_counts_unless_the_file_may_be_a_new_one(tmp_path, kind, recorded, history):
-    """The user's nodes have no journals, so nothing tells a file with other content from one that they have begun anew."""
+    """The user's nodes have no journals, so a file with other content may be damaged, or may be a new file of theirs."""
     assert find_history(tmp_path, [(recorded, {})], kind, cluster_exists=False) == history
 
 
