@@ -116,9 +116,11 @@ def apply_action(global_options: GlobalOptions, command: str, nodes: Sequence[st
             recorder.ensure_open_run(project, engine.name)
         warn_of_sidecars(engine, project, [each for each in observed if each.service in set(started) - recreated])
         if action.starts and check:
-            for service in find_failed_starts(engine, project, started):
+            failed = find_failed_starts(engine, project, started)
+            retry = " ".join([command, *sorted(service.service for service in failed)])
+            for service in failed:
                 del outcomes[service.service]
-                errors[service.service] = explain_exit(engine, project, service, command)
+                errors[service.service] = explain_exit(engine, project, service, retry)
     if action.starts and not errors and watch.has_older_lines:
         print_note(f"{describe_continued_file(project)}\n{advise_fresh_start(project.directory)}")
     if not errors and not any(outcomes.values()):

@@ -177,7 +177,7 @@ def explain_timeout(engine: Engine, project: ComposeProject, error: TimedOut) ->
 
 
 def explain_exit(engine: Engine, project: ComposeProject, service: ServiceState, command: str) -> VotesyncError:
-    """Return the error for a service that has exited, with the end of its log. `command` is the one that started it."""
+    """Return the error for a service that has exited, with the end of its log. `command` would start it again."""
     return _explain_failures(read_failures(engine, project, [replace(service, state="exited")]), command)
 
 

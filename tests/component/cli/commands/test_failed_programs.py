@@ -88,6 +88,14 @@ def test_a_node_that_is_still_exiting_is_awaited(lab):
     assert take_news(now + 2) == ""
 
 
+def test_a_failed_start_advises_a_command_that_names_all_failed_services(lab):
+    end(lab, "client0", 100)
+    end(lab, "client1", 100)
+    lab.start = lambda _, name: end(lab, name, 200, code=3)
+    said = votesync(lab.project.directory, "start", "clients", code=1).stderr
+    assert "run `votesync start client0 client1` again" in said
+
+
 def test_a_job_that_fails_before_the_nodes_start_is_not_blamed_on_their_last_exit(lab):
     now = time.time()
     end(lab, "node0", now - 60, code=137)
