@@ -13,7 +13,7 @@ from votesync_cli.result import plural
 from votesync_cli.verify.outcome import Outcome as RunOutcome
 from votesync_cli.verify.verdict import Report, Status
 
-Ending = Literal["writing", "finished", "stalled"]  # what the nodes and their clients did after the last fault
+Ending = Literal["writing", "finished", "stalled", "crashed"]  # what the nodes and their clients did after the last fault
 _RECENT_S = 4.0  # for which another pause may have held a node back after its own
 REPEATED_CLIENTS = (
     "the clients had finished, so chaos started them again, which your nodes need not support."
@@ -51,6 +51,8 @@ def list_doubts(report: Report, load: FileLoad, *, has_stopped_clients: bool) ->
     if report.blocks and not problems and not has_compared_anything(report):
         advice = "To test a lock, print `ENTER <Unix time>` before each write, and `LEAVE <Unix time>` after it"
         yield RunOutcome.ORDER_NOT_TESTED, f"no round has two times to compare. {advice}"
+    if load.ending == "crashed":  # the run has failed, and has not waited to see whether the file still grows
+        return
     if not (load.ending == "stalled" and load.tested) and (shortage := _describe_shortage(load)):  # a stall explains it
         yield RunOutcome.NOT_TESTED, shortage
     if load.ending == "stalled":

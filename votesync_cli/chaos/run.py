@@ -95,7 +95,7 @@ class ChaosRun:
 
     @property
     def keeps_stall(self) -> bool:
-        """Whether the clients keep running after a stall, so that `verify` can show it.
+        """Whether the clients keep running after a stall or a crash, so that `verify` can show it.
 
         They do so only on a terminal. A script may go on with `wait`, which needs the clients to end.
         """
@@ -136,7 +136,7 @@ class ChaosRun:
             self.growth.measure_size(self.read_time())
             self._check_services()
             if self.unexpected_exits:
-                return "stalled"
+                return "crashed"
             if self.have_clients_ended:  # the nodes may still have messages, if the clients wait for no answers
                 if self.read_time() > max(healed_at, self.growth.times[-1]) + STALL_SECONDS:
                     return "finished"

@@ -229,7 +229,7 @@ def _run_chaos(
     result = _judge_run(run, checked, traffic, settings, ending, failures, obstacle)
     _save_verdict(checked.run_evidence, result)
     # This follows the check, since a correct node need not survive the end of its client.
-    if not run.controls_clients and (ending == "writing" or (ending == "stalled" and not run.keeps_stall)):
+    if not run.controls_clients and (ending == "writing" or (ending in ("stalled", "crashed") and not run.keeps_stall)):
         run.print_step("Stopping the clients. The nodes keep running.")
         problems = evaluation.stop_clients(engine, project)
         show_status_line("")
@@ -281,7 +281,7 @@ def _wait_for_nodes(
     failures = list(run.unexpected_exits.values())
     if not run.start_errors:  # a cluster with nodes missing cannot be expected to drain
         failures += undrained
-    return "stalled" if undrained else ending, failures
+    return "stalled" if undrained and ending != "crashed" else ending, failures
 
 
 def _check_file(run: ChaosRun, ending: Ending) -> CheckedRun:

@@ -88,6 +88,13 @@ def test_a_node_that_crashes_after_a_pause_fails(solution):
     assert solution.judge(code=1)["wrong"] == ["node0 exited unexpectedly with exit code 1"]
 
 
+def test_a_crash_is_not_also_called_a_stall(solution):
+    solution.text = TEN_MESSAGES
+    solution.exits = {"node0": 1}
+    assert "the file stopped" not in solution.run_chaos(code=1)
+    assert solution.services["client0"].state == "exited"
+
+
 def test_a_client_that_crashes_after_a_pause_is_no_pass(solution):
     solution.text = TEN_MESSAGES
     solution.exits = {"client0": 1}
