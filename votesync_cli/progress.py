@@ -92,6 +92,11 @@ def redirect_progress(listener: Callable[[str], None], warn: Callable[[str], Non
         _listener.reset(token)
 
 
+def redirect_warnings(listener: Callable[[str], None]) -> contextlib.AbstractContextManager[None]:
+    """Send only the warnings to `listener`, inside the `with` block."""
+    return redirect_progress(_listener.get(), listener)
+
+
 def report_step(step: Step, line: str = "") -> None:
     """Pass a step to the display that shows steps in place. Without such a display, print `line` if there is one."""
     listener = _step_listener.get()

@@ -94,7 +94,7 @@ def prepare_copy(submission: Path, copy: Path, has_program: Callable[[Path], boo
         shutil.copytree(submission, copy, symlinks=True, ignore=_list_uncopied)
         _normalize_files(copy)
     else:
-        _unpack_archive(submission, copy, submission.name)
+        _unpack_archive(submission, copy)
     found = _find_folders(copy, has_program)
     errors = []
     if not found:
@@ -103,7 +103,7 @@ def prepare_copy(submission: Path, copy: Path, has_program: Callable[[Path], boo
             while os.path.lexists(target):
                 target = target.with_name(f"{target.name}_")
             try:
-                _unpack_archive(archive, target, f"{archive.name} in {submission.name}")
+                _unpack_archive(archive, target)
             except UnreadableArchive as error:
                 errors.append(error)
                 shutil.rmtree(target)
@@ -136,6 +136,11 @@ def _normalize_files(copy: Path) -> None:
             path.unlink()
         elif not os.path.lexists(typed):
             path.rename(typed)
+    for link in list(filter(Path.is_symlink, copy.rglob("*"))):
+        destination = link.readlink()
+        if not os.path.lexists(link.parent / destination):  # its file may just have been renamed
+            link.unlink()
+            link.symlink_to(_normalize_name(str(destination)))
 
 
 def _normalize_name(name: str, assumed_encoding: str = "utf-8") -> str:
@@ -153,12 +158,12 @@ def _find_folders(folder: Path, has_program: Callable[[Path], bool]) -> list[Pat
     return [found for subfolder in subfolders for found in _find_folders(subfolder, has_program)]
 
 
-def _unpack_archive(archive: Path, target: Path, shown_name: str) -> None:
+def _unpack_archive(archive: Path, target: Path) -> None:
     """Unpack an archive to a new folder, outside of which nothing is written. Raises: UnreadableArchive, OSError."""
     target.mkdir()
     try:
         if tarfile.is_tarfile(archive):
-            _unpack_tar(archive, target, shown_name)
+            _unpack_tar(archive, target)
         elif archive.suffix.lower() == ".zip":
             _unpack_zip(archive, target)
         else:
@@ -193,13 +198,13 @@ def _unpack_zip(archive: Path, target: Path) -> None:
         path.unlink()
 
 
-def _unpack_tar(archive: Path, target: Path, shown_name: str) -> None:
+def _unpack_tar(archive: Path, target: Path) -> None:
     if not hasattr(tarfile, "data_filter"):
         raise ValueError("this Python is too old to unpack a tar file safely, which needs 3.11.4")
     with tarfile.open(archive) as tar:
         _check_size(member.size for member in tar)
         if not check_tar(archive, tar):
-            print_warning(f"{shown_name} lacks the end marker of a tar file. Check that it has all of the student's files.")
+            print_warning(f"{archive.name} lacks the end marker of a tar file. Check that it has all of the student's files.")
         tar.extractall(target, filter=_filter_member)
 
 

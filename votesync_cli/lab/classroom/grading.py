@@ -14,7 +14,7 @@ from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import Interrupted, UsageError, VotesyncError
 from votesync_cli.lab.classroom.folders import is_empty_folder, name_student
 from votesync_cli.lab.classroom.table import ClassTable
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_progress, redirect_warnings
 
 NOT_GRADED = "not graded"
 _EARLIER_RESULT = "This is an earlier result. The latest attempt was not graded:"
@@ -74,7 +74,13 @@ def _grade_students(
         result = table.parent / student
         result.mkdir(parents=True, exist_ok=True)
         earlier_reports[student] = {path: path.read_bytes() for path in result.iterdir() if path.is_file()}
-        return grade_student(students[student], result, stop)
+        warnings: list[str] = []
+        with redirect_warnings(warnings.append):
+            cells = dict(grade_student(students[student], result, stop))
+        for warning in dict.fromkeys(warnings):  # each new copy of the submission repeats them
+            print_progress(f"{student}: {warning}")
+            cells["notes"] = f"{cells['notes']} {warning}".strip()
+        return cells
 
     are_all_graded = True
     pool = ThreadPoolExecutor(jobs)

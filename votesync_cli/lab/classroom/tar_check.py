@@ -33,7 +33,7 @@ def check_tar(path: Path, tar: tarfile.TarFile) -> bool:
     compression = type(tar.fileobj).__module__
     tar.fileobj.seek(tar.offset)
     end_block = tar.fileobj.read(tarfile.BLOCKSIZE)
-    if any(end_block):
+    if any(end_block) or not tar.getmembers():  # `tarfile` takes any file that begins with zeros for an empty archive
         raise ValueError(_DAMAGED)
     if compression in _DECOMPRESSORS:
         with path.open("rb") as file:

@@ -3,6 +3,7 @@
 import pytest
 
 from votesync_cli.lab.classroom.grading import grade_class
+from votesync_cli.progress import print_warning
 
 HEADER = "student,outcome,notes"
 
@@ -47,6 +48,18 @@ def test_a_failed_attempt_adds_one_note_to_the_earlier_mark(tmp_path):
     assert grade(tmp_path, "third", al="not graded") == 1
     assert read_table(tmp_path) == [HEADER, row]
     assert (tmp_path / "al/report.txt").read_text("utf-8") == "passes"
+
+
+def test_a_warning_about_each_copy_of_a_submission_is_once_in_its_row(tmp_path, capsys):
+    def grade_student(submission, result, stop):
+        print_warning("Files may be missing.")
+        print_warning("Files may be missing.")
+        return {"outcome": "fails", "notes": "It hangs."}
+
+    (tmp_path / "class/al").mkdir(parents=True)
+    grade_class(tmp_path / "class", tmp_path / "grades.csv", HEADER.split(","), grade_student)
+    assert read_table(tmp_path) == [HEADER, "al,fails,It hangs. warning: Files may be missing."]
+    assert capsys.readouterr().err == "al: warning: Files may be missing.\n"
 
 
 @pytest.mark.parametrize("delimiter", ",;\t", ids=["saved in English", "saved in Portuguese", "saved with tabs"])

@@ -68,6 +68,13 @@ def test_a_link_in_a_zip_leads_to_its_file(tmp_path):
     assert (copy / "client/common.py").read_bytes() == b"the node"
 
 
+def test_a_link_follows_a_file_whose_accents_macos_has_stored_apart(tmp_path):
+    folder = write_folder(tmp_path / "al")
+    (folder / "no\u0301.py").write_bytes(b"the rule")
+    (folder / "rule.py").symlink_to("no\u0301.py")
+    assert (make_copy(folder) / "rule.py").read_bytes() == b"the rule"
+
+
 def test_a_link_out_of_a_zip_is_left_out(tmp_path):
     copy = make_copy(write_zip(tmp_path / "al.zip", "python3", "/usr/bin/python3", stat.S_IFLNK))
     assert os.listdir(copy) == ["node.py"]
@@ -117,6 +124,7 @@ def test_a_tar_file_that_was_renamed_for_the_upload_is_unpacked(tmp_path):
         pytest.param("al.tgz", gzip.compress(pack_tar(), 0).replace(b"+1", b"-1"), id="only the checksum shows a changed byte"),
         pytest.param("al.tar.xz", lzma.compress(pack_tar())[:-20] + bytes(20), id="the end of the file is overwritten"),
         pytest.param("al.tar.bz2", bz2.compress(pack_tar())[:-4], id="the last bytes are missing"),
+        pytest.param("al.zip", bytes(10240), id="a failed download has only zeros"),
         pytest.param("al.tar", pack_tar()[:1540], id="the upload has ended within a file"),
         pytest.param("al.tar", pack_tar()[:1100], id="the upload has ended within a header"),
         pytest.param("al.tar", pack_tar().replace(b"rule", b"mule"), id="the header of the second file is damaged"),
@@ -131,10 +139,9 @@ def test_a_damaged_archive_is_not_graded(tmp_path, name, content):
 @needs_tar
 def test_a_tar_file_that_was_never_closed_is_unpacked_with_a_warning(tmp_path, capsys):
     """An upload that has ended between two files looks the same, so only the teacher can find out."""
-    (tmp_path / "al").mkdir()
-    (tmp_path / "al/lab.tar").write_bytes(pack_tar()[:2048])
-    assert (make_copy(tmp_path / "al") / "rule.py").read_bytes() == b"SIGN = +1"
-    assert "lab.tar in al lacks the end marker" in capsys.readouterr().err
+    (tmp_path / "al.tar").write_bytes(pack_tar()[:2048])
+    assert (make_copy(tmp_path / "al.tar") / "rule.py").read_bytes() == b"SIGN = +1"
+    assert "al.tar lacks the end marker" in capsys.readouterr().err
 
 
 @needs_tar
