@@ -7,13 +7,15 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from typing import Literal, NamedTuple
 
+from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.chaos.results import MIN_MESSAGES, Outcome
 from votesync_cli.notes import FILE_HAS_STOPPED
 from votesync_cli.result import plural
 from votesync_cli.verify.outcome import Outcome as RunOutcome
 from votesync_cli.verify.verdict import Report, Status
 
-Ending = Literal["writing", "finished", "stalled", "crashed"]  # what the nodes and their clients did after the last fault
+# What the nodes and their clients did after the last fault.
+Ending = Literal["writing", "writing without rounds", "finished", "stalled", "crashed"]
 _RECENT_S = 4.0  # for which another pause may have held a node back after its own
 REPEATED_CLIENTS = (
     "the clients had finished, so chaos started them again, which your nodes need not support."
@@ -52,6 +54,10 @@ def list_doubts(report: Report, load: FileLoad, *, has_stopped_clients: bool) ->
         advice = "To test a lock, print `ENTER <Unix time>` before each write, and `LEAVE <Unix time>` after it"
         yield RunOutcome.ORDER_NOT_TESTED, f"no round has two times to compare. {advice}"
     if load.ending == "crashed":  # the run has failed, and has not waited to see whether the file still grows
+        return
+    if load.ending == "writing without rounds":
+        reason = f"the file still grew, but no round ended after the last {load.noun}"
+        yield RunOutcome.NOT_FINISHED, f"{reason}. End each round with a line of {len(SEPARATOR.rstrip())} #"
         return
     if not (load.ending == "stalled" and load.tested) and (shortage := _describe_shortage(load)):  # a stall explains it
         yield RunOutcome.NOT_TESTED, shortage

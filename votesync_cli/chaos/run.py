@@ -27,7 +27,7 @@ from votesync_cli.cluster.engines.polling import poll_for, query_in_parallel
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import Interrupted, VotesyncError
-from votesync_cli.evidence.reading.stall import STALL_SECONDS
+from votesync_cli.evidence.reading.stall import IDLE_SECONDS, STALL_SECONDS
 from votesync_cli.evidence.votelog.clocks import measure_zero
 from votesync_cli.evidence.votelog.stream import HOLD_BACK_SECONDS
 from votesync_cli.progress import print_progress, show_status_line
@@ -129,8 +129,9 @@ class ChaosRun:
     def wait_for_round(self, limit: float) -> Ending:
         """After the faults, wait up to `limit` seconds until a round ends, or the clients and then the nodes have finished."""
         healed_at = self.read_time()
-        if healed_at - self.growth.times[-1] > STALL_SECONDS:  # the file has stopped long before the last fault
-            limit = min(limit, STALL_SECONDS)
+        quiet_seconds = healed_at - self.growth.times[-1]
+        if quiet_seconds > STALL_SECONDS:  # the file has stopped long before the last fault
+            limit = min(limit, max(STALL_SECONDS, IDLE_SECONDS - quiet_seconds))  # `verify` shows no shorter stall
         for _ in poll_for(limit):
             self.engine.fetch_files(self.project)
             self.growth.measure_size(self.read_time())
@@ -144,7 +145,10 @@ class ChaosRun:
                 return "writing"
         if self.growth.has_ended_round(healed_at):
             return "writing"
-        return "finished" if self.have_clients_ended else "stalled"
+        if self.have_clients_ended:
+            return "finished"
+        is_growing = self.growth.times[-1] > max(healed_at + STALL_SECONDS, self.read_time() - STALL_SECONDS)
+        return "writing without rounds" if is_growing else "stalled"
 
     def measure_load(self, messages: int, ending: Ending) -> FileLoad:
         """Return the load of this run, after which the file has so many `messages`."""

@@ -229,7 +229,8 @@ def _run_chaos(
     result = _judge_run(run, checked, traffic, settings, ending, failures, obstacle)
     _save_verdict(checked.run_evidence, result)
     # This follows the check, since a correct node need not survive the end of its client.
-    if not run.controls_clients and (ending == "writing" or (ending in ("stalled", "crashed") and not run.keeps_stall)):
+    leaves_clients = ending == "finished" or (ending in ("stalled", "crashed") and run.keeps_stall)
+    if not (run.controls_clients or leaves_clients):
         run.print_step("Stopping the clients. The nodes keep running.")
         problems = evaluation.stop_clients(engine, project)
         show_status_line("")
@@ -371,7 +372,7 @@ def _add_explanation(
         outcome = Outcome.NO_MISTAKE
         explanation = tuple(describe_pass(run, report, result.counts.under_load))
     fields = {"outcome": outcome.value, "explanation": _render_text(explanation).splitlines(), "messages": report.blocks}
-    fields |= {"stalled": Outcome.NOT_FINISHED in dict(findings), "finished": ending == "finished"}
+    fields |= {"stalled": ending == "stalled" and Outcome.NOT_FINISHED in dict(findings), "finished": ending == "finished"}
     fields["not_checked"] = [verdict.rule for verdict in report.unchecked]
     return replace(result, explanation=explanation, outcome_fields=fields)
 

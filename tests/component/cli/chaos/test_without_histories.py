@@ -143,6 +143,18 @@ def test_a_pause_after_which_the_file_stays_as_it_is_is_not_passed(solution):
     assert "with 10 messages, although clients still ran" in verdict["doubts"][-1]
 
 
+def test_nodes_that_write_on_without_a_separator_are_not_called_stuck(solution):
+    def append_message(project):
+        solution.text += OPEN_ROUND
+        project.output.write_bytes(solution.text)
+        return ()
+
+    solution.fetch_files = append_message
+    verdict = solution.judge("--drain", "5.5s", code=None)
+    assert verdict["stalled"] is False
+    assert verdict["doubts"][-1].startswith("the file still grew, but no round ended after the last pause.")
+
+
 def test_nodes_that_hang_within_a_round_fail(solution):
     solution.project.output.write_bytes(TEN_MESSAGES)
     solution.text = TEN_MESSAGES + OPEN_ROUND
