@@ -81,7 +81,6 @@ class Node:
         self._timer_deadline = 0
         # The executor calls these for every message, so they are aliases: a method would add a call.
         self.broadcast = self.transport.broadcast
-        self.flush = self.transport.flush
         self.trace = self.events.trace
         self.ticks = clock.steady
         self.executor = Executor(core, journal, file, self)
@@ -177,6 +176,12 @@ class Node:
 
     # --- calls from the executor (`Driver`) and the backend (`RunningNode`) ---
 
+    def flush(self) -> None:
+        """Send the queued messages. Log a grant first: if this node is killed, no other log shows who had the permission."""
+        if self.events.has_pending_grant:
+            self.events.write_pending()
+        self.transport.flush()
+
     def enqueue_input(self, item: Input) -> None:
         """Append an input to the inbox, and schedule a step of the core."""
         if not self._inbox:
@@ -241,7 +246,7 @@ class Node:
         self.events.step_time = None
 
         if self.transport.dirty:
-            self.transport.flush()
+            self.flush()
         if self.gateway.dirty or self.gateway.pacer.backlog or self.gateway.readers.idle:
             self.gateway.flush()
         if self.events.pending:

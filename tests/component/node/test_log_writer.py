@@ -1,5 +1,6 @@
 """The writer of the vote log with real pipes and devices: bounded, in order, and patient only for a while (invariant 70)."""
 
+import asyncio
 import contextlib
 import os
 import subprocess
@@ -9,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+import votesync
 from node_runtime.clock import Clock
 from node_runtime.disk.storage import OsStorage
 from node_runtime.log_writer import LogWriter
@@ -138,3 +140,36 @@ def test_invariant_70_a_node_counts_dropped_events_and_reports_them_later(tmp_pa
         assert dropped["count"] == len(missing) == node.backend.status()["dropped_events"] > 1
 
     run(work())
+
+
+def test_a_leader_logs_a_grant_before_it_sends_it(tmp_path):
+    """Otherwise a leader that is killed in between leaves a turn whose permission `verify` cannot check."""
+    first, second, *client_ports = free_addresses(4).values()
+    peers = {0: first, 1: second}
+    nodes = []
+    when_logged = set()
+
+    def log(data):
+        for event in events_of([data]):
+            if event["event"] == "grant" and not event["absent"] and event["turns"][0][0] != event["node"]:
+                when_logged.add("queued" if nodes[event["node"]].transport.dirty else "sent")
+        return True
+
+    def send_to_each_node():
+        for address in client_ports:
+            with votesync.open(str(address), timeout=LIMIT) as client:
+                client.append("hello")
+
+    async def work():
+        for me, address in peers.items():
+            config = NodeConfig(me, "log", client_ports[me], address, peers, str(tmp_path), str(tmp_path / f"data{me}"))
+            clock = Clock()
+            nodes.append(Node(config, *open_node(config, OsStorage(), clock.ticks), clock, log))
+            await nodes[me].start()
+        while not when_logged:  # on a busy machine, the leader may write the follower's turn itself
+            await asyncio.to_thread(send_to_each_node)
+        for node in nodes:
+            await node.close("done")
+
+    run(work())
+    assert when_logged == {"queued"}

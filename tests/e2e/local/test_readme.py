@@ -70,7 +70,7 @@ def test_the_commands_of_the_readme_work_on_a_clean_clone(tmp_path, request, eng
         assert f"5 nodes and 5 clients on the {engine_name} engine" in printed["votesync up --nodes 5"]
         assert "of 5: majority" in printed["votesync tail"]
         assert printed["votesync tail --event leader"].count("leads term") >= 2, "the elections before and after the kill"
-        assert PASSES_ALL in printed["votesync verify"]
+        assert PASSES_ALL in printed["votesync verify"], printed["votesync verify"]
         assert "repair" in printed["votesync verify"].lower()
         kill, delete = WITH_OUTPUT.findall(PAGE)
         for block, shown in kill, delete:
