@@ -174,6 +174,14 @@ def _unpack_archive(archive: Path, target: Path) -> None:
         if state.is_dir() and not state.is_symlink():
             shutil.rmtree(state)
     _normalize_files(target)
+    _remove_outside_links(target)  # last, because a new name can change where a link leads
+
+
+def _remove_outside_links(folder: Path) -> None:
+    links = filter(Path.is_symlink, folder.rglob("*"))
+    outside_links = [link for link in links if not Path(os.path.realpath(link)).is_relative_to(folder.resolve())]
+    for link in outside_links:
+        link.unlink()
 
 
 def _unpack_zip(archive: Path, target: Path) -> None:
@@ -190,12 +198,10 @@ def _unpack_zip(archive: Path, target: Path) -> None:
             mode = member.external_attr >> 16
             _add_permissions(path, mode & 0o111)
             if stat.S_ISLNK(mode):
-                links[path] = _normalize_name(os.fsdecode(path.read_bytes()))
+                links[path] = os.fsdecode(path.read_bytes())
     for path, destination in links.items():  # only now, so that nothing is written through a link
         path.unlink()
         path.symlink_to(destination)
-    for path in [link for link in links if not Path(os.path.realpath(link)).is_relative_to(target.resolve())]:
-        path.unlink()
 
 
 def _unpack_tar(archive: Path, target: Path) -> None:

@@ -32,9 +32,11 @@ def check_tar(path: Path, tar: tarfile.TarFile) -> bool:
     """
     compression = type(tar.fileobj).__module__
     tar.fileobj.seek(tar.offset)
-    end_block = tar.fileobj.read(tarfile.BLOCKSIZE)
-    if any(end_block) or not tar.getmembers():  # `tarfile` takes any file that begins with zeros for an empty archive
+    end_block = tar.fileobj.read(tarfile.BLOCKSIZE).rstrip(b"\r\n")  # a download may add a line break
+    if any(end_block):
         raise ValueError(_DAMAGED)
+    if not tar.getmembers():  # an empty archive has only zeros, and so has a failed download
+        raise ValueError("it is empty or damaged")
     if compression in _DECOMPRESSORS:
         with path.open("rb") as file:
             unchecked = tar.offset + len(end_block)

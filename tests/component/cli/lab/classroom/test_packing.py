@@ -80,6 +80,14 @@ def test_a_link_out_of_a_zip_is_left_out(tmp_path):
     assert os.listdir(copy) == ["node.py"]
 
 
+def test_a_folder_to_which_a_link_out_of_a_zip_leads_stays_unchanged(tmp_path):
+    outside = write_folder(tmp_path / "teacher")
+    (outside / ".votesync").mkdir()
+    make_copy(write_zip(tmp_path / "al.zip", "common", "../teacher", stat.S_IFLNK))
+    assert sorted(os.listdir(outside)) == [".votesync", "node.py"]
+    assert stat.filemode((outside / "node.py").stat().st_mode) == "-rw-------"
+
+
 def test_the_attribute_files_of_macos_are_left_out(tmp_path):
     assert os.listdir(make_copy(write_zip(tmp_path / "al.zip", "._node.py"))) == ["node.py"]
 
@@ -137,11 +145,19 @@ def test_a_damaged_archive_is_not_graded(tmp_path, name, content):
 
 
 @needs_tar
-def test_a_tar_file_that_was_never_closed_is_unpacked_with_a_warning(tmp_path, capsys):
+@pytest.mark.parametrize("tail", [b"", b"\r\n"], ids=["as it was packed", "the download has added a line break"])
+def test_a_tar_file_that_was_never_closed_is_unpacked_with_a_warning(tmp_path, capsys, tail):
     """An upload that has ended between two files looks the same, so only the teacher can find out."""
-    (tmp_path / "al.tar").write_bytes(pack_tar()[:2048])
+    (tmp_path / "al.tar").write_bytes(pack_tar()[:2048] + tail)
     assert (make_copy(tmp_path / "al.tar") / "rule.py").read_bytes() == b"SIGN = +1"
     assert "al.tar lacks the end marker" in capsys.readouterr().err
+
+
+@needs_tar
+def test_a_tar_file_without_members_may_be_empty_rather_than_damaged(tmp_path):
+    tarfile.open(tmp_path / "al.tar", "w").close()
+    with pytest.raises(NotGraded, match="it is empty or damaged"):
+        make_copy(tmp_path / "al.tar")
 
 
 @needs_tar
