@@ -92,9 +92,10 @@ def _describe_shortage(load: FileLoad) -> str:
 def _describe_stall(report: Report, load: FileLoad) -> str:
     clients = ", although clients still ran" if load.clients else ""
     command = "verify" if load.keeps_stall else "tail --no-follow"
+    untested = f", but not after the last {load.untested}" if load.untested else ""
     return (
         f"the file stopped at {load.last_write:.2f} s with {plural(report.blocks, 'message')}{clients}."
-        f" It grew after {plural(load.tested, load.noun)}, but not after the last {load.untested}."
+        f" It grew after {plural(load.tested, load.noun)}{untested}."
         f" If the clients have sent everything, let them exit. Otherwise the nodes are stuck, and `{command}` shows where"
     )
 

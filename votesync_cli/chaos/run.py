@@ -38,6 +38,13 @@ _POLL_S = 0.1  # between two looks at the effects of the faults
 _UNDO_TIMEOUT_S = 10.0  # how long the end of a run keeps trying to restart nodes
 
 
+def choose_wait_seconds(limit: float, *, quiet_seconds: float) -> float:
+    """Return how long to wait for a round after the last fault, if the file has been unchanged for `quiet_seconds`."""
+    if quiet_seconds <= STALL_SECONDS:
+        return limit
+    return min(limit, max(STALL_SECONDS, IDLE_SECONDS - quiet_seconds))  # `verify` shows no shorter stall
+
+
 class _ActiveFault(NamedTuple):
     """The targets of a fault, and when it began: in Unix seconds and in microseconds of the monotonic clock."""
 
@@ -129,10 +136,7 @@ class ChaosRun:
     def wait_for_round(self, limit: float) -> Ending:
         """After the faults, wait up to `limit` seconds until a round ends, or the clients and then the nodes have finished."""
         healed_at = self.read_time()
-        quiet_seconds = healed_at - self.growth.times[-1]
-        if quiet_seconds > STALL_SECONDS:  # the file has stopped long before the last fault
-            limit = min(limit, max(STALL_SECONDS, IDLE_SECONDS - quiet_seconds))  # `verify` shows no shorter stall
-        for _ in poll_for(limit):
+        for _ in poll_for(choose_wait_seconds(limit, quiet_seconds=healed_at - self.growth.times[-1])):
             self.engine.fetch_files(self.project)
             self.growth.measure_size(self.read_time())
             self._check_services()
