@@ -24,6 +24,7 @@ MAX_UNPACKED_BYTES = 1 << 30
 _ARCHIVE_ENDINGS = (".zip", ".tar", ".tar.gz", ".tgz", ".tar.bz2", ".tar.xz", ".rar", ".7z")
 _CLUTTER = ("__MACOSX", ".DS_Store", "Thumbs.db", "desktop.ini", ".git", STATE_DIR_NAME, "__pycache__")
 _LISTED_NAMES = 8
+_MAX_SEARCHED_BYTES = 1 << 20  # of each file, for the names of other files
 _ZIP_UTF8_FLAG = 0x800
 
 
@@ -130,17 +131,28 @@ def _normalize_files(copy: Path) -> None:
     for path, old in times.items():
         _add_permissions(path, 0o755 if path.is_dir() else 0o644)  # a container may have any user
         os.utime(path, ns=(now, new_times[old]))
+    used_stems = _select_mentioned({path.stem for path in copy.rglob("*") if _normalize_name(path.stem) != path.stem}, copy)
     for path in sorted(copy.rglob("*"), reverse=True):
         typed = path.with_name(_normalize_name(path.name))
         if path.name.startswith("._") and path.is_file():  # attributes from macOS, which a compiler would take for source
             path.unlink()
-        elif not os.path.lexists(typed):
+        elif not os.path.lexists(typed) and path.stem not in used_stems:
             path.rename(typed)
     for link in list(filter(Path.is_symlink, copy.rglob("*"))):
         destination = link.readlink()
         if not os.path.lexists(link.parent / destination):  # its file may just have been renamed
             link.unlink()
             link.symlink_to(_normalize_name(str(destination)))
+
+
+def _select_mentioned(names: set[str], folder: Path) -> set[str]:
+    """Return those of the names that a student's file has in exactly this form. A program may need them as they are."""
+    mentioned: set[str] = set()
+    for file in list_files(folder) if names else ():
+        with file.open("rb") as stream:
+            content = stream.read(_MAX_SEARCHED_BYTES)
+        mentioned.update(name for name in names if os.fsencode(name) in content)
+    return mentioned
 
 
 def _normalize_name(name: str, assumed_encoding: str = "utf-8") -> str:

@@ -75,6 +75,17 @@ def test_a_link_follows_a_file_whose_accents_macos_has_stored_apart(tmp_path):
     assert (make_copy(folder) / "rule.py").read_bytes() == b"the rule"
 
 
+@pytest.mark.parametrize(
+    "name",
+    [pytest.param("n\u00f3.py", id="the student has typed the name"), pytest.param("no\u0301.py", id="the name was pasted")],
+)
+def test_a_file_whose_accents_macos_has_stored_apart_has_the_name_that_the_program_uses(tmp_path, name):
+    folder = write_folder(tmp_path / "al")
+    (folder / "no\u0301.py").write_bytes(b"the rule")
+    (folder / "Dockerfile").write_text(f"COPY {name} .", "utf-8")
+    assert sorted(os.listdir(make_copy(folder))) == ["Dockerfile", "node.py", name]
+
+
 def test_a_link_out_of_a_zip_is_left_out(tmp_path):
     copy = make_copy(write_zip(tmp_path / "al.zip", "python3", "/usr/bin/python3", stat.S_IFLNK))
     assert os.listdir(copy) == ["node.py"]
