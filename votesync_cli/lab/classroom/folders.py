@@ -138,21 +138,25 @@ def _normalize_files(copy: Path) -> None:
             path.unlink()
         elif not os.path.lexists(typed) and path.stem not in used_stems:
             path.rename(typed)
-    for link in list(filter(Path.is_symlink, copy.rglob("*"))):
-        destination = link.readlink()
-        if not os.path.lexists(link.parent / destination):  # its file may just have been renamed
-            link.unlink()
-            link.symlink_to(_normalize_name(str(destination)))
 
 
 def _select_mentioned(names: set[str], folder: Path) -> set[str]:
-    """Return those of the names that a student's file has in exactly this form. A program may need them as they are."""
+    """Return those of the names that any file or link has in exactly this form. A program may need them as they are."""
     mentioned: set[str] = set()
-    for file in list_files(folder) if names else ():
-        with file.open("rb") as stream:
-            content = stream.read(_MAX_SEARCHED_BYTES)
-        mentioned.update(name for name in names if os.fsencode(name) in content)
+    for path in folder.rglob("*") if names else ():
+        if set(path.relative_to(folder).parts).isdisjoint(_CLUTTER):
+            content = _read_searched_bytes(path)
+            mentioned.update(name for name in names if os.fsencode(name) in content)
     return mentioned
+
+
+def _read_searched_bytes(path: Path) -> bytes:
+    if path.is_symlink():
+        return bytes(path.readlink())
+    if not path.is_file():
+        return b""
+    with path.open("rb") as stream:
+        return stream.read(_MAX_SEARCHED_BYTES)
 
 
 def _normalize_name(name: str, assumed_encoding: str = "utf-8") -> str:
@@ -210,7 +214,7 @@ def _unpack_zip(archive: Path, target: Path) -> None:
             mode = member.external_attr >> 16
             _add_permissions(path, mode & 0o111)
             if stat.S_ISLNK(mode):
-                links[path] = os.fsdecode(path.read_bytes())
+                links[path] = _normalize_name(os.fsdecode(path.read_bytes()))
     for path, destination in links.items():  # only now, so that nothing is written through a link
         path.unlink()
         path.symlink_to(destination)
@@ -222,7 +226,7 @@ def _unpack_tar(archive: Path, target: Path) -> None:
     with tarfile.open(archive) as tar:
         _check_size(member.size for member in tar)
         if not check_tar(archive, tar):
-            print_warning(f"{archive.name} lacks the end marker of a tar file. Check that it has all of the student's files.")
+            print_warning(f"{archive.name} lacks the end marker of an archive. Check that it has all of the student's files.")
         tar.extractall(target, filter=_filter_member)
 
 

@@ -24,7 +24,7 @@ _DECOMPRESSORS: dict[str, Callable[[], Any]] = {
 
 
 def check_tar(path: Path, tar: tarfile.TarFile) -> bool:
-    """Check an open archive whose members have all been listed. Return whether it is known that no member is missing.
+    """Check an open archive whose members have all been listed. Return whether it is known to be whole.
 
     Without a checksum, only the empty last block shows that. A cut upload lacks it, and so does an archive that was not closed.
 
@@ -42,19 +42,27 @@ def check_tar(path: Path, tar: tarfile.TarFile) -> bool:
             unchecked = tar.offset + len(end_block)
             # A file may have several streams. What follows the last one, such as padding, is no part of the archive.
             while unchecked > 0:
-                unchecked -= _read_stream(file, _DECOMPRESSORS[compression](), unchecked + _MAX_PADDING)
+                size = _read_stream(file, _DECOMPRESSORS[compression](), unchecked + _MAX_PADDING)
+                if size is None:
+                    return False
+                unchecked -= size
     return compression in _DECOMPRESSORS or bool(end_block)
 
 
-def _read_stream(file: IO[bytes], decompressor: Any, limit: int) -> int:
-    """Read one compressed stream with its checksum, and leave the file at its end. Return the size of its content."""
+def _read_stream(file: IO[bytes], decompressor: Any, limit: int) -> int | None:
+    """Read one compressed stream with its checksum, and leave the file at its end.
+
+    Return the size of its content, or None if the file ends before the stream does.
+    """
     size = 0
     content = b""
     while not decompressor.eof:
         # More of the file is read only once the earlier part gives no more content. Of that part, zlib hands back the rest.
         data = getattr(decompressor, "unconsumed_tail", b"") if content else file.read(_CHUNK)
-        if size > limit or not (data or content):
+        if size > limit:
             raise ValueError(_DAMAGED)
+        if not (data or content):
+            return None
         content = decompressor.decompress(data, _CHUNK)
         size += len(content)
     file.seek(file.tell() - len(decompressor.unused_data))

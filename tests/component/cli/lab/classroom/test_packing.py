@@ -82,8 +82,8 @@ def test_a_link_follows_a_file_whose_accents_macos_has_stored_apart(tmp_path):
 def test_a_file_whose_accents_macos_has_stored_apart_has_the_name_that_the_program_uses(tmp_path, name):
     folder = write_folder(tmp_path / "al")
     (folder / "no\u0301.py").write_bytes(b"the rule")
-    (folder / "Dockerfile").write_text(f"COPY {name} .", "utf-8")
-    assert sorted(os.listdir(make_copy(folder))) == ["Dockerfile", "node.py", name]
+    (folder / ".env").write_text(f"PROGRAM={name}", "utf-8")
+    assert sorted(os.listdir(make_copy(folder))) == [".env", "node.py", name]
 
 
 def test_a_link_out_of_a_zip_is_left_out(tmp_path):
@@ -142,7 +142,7 @@ def test_a_tar_file_that_was_renamed_for_the_upload_is_unpacked(tmp_path):
     [
         pytest.param("al.tgz", gzip.compress(pack_tar(), 0).replace(b"+1", b"-1"), id="only the checksum shows a changed byte"),
         pytest.param("al.tar.xz", lzma.compress(pack_tar())[:-20] + bytes(20), id="the end of the file is overwritten"),
-        pytest.param("al.tar.bz2", bz2.compress(pack_tar())[:-4], id="the last bytes are missing"),
+        pytest.param("al.tgz", gzip.compress(pack_tar(), 0)[:1100], id="a compressed upload lacks its second file"),
         pytest.param("al.zip", bytes(10240), id="a failed download has only zeros"),
         pytest.param("al.tar", pack_tar()[:1540], id="the upload has ended within a file"),
         pytest.param("al.tar", pack_tar()[:1100], id="the upload has ended within a header"),
@@ -160,6 +160,14 @@ def test_a_damaged_archive_is_not_graded(tmp_path, name, content):
 def test_a_tar_file_that_was_never_closed_is_unpacked_with_a_warning(tmp_path, capsys, tail):
     """An upload that has ended between two files looks the same, so only the teacher can find out."""
     (tmp_path / "al.tar").write_bytes(pack_tar()[:2048] + tail)
+    assert (make_copy(tmp_path / "al.tar") / "rule.py").read_bytes() == b"SIGN = +1"
+    assert "al.tar lacks the end marker" in capsys.readouterr().err
+
+
+@needs_tar
+@pytest.mark.parametrize("compression", [gzip, bz2, lzma], ids=["tar.gz", "tar.bz2", "tar.xz"])
+def test_an_archive_that_is_cut_after_all_of_its_files_is_unpacked_with_a_warning(tmp_path, capsys, compression):
+    (tmp_path / "al.tar").write_bytes(compression.compress(pack_tar())[:-4])
     assert (make_copy(tmp_path / "al.tar") / "rule.py").read_bytes() == b"SIGN = +1"
     assert "al.tar lacks the end marker" in capsys.readouterr().err
 
