@@ -24,7 +24,6 @@ MAX_UNPACKED_BYTES = 1 << 30
 _ARCHIVE_ENDINGS = (".zip", ".tar", ".tar.gz", ".tgz", ".tar.bz2", ".tar.xz", ".rar", ".7z")
 _CLUTTER = ("__MACOSX", ".DS_Store", "Thumbs.db", "desktop.ini", ".git", STATE_DIR_NAME, "__pycache__")
 _LISTED_NAMES = 8
-_MAX_SEARCHED_BYTES = 1 << 20  # of each file, for the names of other files
 _ZIP_UTF8_FLAG = 0x800
 
 
@@ -83,7 +82,7 @@ def describe_files(folder: Path) -> str:
 
 
 def _join_paths(paths: Iterable[Path], folder: Path) -> str:
-    return join_names([path.relative_to(folder).as_posix() for path in paths], limit=_LISTED_NAMES)
+    return join_names([_normalize_name(path.relative_to(folder).as_posix()) for path in paths], limit=_LISTED_NAMES)
 
 
 def prepare_copy(submission: Path, copy: Path, has_program: Callable[[Path], bool]) -> Path | None:
@@ -115,6 +114,7 @@ def prepare_copy(submission: Path, copy: Path, has_program: Callable[[Path], boo
         _make_runnable(file)
     if errors and not found:
         raise errors[0]
+    _warn_of_unusual_names(found[0] if found else copy)
     return found[0] if found else None
 
 
@@ -123,7 +123,7 @@ def _list_uncopied(folder: str, names: list[str]) -> list[str]:
 
 
 def _normalize_files(copy: Path) -> None:
-    """Remove what the student's system and the packing have done to the permissions, times and names in a copy."""
+    """Remove what the student's system and the packing have done to the files of a copy."""
     times = {path: path.stat().st_mtime_ns for path in [copy, *copy.rglob("*")] if not path.is_symlink()}
     # BuildKit reuses another student's file that has the same name, size and time. `make` needs the order of the times.
     now = time.time_ns()
@@ -131,32 +131,18 @@ def _normalize_files(copy: Path) -> None:
     for path, old in times.items():
         _add_permissions(path, 0o755 if path.is_dir() else 0o644)  # a container may have any user
         os.utime(path, ns=(now, new_times[old]))
-    used_stems = _select_mentioned({path.stem for path in copy.rglob("*") if _normalize_name(path.stem) != path.stem}, copy)
-    for path in sorted(copy.rglob("*"), reverse=True):
-        typed = path.with_name(_normalize_name(path.name))
-        if path.name.startswith("._") and path.is_file():  # attributes from macOS, which a compiler would take for source
-            path.unlink()
-        elif not os.path.lexists(typed) and path.stem not in used_stems:
-            path.rename(typed)
+    for path in list(filter(Path.is_file, copy.rglob("._*"))):  # attributes from macOS, which a compiler would take for source
+        path.unlink()
 
 
-def _select_mentioned(names: set[str], folder: Path) -> set[str]:
-    """Return those of the names that any file or link has in exactly this form. A program may need them as they are."""
-    mentioned: set[str] = set()
-    for path in folder.rglob("*") if names else ():
-        if set(path.relative_to(folder).parts).isdisjoint(_CLUTTER):
-            content = _read_searched_bytes(path)
-            mentioned.update(name for name in names if os.fsencode(name) in content)
-    return mentioned
-
-
-def _read_searched_bytes(path: Path) -> bytes:
-    if path.is_symlink():
-        return bytes(path.readlink())
-    if not path.is_file():
-        return b""
-    with path.open("rb") as stream:
-        return stream.read(_MAX_SEARCHED_BYTES)
+def _warn_of_unusual_names(folder: Path) -> None:
+    """Name the files that are not stored as a student would type them. The program may use either form, so none is renamed."""
+    names = {file: str(file.relative_to(folder)) for file in list_files(folder)}
+    if unusual := [file for file, name in names.items() if _normalize_name(name) != name]:
+        print_warning(
+            f"The accents in {_join_paths(unusual, folder)} are not stored as they are typed."
+            " If the program does not find such a file, rename it by typing its name."
+        )
 
 
 def _normalize_name(name: str, assumed_encoding: str = "utf-8") -> str:
@@ -190,14 +176,6 @@ def _unpack_archive(archive: Path, target: Path) -> None:
         if state.is_dir() and not state.is_symlink():
             shutil.rmtree(state)
     _normalize_files(target)
-    _remove_outside_links(target)  # last, because a new name can change where a link leads
-
-
-def _remove_outside_links(folder: Path) -> None:
-    links = filter(Path.is_symlink, folder.rglob("*"))
-    outside_links = [link for link in links if not Path(os.path.realpath(link)).is_relative_to(folder.resolve())]
-    for link in outside_links:
-        link.unlink()
 
 
 def _unpack_zip(archive: Path, target: Path) -> None:
@@ -214,10 +192,12 @@ def _unpack_zip(archive: Path, target: Path) -> None:
             mode = member.external_attr >> 16
             _add_permissions(path, mode & 0o111)
             if stat.S_ISLNK(mode):
-                links[path] = _normalize_name(os.fsdecode(path.read_bytes()))
+                links[path] = os.fsdecode(path.read_bytes())
     for path, destination in links.items():  # only now, so that nothing is written through a link
         path.unlink()
-        path.symlink_to(destination)
+        path.symlink_to(destination if os.path.lexists(path.parent / destination) else _normalize_name(destination))
+    for path in [link for link in links if not Path(os.path.realpath(link)).is_relative_to(target.resolve())]:
+        path.unlink()
 
 
 def _unpack_tar(archive: Path, target: Path) -> None:

@@ -26,7 +26,7 @@ _DECOMPRESSORS: dict[str, Callable[[], Any]] = {
 def check_tar(path: Path, tar: tarfile.TarFile) -> bool:
     """Check an open archive whose members have all been listed. Return whether it is known to be whole.
 
-    Without a checksum, only the empty last block shows that. A cut upload lacks it, and so does an archive that was not closed.
+    Only the empty last block shows that. A cut upload lacks it, and so does an archive that was not closed.
 
     Raises: ValueError, OSError, or the decompressor's error.
     """
@@ -46,7 +46,7 @@ def check_tar(path: Path, tar: tarfile.TarFile) -> bool:
                 if size is None:
                     return False
                 unchecked -= size
-    return compression in _DECOMPRESSORS or bool(end_block)
+    return bool(end_block)
 
 
 def _read_stream(file: IO[bytes], decompressor: Any, limit: int) -> int | None:

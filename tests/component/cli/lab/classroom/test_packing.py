@@ -75,15 +75,11 @@ def test_a_link_follows_a_file_whose_accents_macos_has_stored_apart(tmp_path):
     assert (make_copy(folder) / "rule.py").read_bytes() == b"the rule"
 
 
-@pytest.mark.parametrize(
-    "name",
-    [pytest.param("n\u00f3.py", id="the student has typed the name"), pytest.param("no\u0301.py", id="the name was pasted")],
-)
-def test_a_file_whose_accents_macos_has_stored_apart_has_the_name_that_the_program_uses(tmp_path, name):
-    folder = write_folder(tmp_path / "al")
-    (folder / "no\u0301.py").write_bytes(b"the rule")
-    (folder / ".env").write_text(f"PROGRAM={name}", "utf-8")
-    assert sorted(os.listdir(make_copy(folder))) == [".env", "node.py", name]
+def test_a_name_whose_accents_macos_has_stored_apart_is_kept_with_a_warning(tmp_path, capsys):
+    """The student may have typed the name into the program, or may have pasted it."""
+    (write_folder(tmp_path / "al") / "no\u0301.py").touch()
+    assert sorted(os.listdir(make_copy(tmp_path / "al"))) == ["node.py", "no\u0301.py"]
+    assert "The accents in nó.py are not stored as they are typed." in capsys.readouterr().err
 
 
 def test_a_link_out_of_a_zip_is_left_out(tmp_path):
@@ -210,6 +206,7 @@ def test_an_archive_that_a_parallel_compressor_has_split_into_streams_is_unpacke
 
 
 @needs_tar
-def test_an_archive_with_a_checksum_needs_no_empty_block_at_its_end(tmp_path):
+def test_a_compressed_tar_file_that_was_never_closed_is_unpacked_with_a_warning(tmp_path, capsys):
     (tmp_path / "al.tgz").write_bytes(gzip.compress(pack_tar()[:2048]))
     assert (make_copy(tmp_path / "al.tgz") / "rule.py").read_bytes() == b"SIGN = +1"
+    assert "al.tgz lacks the end marker" in capsys.readouterr().err
