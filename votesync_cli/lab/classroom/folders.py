@@ -114,8 +114,22 @@ def prepare_copy(submission: Path, copy: Path, has_program: Callable[[Path], boo
         _make_runnable(file)
     if errors and not found:
         raise errors[0]
-    _warn_of_unusual_names(found[0] if found else copy)
-    return found[0] if found else None
+    _warn_of_unusual_names(copy)
+    return _rename_to_utf8(found[0], copy) if found else None
+
+
+def _rename_to_utf8(folder: Path, copy: Path) -> Path:
+    """Rename the folders that lead to the program if their names are not UTF-8, which Docker needs. Return its new path."""
+    path = copy
+    for name in folder.relative_to(copy).parts:
+        path /= name
+        decoded = path.with_name(_normalize_name(name))
+        is_utf8 = os.fsencode(name).decode(errors="replace") == name
+        if not is_utf8 and not os.path.lexists(decoded):
+            path.rename(decoded)
+            path.symlink_to(decoded.name)  # the program may use the stored name
+            path = decoded
+    return path
 
 
 def _list_uncopied(folder: str, names: list[str]) -> list[str]:

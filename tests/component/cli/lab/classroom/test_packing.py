@@ -6,6 +6,7 @@ import io
 import lzma
 import os
 import stat
+import sys
 import tarfile
 import zipfile
 
@@ -80,6 +81,21 @@ def test_a_name_whose_accents_macos_has_stored_apart_is_kept_with_a_warning(tmp_
     (write_folder(tmp_path / "al") / "no\u0301.py").touch()
     assert sorted(os.listdir(make_copy(tmp_path / "al"))) == ["node.py", "no\u0301.py"]
     assert "The accents in nó.py are not stored as they are typed." in capsys.readouterr().err
+
+
+def test_an_unusual_name_outside_the_programs_folder_gets_the_warning_too(tmp_path, capsys):
+    (tmp_path / "al").mkdir()
+    write_folder(tmp_path / "al/src")
+    (tmp_path / "al/no\u0301.py").touch()
+    make_copy(tmp_path / "al")
+    assert "The accents in nó.py" in capsys.readouterr().err
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="other systems store only Unicode names")
+def test_the_programs_folder_gets_a_name_that_docker_accepts(tmp_path):
+    (tmp_path / "al").mkdir()
+    write_folder(tmp_path / "al" / os.fsdecode("eleição".encode("cp850")))
+    assert list(make_copy(tmp_path / "al").iterdir()) == [tmp_path / "copy-al/eleição/node.py"]
 
 
 def test_a_link_out_of_a_zip_is_left_out(tmp_path):
