@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
-
 from votesync_cli.lab.compare.results import LEGEND, Comparison
 from votesync_cli.views.report.chart import CHAR_WIDTH, Chart, linear_scale
-from votesync_cli.views.report.plots import NARROW_WIDTH, WIDE_WIDTH, Plot, draw_waits, make_row_chart
+from votesync_cli.views.report.plots import Plot, draw_plot, draw_waits, make_row_chart
 
 
 def render_html(result: Comparison, template: str, style: str) -> str:
@@ -37,15 +35,11 @@ def build_plots(result: Comparison) -> list[Plot]:
             chart.draw_bar("rate", 0, cost, f"{name}: {cost:.1f}", row)
         return chart
 
-    def make_plot(title: str, parts: Iterable[str], draw: Callable[[int], Chart]) -> list[Plot]:
-        alt = "; ".join(parts)
-        if not alt:  # nothing to draw
-            return []
-        return [Plot(title, alt, draw(WIDE_WIDTH).to_svg(title, alt), draw(NARROW_WIDTH).to_svg(title, alt))]
-
-    cost_texts = (f"{name} {cost:.1f}" for name, cost in message_counts)
-    wait_texts = (f"{name}: half wait up to {wait.p50} µs, all up to {wait.maximum} µs" for name, wait in wait_times)
-    return [
-        *make_plot("Messages per entry", cost_texts, draw_messages),
-        *make_plot("How long clients wait", wait_texts, lambda width: draw_waits(wait_times, width, left_margin)),
-    ]
+    plots = []
+    if message_counts:
+        alt = "; ".join(f"{name} {cost:.1f}" for name, cost in message_counts)
+        plots.append(draw_plot("Messages per entry", alt, draw_messages))
+    if wait_times:
+        alt = "; ".join(f"{name}: half wait up to {wait.p50} µs, all up to {wait.maximum} µs" for name, wait in wait_times)
+        plots.append(draw_plot("How long clients wait", alt, lambda width: draw_waits(wait_times, width, left_margin)))
+    return plots

@@ -91,7 +91,7 @@ def _blocks(model: RunReport) -> Iterator[str]:
 
 def _highlight_blocks(model: RunReport) -> Iterator[str]:
     yield "## Notable moments"
-    highlights = tables.highlights_table(model, pictures=False)
+    highlights = tables.highlights_table(model.highlights, pictures=False)
     yield from _shortened_table(highlights)
     if highlights.table.rows:
         yield "To see them, run `votesync timeline --rounds A..B`, or open the HTML version of this report."

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from copy import copy
 from typing import Any
 
 from votesync_cli.evidence.votelog.text import format_round_duration
@@ -58,8 +57,7 @@ def _choose_unfolded(model: RunReport) -> Highlight | None:
 
 
 def _build_tables(model: RunReport) -> dict[str, Any]:
-    undrawn = copy(model)
-    undrawn.highlights = [highlight for highlight in model.highlights if not highlight.svg]
+    undrawn = [highlight for highlight in model.highlights if not highlight.svg]
     return {
         "rules": tables.rules_table(model),
         "over_time": tables.over_time_table(model),

@@ -5,7 +5,7 @@ Nothing depends on color alone: lines have dashes and markers, areas are hatched
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from itertools import accumulate, pairwise
 from typing import NamedTuple, TypeVar
@@ -52,53 +52,43 @@ class Plot(NamedTuple):
     narrow: str
 
 
-class _PlotSpec(NamedTuple):
-    """A plot that is yet to be drawn. `draw` takes the report and a width."""
-
-    name: str
-    title: str
-    alt: str
-    draw: Callable[[RunReport, int], Chart]
+def draw_plot(title: str, alt: str, draw: Callable[[int], Chart]) -> Plot:
+    """Draw a plot in both widths. `draw` takes the width."""
+    return Plot(title, alt, draw(WIDE_WIDTH).to_svg(title, alt), draw(NARROW_WIDTH).to_svg(title, alt))
 
 
 def draw_report_plots(model: RunReport) -> dict[str, Plot]:
     """Draw all plots that have data."""
     plots = {}
-    for spec in _list_plots(model):
-        wide = spec.draw(model, WIDE_WIDTH).to_svg(spec.title, spec.alt)
-        narrow = spec.draw(model, NARROW_WIDTH).to_svg(spec.title, spec.alt)
-        plots[spec.name] = Plot(spec.title, spec.alt, wide, narrow)
-    return plots
-
-
-def _list_plots(model: RunReport) -> Iterator[_PlotSpec]:
-    curves = model.curves
     votes = model.votes
-    if curves.rate or model.fault_spans or model.additions:
-        yield _PlotSpec("rate", "The whole run", _describe_run(model), _draw_run)
+    if model.curves.rate or model.fault_spans or model.additions:
+        plots["rate"] = draw_plot("The whole run", _describe_run(model), partial(_draw_run, model))
     waits = {part.grid: part.waits for part in model.plotted}
     if any(map(any, waits.values())):
         alt = _describe_quantiles("client latency", waits)
-        yield _PlotSpec("wait", "Client latency", alt, partial(_draw_quantiles, series=waits))
+        plots["wait"] = draw_plot("Client latency", alt, partial(_draw_quantiles, model, series=waits))
     durations = {part.grid: part.round_durations for part in model.plotted}
     if any(map(any, durations.values())):
         alt = _describe_quantiles("duration of rounds", durations)
-        yield _PlotSpec("took", "Rounds, from proposal to written", alt, partial(_draw_quantiles, series=durations))
+        plots["took"] = draw_plot("Rounds, from proposal to written", alt, partial(_draw_quantiles, model, series=durations))
     shown_nodes = ""
     if len(votes.nodes) > MAX_ROWS:
         shown_nodes = f" (nodes 0 to {votes.nodes[MAX_ROWS - 1].node})"
     if votes.nodes and (votes.leaderships or model.fault_spans):
         subject = "Leaders and faults" if model.has_votes else "Faults"
-        yield _PlotSpec("lanes", f"{subject}{shown_nodes}", _describe_leaders_and_faults(model), _draw_lanes)
+        plots["lanes"] = draw_plot(f"{subject}{shown_nodes}", _describe_leaders_and_faults(model), partial(_draw_lanes, model))
     if model.wait_histogram:
-        yield _PlotSpec("classes", "Distribution of client latency", _describe_histogram(model), _draw_histogram)
+        plots["classes"] = draw_plot(
+            "Distribution of client latency", _describe_histogram(model), partial(_draw_histogram, model)
+        )
     if votes.nodes and votes.rounds:
-        yield _PlotSpec("votes", f"Votes of each node{shown_nodes}", _describe_votes(model), _draw_votes)
+        plots["votes"] = draw_plot(f"Votes of each node{shown_nodes}", _describe_votes(model), partial(_draw_votes, model))
     if client_waits := _list_client_waits(model):
         title = "Latency by client"
         if len(client_waits) > MAX_ROWS:
             title += f" (the {MAX_ROWS} that waited longest)"
-        yield _PlotSpec("clients", title, _describe_client_waits(client_waits), _draw_clients)
+        plots["clients"] = draw_plot(title, _describe_client_waits(client_waits), partial(_draw_clients, model))
+    return plots
 
 
 def _list_client_waits(model: RunReport) -> list[tuple[str, Distribution]]:

@@ -20,6 +20,7 @@ from votesync_cli.verify.promises import promise_of
 from votesync_cli.verify.verdict import Status, Verdict
 from votesync_cli.views.report.clients import ClientStats, Overtaken
 from votesync_cli.views.report.event_rows import omit_refused_input
+from votesync_cli.views.report.highlights import Highlight
 from votesync_cli.views.report.model import RunReport
 from votesync_cli.views.stats import Distribution
 
@@ -335,7 +336,7 @@ def events_table(model: RunReport) -> ShortenedTable:
     return ShortenedTable(table, f"{refusal_note} {note}".strip())
 
 
-def highlights_table(model: RunReport, *, pictures: bool = True) -> ShortenedTable:
+def highlights_table(highlights: Iterable[Highlight], *, pictures: bool = True) -> ShortenedTable:
     """Return a table with one row for each reason of a highlight."""
     rows = (
         {
@@ -344,7 +345,7 @@ def highlights_table(model: RunReport, *, pictures: bool = True) -> ShortenedTab
             "why": reason.text,
             "picture": (highlight.undrawn or "drawn") if pictures else "",
         }
-        for highlight in model.highlights
+        for highlight in highlights
         for reason in sorted(highlight.reasons, key=lambda reason: reason.t)
     )
     return _shorten(_build_table(rows, "rounds", "why", "picture"), MAX_HIGHLIGHT_ROWS)
