@@ -38,7 +38,7 @@ from votesync_cli.verify.history import Histories
 from votesync_cli.verify.unanswered import find_unanswered
 from votesync_cli.verify.verdict import Report, drop_false_leads, replace_notes
 from votesync_cli.verify.wording import NO_VOTE_EVENTS
-from votesync_cli.views.report.clients import ClientSummary, OrderReader, find_client_clock_zero, summarize_clients
+from votesync_cli.views.report.clients import ClientSummary, find_client_clock_zero, read_overtaking, summarize_clients
 from votesync_cli.views.report.markdown import render_markdown
 from votesync_cli.views.report.model import ReportEvidence, RunReport, build_report
 from votesync_cli.views.report.page import render_html
@@ -113,11 +113,11 @@ def compute_report(run_evidence: RunEvidence, *, may_be_stale: bool = False) -> 
         recording.members = list(run.node_names or range(run.nodes))
     recording.base = recording.base or find_client_clock_zero(histories, recording.clocks)
     client_stats = summarize_clients(histories, recording.base, recording.clocks) if histories else None
-    order = OrderReader(histories, client_stats.sends if client_stats else {})
     scan = scan_rounds(recording, read_windows(index))
     verdict_rows = verdict.to_json() if verdict else ()
     violations = locate_violations(scan.round_spans, scan.rounds_by_offset, verdict_rows, run_evidence.file_lines())
-    fairness = order.read_file(run_evidence.file, run_evidence.size) if run_evidence.size else None
+    sends = client_stats.sends if client_stats else {}
+    fairness = read_overtaking(run_evidence.file, histories, sends, run_evidence.size) if run_evidence.size else None
     actions = reader.read_actions(recording.clocks, recording.base)
     printed = read_custom_run(reader, index)  # as the timeline reads it, so that both count from the same time
     start = (printed.base or 0) + printed.custom.start - (recording.base or 0) if printed and printed.custom else None

@@ -14,7 +14,7 @@ from votesync_cli.lab.compare.results import Contender, Cost
 from votesync_cli.lab.grade.reader import FileWatcher
 from votesync_cli.lab.testbed import TemporaryCluster
 from votesync_cli.verify.history import read_histories
-from votesync_cli.views.report.clients import OrderReader, summarize_clients
+from votesync_cli.views.report.clients import read_overtaking, summarize_clients
 from votesync_cli.views.stats import compute_distribution, jain_index
 
 WRITE_TIMEOUT = 10.0  # seconds to wait for acknowledged entries, since some nodes answer before they write
@@ -35,7 +35,7 @@ def measure_cost(contender: Contender, nodes: int, messages: int, engine: str | 
         sent = count_peer_messages(cluster.status) - before
         histories = read_histories(files_in(cluster.history, "*.jsonl"))
         client_stats = summarize_clients(histories, None)
-        order = OrderReader(histories, client_stats.sends).read_file(cluster.output)
+        order = read_overtaking(cluster.output, histories, client_stats.sends)
     acked = len(client_stats.waits)
     messages_per_entry = None  # unknown if acknowledged entries are missing from the file
     if order.messages >= acked:

@@ -19,6 +19,8 @@ from votesync_cli.verify.history import NEVER, Histories, SessionHistory
 from votesync_cli.verify.reader import BlockBatch, read_blocks
 from votesync_cli.views.stats import Distribution, compute_distribution, count_inversions
 
+_SendTimes = Mapping[bytes, Sequence[int]]  # by session
+
 
 class ClientStats(NamedTuple):
     """One session. `wait` is the time from the first attempt to send a message to its acknowledgement, in microseconds.
@@ -168,55 +170,40 @@ def _count_pairs(order: Sequence[int], sent: Sequence[int]) -> int:
     return count_inversions(sent) - sum(map(count_inversions, by_client.values()))
 
 
-@dataclass(slots=True)
-class OrderReader:
-    """Collects the client and the time of each block while the file is read.
+def read_overtaking(path: Path, histories: Histories | None, sends: _SendTimes, size: int | None = None) -> Overtaking:
+    """Measure the overtaking in a file, or in its first `size` bytes. Raises: OSError.
 
     The times are taken from the histories (`sends`), or else from the messages themselves.
     """
+    order = array("i")
+    sent = array("q")
+    clients: dict[bytes, int] = {}  # the numbers of the sessions in `order`
+    block_counts = Counter[bytes]()
+    with path.open("rb") as file:
+        for batch in read_blocks(file, size):
+            if not isinstance(batch, BlockBatch):
+                continue
+            for session, time, text in zip(batch.sessions, batch.times, batch.texts, strict=True):
+                client = clients.setdefault(session, len(clients))
+                block_counts[session] += 1
+                t = _find_send_time(histories, sends, session, block_counts[session], time, text)
+                if t is not None:
+                    order.append(client)
+                    sent.append(t)
+    unplaced = block_counts.total() - len(order)
+    return measure_overtaking(order, sent, [name.decode(errors="replace") for name in clients], unplaced)
 
-    histories: Histories | None
-    sends: Mapping[bytes, array[int]] = field(default_factory=dict)
-    order: array[int] = field(default_factory=lambda: array("i"))
-    sent: array[int] = field(default_factory=lambda: array("q"))
-    unplaced: int = 0
-    _clients: dict[bytes, int] = field(default_factory=dict)  # the numbers of the sessions in `order`
-    _blocks: Counter[bytes] = field(default_factory=Counter)
 
-    def read_file(self, path: Path, size: int | None = None) -> Overtaking:
-        """Measure the overtaking in a file, or in its first `size` bytes. Raises: OSError."""
-        with path.open("rb") as file:
-            for batch in read_blocks(file, size):
-                if isinstance(batch, BlockBatch):
-                    self.feed(batch)
-        return self.result()
-
-    def feed(self, batch: BlockBatch) -> None:
-        """Add the next blocks of the file."""
-        for session, time, text in zip(batch.sessions, batch.times, batch.texts, strict=True):
-            client = self._clients.setdefault(session, len(self._clients))
-            self._blocks[session] += 1
-            t = self._find_send_time(session, self._blocks[session], time, text)
-            if t is None:
-                self.unplaced += 1
-            else:
-                self.order.append(client)
-                self.sent.append(t)
-
-    def result(self) -> Overtaking:
-        """Measure the overtaking among the blocks that were added."""
-        return measure_overtaking(
-            self.order, self.sent, [name.decode(errors="replace") for name in self._clients], self.unplaced
-        )
-
-    def _find_send_time(self, session: bytes, number: int, time: bytes, text: bytes) -> int | None:
-        if self.histories is None:
-            return int(time) if session and time.isdigit() else None
-        history = self.histories.sessions.get(session)
-        if history is None or not time.isdigit():
-            return None
-        index = _find_message_index(history, number, time, text)
-        return None if index is None else self.sends[session][index]
+def _find_send_time(
+    histories: Histories | None, sends: _SendTimes, session: bytes, number: int, time: bytes, text: bytes
+) -> int | None:
+    if histories is None:
+        return int(time) if session and time.isdigit() else None
+    history = histories.sessions.get(session)
+    if history is None or not time.isdigit():
+        return None
+    index = _find_message_index(history, number, time, text)
+    return None if index is None else sends[session][index]
 
 
 def _find_message_index(history: SessionHistory, number: int, time: bytes, text: bytes) -> int | None:
