@@ -11,12 +11,11 @@ from typing import Any, NamedTuple
 from node_runtime.protocol.fault_tracker import list_faults
 from node_runtime.protocol.faults import FaultRule
 from votesync_cli.cluster.engines.base import NodeStatus, State, name_nodes
-from votesync_cli.cluster.engines.node_report import CurrentTurn
+from votesync_cli.cluster.engines.node_report import CurrentTurn, NodeReport
 from votesync_cli.cluster.project.node_names import NUMBERED, NodeNames
 from votesync_cli.evidence.lag import count_lag, find_leader
 from votesync_cli.evidence.votelog.events import ClusterEvent
 from votesync_cli.evidence.votelog.rounds import RoundView, StreamItem, VoteView
-from votesync_cli.evidence.votelog.text import describe_role
 from votesync_cli.evidence.votelog.voters import VoterHistory
 from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.majority import is_majority
@@ -87,25 +86,19 @@ class RoundMeter:
 class NodeSnapshot:
     """The state of one node. None means unknown.
 
-    `last` is its last round, `lag` how many it is behind the leader, `written` the size of the file as far as it knows;
-    `links` tells whether each peer is connected.
+    `lag` is how many rounds it is behind the leader; `links` tells whether each peer is connected.
     """
 
     node: int
     service: str
     state: State
-    role: str
-    term: int | None
-    leader: int | None
+    role: str  # as in the JSON
+    report: NodeReport
     vote: VoteView | None
-    queue: int | None
     lag: int | None
-    last: int | None
-    written: int | None
     healthy: bool | None
     why: str
     links: Mapping[int, bool]
-    shown_role: str  # for people; `role` is for JSON
 
     def to_json(self) -> dict[str, Any]:
         """Return the node as JSON. `links` and `written` are omitted, because the snapshot has them for the whole cluster."""
@@ -113,9 +106,13 @@ class NodeSnapshot:
         if self.vote is not None:
             vote = {"vote": self.vote.kind, "us": self.vote.us, "reason": self.vote.reason}
         return {
-            **pick_attributes(self, "node", "service", "state", "role", "term", "leader"),
+            **pick_attributes(self, "node", "service", "state", "role"),
+            **pick_attributes(self.report, "term", "leader"),
             "vote": vote,
-            **pick_attributes(self, "queue", "lag", "last", "healthy", "why"),
+            "queue": self.report.queue,
+            "lag": self.lag,
+            "last": self.report.last,
+            **pick_attributes(self, "healthy", "why"),
         }
 
 
@@ -214,7 +211,7 @@ def build_who_result(snapshot: ClusterSnapshot) -> CommandResult:
         lines.append("It is the last turn of this round.")
     elif last is not None:
         lines.append(f"Round {last.round} was the last, written by node {' then node '.join(map(str, last.writers))}.")
-    queues = {str(node.node): node.queue for node in snapshot.nodes if node.queue is not None}
+    queues = {str(node.node): node.report.queue for node in snapshot.nodes if node.report.queue is not None}
     queued = ", ".join(f"{count:,} at node {node}" for node, count in queues.items() if count)
     if queued:
         lines.append(f"Messages not written yet: {queued}.")
@@ -282,15 +279,10 @@ def _build_node_line(node: NodeStatus, lag: int | None, meter: RoundMeter) -> No
         service=node.service,
         state=node.state,
         role=role if node.has_answered else "-",
-        term=report.term,
-        leader=report.leader,
+        report=report,
         vote=meter.votes.get(node.node),
-        queue=report.queue,
         lag=lag,
-        last=report.last,
-        written=report.written,
         healthy=node.is_healthy if node.has_answered else None,
         why=node.report.why_without_advice if node.has_answered else node.problem,
         links={int(peer): link.is_connected for peer, link in report.peers.items() if _NODE_ID.fullmatch(peer)},
-        shown_role=describe_role(report.role_name, is_pre_candidate=report.is_pre_candidate),
     )

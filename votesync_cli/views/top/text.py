@@ -14,7 +14,7 @@ from node_runtime.protocol.fault_tracker import list_faults
 from node_runtime.protocol.faults import FaultRule, join_ids
 from votesync_cli.advice import format_command_line
 from votesync_cli.evidence.votelog.rounds import VoteView
-from votesync_cli.evidence.votelog.text import format_count, format_duration, format_time_of_day, sparkline
+from votesync_cli.evidence.votelog.text import describe_role, format_count, format_duration, format_time_of_day, sparkline
 from votesync_cli.evidence.votelog.wording import merge_reports
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.result import PagePart, Table
@@ -158,7 +158,7 @@ def _describe_role(node: NodeSnapshot) -> str:
         return node.state
     if node.role == "-":
         return "unreachable"
-    return node.shown_role
+    return describe_role(node.report.role_name, is_pre_candidate=node.report.is_pre_candidate)
 
 
 def _describe_vote(vote: VoteView | None) -> str:
@@ -188,12 +188,12 @@ def node_cells(snapshot: ClusterSnapshot, node: NodeSnapshot) -> dict[str, str]:
         "node": snapshot.names.label(node.node),
         "state": node.state,
         "role": _describe_role(node),
-        "term": format_count(node.term),
+        "term": format_count(node.report.term),
         "vote": _describe_vote(node.vote),
-        "round": format_count(node.last),
-        "written": format_count(node.written),
+        "round": format_count(node.report.last),
+        "written": format_count(node.report.written),
         "missed": str(missed),
-        "queue": format_count(node.queue),
+        "queue": format_count(node.report.queue),
         "lag": format_count(node.lag),
         "no link": _describe_missing_links(node, snapshot.cut_links),
     }
