@@ -32,6 +32,11 @@ def format_count(number: int | None) -> str:
     return "-" if number is None else f"{number:,}"
 
 
+def shorten_text(text: str, length: int) -> str:
+    """Return the first `length` characters of a text, and an ellipsis if it has more."""
+    return text if len(text) <= length else f"{text[:length]}…"
+
+
 def spell_number(number: int) -> str:
     """Return a small number as a word."""
     return _NUMBERS[number] if number < len(_NUMBERS) else str(number)

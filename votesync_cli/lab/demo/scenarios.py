@@ -7,7 +7,8 @@ from collections.abc import Mapping
 from votesync_cli.evidence.votelog.text import spell_number
 from votesync_cli.lab.demo.steps import Command, Focus, Scenario, Setup, Step, is_healthy
 from votesync_cli.majority import count_minority
-from votesync_cli.views.timeline.captions import can_decide, capitalize
+from votesync_cli.verify.wording import capitalize
+from votesync_cli.views.timeline.captions import can_decide
 
 _WRITTEN = r"#1: round \d+"
 _ONCE = r"\A1\Z"

@@ -18,6 +18,7 @@ from votesync_cli.evidence.votelog.node_output import (
     list_own_lines,
     quote_output,
 )
+from votesync_cli.evidence.votelog.text import shorten_text
 from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.lab.grade.promises import EXPECTED, PREFIX
 from votesync_cli.lab.grade.stall import Stall, Step, list_last_messages
@@ -261,11 +262,7 @@ def _numbered_lines(places: Iterable[Place]) -> Iterator[QuotedLine]:
     """Yield the lines of these places with their numbers."""
     for place in places:
         for number, line in enumerate(place.text.split("\n"), place.line):
-            yield (f"line {number}" if number else "file"), _shorten(line, LINE_LENGTH)
-
-
-def _shorten(text: str, length: int) -> str:
-    return text if len(text) <= length else f"{text[:length]}…"
+            yield (f"line {number}" if number else "file"), shorten_text(line, LINE_LENGTH)
 
 
 def session_of(place: Place) -> str:
@@ -289,7 +286,7 @@ def _is_about(place: Place, message: TrialMessage) -> bool:
 def _steps_of(message: TrialMessage) -> Iterator[Step]:
     """Yield the first times that a message was sent, and the answers."""
     for number, (moment, node) in enumerate(message.sent[:MAX_SENT]):
-        detail = " again" if number else f': "{_shorten(message.text, TEXT_LENGTH)}", time {message.time}'
+        detail = " again" if number else f': "{shorten_text(message.text, TEXT_LENGTH)}", time {message.time}'
         if number == MAX_SENT - 1 and len(message.sent) > MAX_SENT:
             detail += f" (and {plural(len(message.sent) - MAX_SENT, 'more time')})"
         yield Step(moment, "sent", f"client {message.session} to node {node}, message {message.seq}{detail}")

@@ -9,10 +9,11 @@ from __future__ import annotations
 import threading
 import time
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 
 from node_runtime.client.history import now_mono
+from node_runtime.protocol.faults import join_ids
 from node_runtime.relay.late import MAX_HELD
 from votesync_cli.lab.grade.clients import JsonClient
 from votesync_cli.lab.grade.fault_log import FaultLog
@@ -113,7 +114,7 @@ class Steering:
         self._await_heartbeats([(new, old)], HEARTBEATS // 2)
         self._faults.inject(f"kill {late}")  # with all that it was sent during the pause
         self._faults.inject(f"cut {new}<->{late}")
-        voters = _join([old, *others])
+        voters = join_ids([old, *others])
         self._faults.inject(f"kill {voters}")
         self._start(voters)
         if self._trial_cluster.has_waited_for_ports:
@@ -162,7 +163,7 @@ class Steering:
             delays.append(set_frozen(old, is_frozen=False))
             if not is_in_time or max(delays) > 2 * step:
                 self.missed_step = PAUSED_TOO_LATE
-            self._start(_join([late, old]))
+            self._start(join_ids([late, old]))
             self._await_heartbeats([(late, old)])
             self._offer_message(late, self._setup.failover_after)
             self._offer_message(new)
@@ -193,7 +194,7 @@ class Steering:
             self._stop.wait(POLL)  # for the messages that are on their way
             before = self._count_messages()
             _hold(request, leader, followers, release=old)
-            what = f"delay of some messages from {leader} to {_join(followers)}, which later ones overtake"
+            what = f"delay of some messages from {leader} to {join_ids(followers)}, which later ones overtake"
             self._faults.add("late", what, began, now_mono())
 
             def have_replied() -> bool:
@@ -201,10 +202,10 @@ class Steering:
                 return all(new[follower, leader] for follower in followers)
 
             self._waiter.wait_until(have_replied, self._setup.failover_after)
-            self._faults.inject(f"kill {_join(followers)}")
+            self._faults.inject(f"kill {join_ids(followers)}")
             _hold(request, leader, [], release=MAX_HELD)
         self._connect_only(others)
-        self._start(_join(followers))
+        self._start(join_ids(followers))
         self._await_successor(others, HEARTBEATS)
         for node in others:
             self._offer_message(node, self._setup.failover_after)
@@ -219,7 +220,7 @@ class Steering:
             for node in others:
                 self._offer_message(node, self._setup.failover_after)
             _hold(request, leader, [], release=MAX_HELD)
-            self._faults.add("late", f"delay of all messages from {leader} to {_join(others)}", began, now_mono())
+            self._faults.add("late", f"delay of all messages from {leader} to {join_ids(others)}", began, now_mono())
 
     def _probe_connections(self, request: LinksRequest, leader: int, follower: int) -> None:
         """Check that the leader sends datagrams, or opens new connections. Raises: CannotSteer."""
@@ -305,7 +306,7 @@ class Steering:
         """Cut every link but those within the group."""
         sides = [str(node) for node in self._nodes if node not in group]
         if group:
-            sides.append(_join(group))
+            sides.append(join_ids(group))
         self._faults.inject(f"partition {'/'.join(sides)}")
 
     def _start(self, nodes: str) -> None:
@@ -325,7 +326,3 @@ class Steering:
 def _hold(request: LinksRequest, source: int, targets: Sequence[int], release: int = 0) -> int:
     """Hold back a node's new connections and datagrams to `targets`, and release the oldest ones. Return how many are held."""
     return int(request({"op": "hold", "node": source, "to": list(targets), "release": release})["held"])
-
-
-def _join(nodes: Iterable[int]) -> str:
-    return ",".join(map(str, nodes))

@@ -537,10 +537,7 @@ def _list_missing_evidence(
 def _file_json(file_round: FileRound) -> dict[str, Any]:
     position = file_round.blocks.index(file_round.block) + 1 if file_round.block else None
     return {
-        "first_line": file_round.first_line,
-        "last_line": file_round.last_line,
-        "start": file_round.start,
-        "end": file_round.end,
+        **pick_attributes(file_round, "first_line", "last_line", "start", "end"),
         "blocks": len(file_round.blocks),
         "position": position,
     }

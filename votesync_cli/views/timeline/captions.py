@@ -9,8 +9,9 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from votesync_cli.evidence.votelog.cluster_state import ClusterState
 from votesync_cli.evidence.votelog.events import Ballot
-from votesync_cli.evidence.votelog.text import format_list, format_nodes, spell_number
+from votesync_cli.evidence.votelog.text import format_nodes, spell_number
 from votesync_cli.result import plural
+from votesync_cli.verify.wording import capitalize
 from votesync_cli.views.timeline.fault_captions import describe_fault_changes
 
 # The words for each process state, in the singular and in the plural.
@@ -20,11 +21,6 @@ _PROCESS_WORDS = {
     "unknown": ("is silent, and may be down", "are silent, and may be down"),
     "running": ("is running", "are running"),
 }
-
-
-def capitalize(text: str) -> str:
-    """Return a text with its first letter in upper case."""
-    return text[:1].upper() + text[1:]
 
 
 def describe_share(count: int, state: ClusterState) -> str:
@@ -216,8 +212,6 @@ def describe_log_changes(dropped: dict[int, range], caught_up: Iterable[int]) ->
             f"The leader overwrites the undecided {describe_rounds(rounds[0], rounds[-1])} of {format_nodes(nodes)}."
         )
     if nodes := sorted(caught_up):
-        subject = f"Node {nodes[0]} catches"
-        if len(nodes) > 1:
-            subject = f"Nodes {format_list(nodes)} catch"
-        sentences.append(f"{subject} up with the leader's log.")
+        catch = "catch" if len(nodes) > 1 else "catches"
+        sentences.append(f"{capitalize(format_nodes(nodes))} {catch} up with the leader's log.")
     return sentences

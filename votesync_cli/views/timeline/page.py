@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 
 from votesync_cli.evidence.votelog.blocks import FileRound
 from votesync_cli.evidence.votelog.events import Ballot, Decided, Kept, Repaired
+from votesync_cli.evidence.votelog.text import shorten_text
 from votesync_cli.evidence.votelog.timing import RoundSpan
 from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.verify.summary import TerminalFacts, summarize
@@ -43,11 +44,7 @@ def list_shown_messages(round_: FileRound, keep: str | None = None) -> list[Show
     """Return the first messages of a round. A later message with the text `keep` is included too."""
     kept = [block for block in round_.blocks[MAX_SHOWN_MESSAGES:] if block.text == keep]
     blocks = [*round_.blocks[:MAX_SHOWN_MESSAGES], *kept[:1]]
-    return [ShownMessage(block.line, block.node, block.session, _shorten(block.text)) for block in blocks]
-
-
-def _shorten(text: str) -> str:
-    return text if len(text) <= MAX_SHOWN_CHARS else f"{text[:MAX_SHOWN_CHARS]}…"
+    return [ShownMessage(block.line, block.node, block.session, shorten_text(block.text, MAX_SHOWN_CHARS)) for block in blocks]
 
 
 def build_round_rows(diagram: Timeline, lines: Mapping[int, Sequence[ShownMessage]]) -> list[list[Any]]:

@@ -27,6 +27,7 @@ from votesync_cli.evidence.votelog.cluster_state import ClusterState, NodeState,
 from votesync_cli.evidence.votelog.events import ClusterEvent, Event
 from votesync_cli.evidence.votelog.text import format_nodes
 from votesync_cli.evidence.votelog.wording import EventLine, merge_reports
+from votesync_cli.verify.wording import capitalize
 from votesync_cli.views.timeline import captions, election_captions
 from votesync_cli.views.timeline.election_messages import ElectionEvent, ElectionMessage, ElectionMessages
 from votesync_cli.views.timeline.fault_captions import find_begun_faults
@@ -151,7 +152,7 @@ def _describe_note(moment: Moment, state: ClusterState) -> Description:
     lines: dict[str, list[EventLine]] = {}
     for line in merge_reports(logged):
         lines.setdefault(_find_statement(line.event), []).append(line)
-    return Description("note", nodes, [f"{captions.capitalize(_join_lines(same))}." for same in lines.values()], logged[0].term)
+    return Description("note", nodes, [f"{capitalize(_join_lines(same))}." for same in lines.values()], logged[0].term)
 
 
 def _find_statement(event: ClusterEvent) -> str:

@@ -15,7 +15,7 @@ from rich.console import Console
 from votesync_cli.evidence.votelog.activity import PeerMessage
 from votesync_cli.evidence.votelog.events import ClusterEvent, Fault, Grant, Heal, Vote
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
-from votesync_cli.evidence.votelog.text import format_duration, format_nodes, spell_out_symbols
+from votesync_cli.evidence.votelog.text import format_duration, format_nodes, shorten_text, spell_out_symbols
 from votesync_cli.evidence.votelog.timing import describe_turns
 from votesync_cli.views.terminal import UNLIMITED_WIDTH, colorize
 from votesync_cli.views.timeline.diagram import PROCESS_STATES, Arrow, Bar, DiagramPoint, Timeline
@@ -135,9 +135,7 @@ def _item_for_message(message: PeerMessage, timeline: Timeline) -> DiagramItem:
     text = f"{message.label} to {timeline.title_of(message.target)}"
     if message.fate:
         text += f", {message.fate_text}"
-    content = escape_for_terminal(" ".join(message.content.split()))
-    if len(content) > MAX_SHOWN_CONTENT:
-        content = f"{content[:MAX_SHOWN_CONTENT]}…"
+    content = shorten_text(escape_for_terminal(" ".join(message.content.split())), MAX_SHOWN_CONTENT)
     if content and content != message.label:
         text += f": {content}"
     return DiagramItem(message.t, 5, message.source, "●", text, None, [message.target], "✗" if message.is_stopped else "")
