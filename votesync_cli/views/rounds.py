@@ -248,10 +248,6 @@ class SentenceRenderer:
     def __init__(self, zone: tzinfo | None = None) -> None:
         self._zone = zone
 
-    def header(self) -> list[str]:
-        """Return no lines: sentences need no header."""
-        return []
-
     def row(self, view: RoundView) -> list[StyledLine]:
         """Return the sentence for a round: who proposed what, who voted how, and who wrote it."""
         phrases = [*_describe_vote(view), *_describe_writes(view), *describe_outcome(view)]

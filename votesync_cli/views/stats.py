@@ -18,10 +18,8 @@ MAX_INTERVALS = 100  # the maximum number of intervals of a time axis
 BUCKETS_PER_DECADE = 8  # histogram buckets per factor of ten
 
 
-def quantile(ordered: Sequence[int], share: float) -> int | None:
-    """Return the quantile of sorted values by nearest rank, for 0 < share <= 1. Return None if there are no values."""
-    if not ordered:
-        return None
+def quantile(ordered: Sequence[int], share: float) -> int:
+    """Return the quantile of sorted values by nearest rank, for 0 < share <= 1. There must be at least one value."""
     return ordered[max(0, math.ceil(share * len(ordered) - 1e-9) - 1)]
 
 
@@ -43,7 +41,7 @@ def compute_distribution(values: Iterable[int]) -> Distribution | None:
     ordered = sorted(values)
     if not ordered:
         return None
-    return Distribution(len(ordered), quantile(ordered, 0.5) or 0, quantile(ordered, 0.99) or 0, ordered[-1])
+    return Distribution(len(ordered), quantile(ordered, 0.5), quantile(ordered, 0.99), ordered[-1])
 
 
 class TimeGrid(NamedTuple):

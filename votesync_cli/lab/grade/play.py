@@ -230,8 +230,8 @@ class TrialPlayer:
             try:
                 getattr(steering, phase.script)()
             except CannotSteer as error:
-                is_passing = error.reason in FUTILE and self._log.faults  # an earlier script has found what this one lacks
-                steering.missed_step = STEP_FAILED if is_passing else error.reason
+                is_passing = str(error) in FUTILE and self._log.faults  # an earlier script has found what this one lacks
+                steering.missed_step = STEP_FAILED if is_passing else str(error)
             self._missed_step = self._missed_step or steering.missed_step
 
 

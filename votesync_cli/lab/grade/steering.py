@@ -42,11 +42,7 @@ STEP_FAILED = "the nodes did not take a step that the scenario waited for, such 
 
 
 class CannotSteer(Exception):
-    """A script cannot go on."""
-
-    def __init__(self, reason: str) -> None:
-        super().__init__(reason)
-        self.reason = reason
+    """A script cannot go on. The message is the reason."""
 
 
 class Steering:

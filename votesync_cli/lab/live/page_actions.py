@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Sequence
 
 from node_runtime.protocol.fault_kinds import LOCAL_KINDS, RULE_KINDS
 from votesync_cli.cluster.deploy.readiness import agreed_leader
 from votesync_cli.cluster.engines.context import open_project
 from votesync_cli.cluster.engines.node_status import query_node_statuses
-from votesync_cli.cluster.engines.polling import POLL_INTERVAL
+from votesync_cli.cluster.engines.polling import poll_for
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed
 from votesync_cli.evidence.votelog.text import format_nodes
@@ -108,21 +107,16 @@ def _recover(global_options: GlobalOptions) -> str:
 
 def _split_vote(global_options: GlobalOptions) -> str:
     """Kill the leader while all links are slow, so that several nodes become candidates before they hear of each other."""
-    _, leader_id = wait_for_running_leader(global_options)
+    leader_id = wait_for_running_leader(global_options)
     start_fault(global_options, SLOW_LINKS, SLOW_FOR)
     list(apply_action(global_options, "kill", [str(leader_id)]))
     return f"Killed node {leader_id} while all links are slow: several nodes will stand for election at once."
 
 
-def wait_for_running_leader(global_options: GlobalOptions) -> tuple[list[int], int]:
-    """Return the running nodes and the leader. If there is no leader, wait briefly for an election.
-
-    Raises: CommandFailed.
-    """
-    deadline = time.monotonic() + ELECTION_WAIT
+def wait_for_running_leader(global_options: GlobalOptions) -> int:
+    """Return the leader. If there is none, wait briefly for an election. Raises: CommandFailed."""
     with open_project(global_options) as (engine, project):
-        while (leader_id := agreed_leader(statuses := query_node_statuses(engine, project, 2.0))) is None:
-            if time.monotonic() > deadline:
-                raise CommandFailed("There is no leader now.", "Heal the cluster first.")
-            time.sleep(POLL_INTERVAL)
-    return [node.node for node in statuses if node.state == "running"], leader_id
+        for _ in poll_for(ELECTION_WAIT):
+            if (leader_id := agreed_leader(query_node_statuses(engine, project, 2.0))) is not None:
+                return leader_id
+    raise CommandFailed("There is no leader now.", "Heal the cluster first.")

@@ -69,7 +69,7 @@ class TailPrinter:
             SentenceRenderer(zone) if plain else DenseTable(list(nodes), self._width, zone)
         )
         self._previous_round: RoundView | None = None
-        self._has_legend = plain
+        self._has_legend = False
         self._lines_since_header: int | None = None  # None: the next dense line needs a header
 
     def print_items(self, items: Iterable[StreamItem]) -> None:
@@ -138,8 +138,10 @@ class TailPrinter:
 
     def _render_dense_header(self) -> list[str]:
         """Return the legend before the first dense line, and the header once per screen."""
+        if isinstance(self._renderer, SentenceRenderer):
+            return []
         lines = []
-        if not self._has_legend and isinstance(self._renderer, DenseTable):
+        if not self._has_legend:
             lines.append(self._renderer.legend())
             self._has_legend = True
         screen = max(10, self._console.height - 4)

@@ -28,7 +28,6 @@ def test_a_quantile_is_a_nearest_rank_quantile(share, value):
 def test_few_values_have_quantiles_and_an_empty_list_has_none():
     assert quantile([7], 0.99) == 7
     assert quantile([1, 9], 0.5) == 1
-    assert quantile([], 0.5) is None
     assert compute_distribution([3, 1, 2]) == (3, 2, 3, 3)
     assert compute_distribution([]) is None
 
