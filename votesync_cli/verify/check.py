@@ -199,11 +199,8 @@ class _Checker:
         if mixed := find_mixed_blocks(self._file, self._framing.lone_headers):
             self._has_mixed_blocks = True
             violations = self._framing.findings
-            if violations.places[0].line == mixed.places[0].line:
-                violations.description = mixed.what
-                violations.on_terminal = mixed.on_terminal
-                violations.places = mixed.places
-                violations.hint = mixed.hint
+            if violations.first.places[0].line == mixed.places[0].line:
+                violations.first = mixed
             else:
                 self._notes.append(Note(f"{mixed.what}. {mixed.hint}", quote=mixed.quote.lines))
 
@@ -350,7 +347,7 @@ class _Checker:
 
     def _make_counterexample(self, findings: Violations) -> Counterexample:
         """Return the first violation, with its lines of the file and the vote log's events about them."""
-        places = findings.places
+        places = findings.first.places
         if findings.earlier is not None:
             earlier_place = _find_earlier_block(self._file, findings.earlier)
             if earlier_place is not None:
@@ -359,7 +356,7 @@ class _Checker:
         for place in places:
             if self._votes and not place.source:
                 votes += [vote for vote in self._votes.votes_for(place.line) if vote not in votes]
-        return Counterexample(findings.description, places, tuple(votes), findings.hint, findings.on_terminal)
+        return replace(findings.first, places=places, votes=tuple(votes))
 
 
 def _find_earlier_block(file: BinaryIO, query: EarlierBlockQuery) -> Place | None:

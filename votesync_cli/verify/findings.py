@@ -9,7 +9,7 @@ from typing import BinaryIO, NamedTuple
 
 from votesync_cli.result import escape_text
 from votesync_cli.verify.reader import CHUNK_SIZE, BlockBatch
-from votesync_cli.verify.verdict import Coverage, Place
+from votesync_cli.verify.verdict import Counterexample, Coverage, Place
 from votesync_cli.verify.wording import NEEDS_BLOCK, NEEDS_INTACT_FILE
 
 ZERO_BYTES = re.compile(rb"\0{8,}")
@@ -34,11 +34,8 @@ class Violations:
     """Counts violations and keeps the details of the first; `earlier` is looked up only when the report is made."""
 
     count = 0
-    description = ""
-    places: tuple[Place, ...] = ()
+    first = Counterexample("")
     earlier: EarlierBlockQuery | None = None
-    hint = ""
-    on_terminal = ""
 
     def add(
         self,
@@ -51,11 +48,8 @@ class Violations:
     ) -> None:
         """Add a violation (or `count` of one kind). `on_terminal` is as in `Counterexample`."""
         if not self.count:
-            self.description = description
-            self.places = places
+            self.first = Counterexample(description, places, hint=hint, on_terminal=on_terminal)
             self.earlier = earlier
-            self.hint = hint
-            self.on_terminal = on_terminal
         self.count += count
 
 

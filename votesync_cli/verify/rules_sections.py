@@ -75,7 +75,7 @@ def check_sections(
 def withdraw_overlaps(result: RuleResult, exemption: str) -> tuple[RuleResult, Note]:
     """Return a failed result as one that is not checked, and a note on its overlaps that ends with the `exemption`."""
     sentence = (
-        f"By the ENTER and LEAVE lines, {result.findings.description}. Either both had the permission, or a node prints LEAVE"
+        f"By the ENTER and LEAVE lines, {result.findings.first.what}. Either both had the permission, or a node prints LEAVE"
         f" only after it has passed the permission on. {exemption}"
     )
     note = Note(sentence, problem="two nodes may have had the permission at once")

@@ -222,7 +222,7 @@ def test_the_copies_that_differ_from_the_most_common_content_are_wrong(tmp_path,
     copies = {node: tmp_path / str(node) for node in range(4)}
     for node, content in enumerate(contents):
         copies[node].write_text(content)
-    assert check_copies(copies, {}, {}, is_final=True, hint="").findings.description == violation
+    assert check_copies(copies, {}, {}, is_final=True, hint="").findings.first.what == violation
 
 
 def test_only_the_recorded_part_of_a_long_copy_is_compared(tmp_path):

@@ -209,7 +209,7 @@ def test_one_writer_fails_if_a_grant_or_a_write_is_out_of_turn(events, violation
     """
     findings = check_writers(load(*events), ROUND_STARTS).findings
     assert findings.count == 1
-    assert violation in findings.description
+    assert violation in findings.first.what
 
 
 @pytest.mark.parametrize(
