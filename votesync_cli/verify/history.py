@@ -532,8 +532,8 @@ def _read_start(path: Path) -> tuple[float, int]:
     """Return the Unix time and the sequence number at which a history begins; 0 for what is unknown."""
     with path.open("rb") as stream:
         event = parse_event(stream.readline())
-    ts = event.get("ts")
-    if not isinstance(ts, int | float) or not isfinite(ts):
+    ts = _read_ts(event)
+    if not isfinite(ts):
         ts = 0.0
     first = event.get("from", event.get("seq"))
     if not isinstance(first, int):

@@ -56,7 +56,7 @@ class JournalChecker:
         self._facts = facts
         self._findings = Violations()
         self._all_journals = [self._read(directory) for directory in directories]
-        self._journals = [journal for journal in self._all_journals if journal.node >= 0]
+        self.journals = [journal for journal in self._all_journals if journal.node >= 0]  # those that can be read
 
     def _read(self, directory: Path, target: BinaryIO | None = None) -> NodeJournal:
         for _ in range(_READ_ATTEMPTS):
@@ -71,31 +71,26 @@ class JournalChecker:
         return journal
 
     @property
-    def journals(self) -> Sequence[NodeJournal]:
-        """The journals that can be read."""
-        return self._journals
-
-    @property
     def synced_sizes(self) -> dict[int, int]:
         """How many bytes of the file, or of its copy, each node has fsynced."""
-        return {journal.node: journal.end(journal.synced) for journal in self._journals}
+        return {journal.node: journal.end(journal.synced) for journal in self.journals}
 
     @property
     def log_end(self) -> int:
         """Where the last round of the longest journal ends in the file."""
-        return max((journal.end(len(journal)) for journal in self._journals), default=0)
+        return max((journal.end(len(journal)) for journal in self.journals), default=0)
 
     def write_decided_file(self, target: BinaryIO, max_size: int) -> DecidedFile | None:
         """Write the decided rounds to `target`. Return None if no journal can be read, or if they exceed `max_size` bytes.
 
         Raises: OSError.
         """
-        if not self._journals:
+        if not self.journals:
             return None
-        source = max(self._journals, key=lambda journal: (journal.decided, len(journal)))
+        source = max(self.journals, key=lambda journal: (journal.decided, len(journal)))
         last = source.decided
         while last < len(source):
-            holders = {journal.node for journal in self._journals if journal.digest(last + 1) == source.digest(last + 1)}
+            holders = {journal.node for journal in self.journals if journal.digest(last + 1) == source.digest(last + 1)}
             voters = self._find_voters(source, last + 1)
             if len(holders & voters) <= len(voters) // 2:
                 break
@@ -111,13 +106,13 @@ class JournalChecker:
         if again.digest(last) != source.digest(last) or again.first != source.first:
             return None  # a running node has compacted its journal in the meantime
         target.truncate(size)
-        complete = {journal.node for journal in self._journals if journal.is_complete and journal.end(len(journal)) <= size}
+        complete = {journal.node for journal in self.journals if journal.is_complete and journal.end(len(journal)) <= size}
         is_whole = bool(source.voters(last) or source.first_members) and self._find_voters(source, last) <= complete
         return DecidedFile(target, size, self.synced_sizes, is_whole, is_compacted=bool(base_end))
 
     def check(self) -> RuleResult:
         """Return the result of `agreement`."""
-        if self._journals:
+        if self.journals:
             detail, coverage, needs = self._compare()
         else:
             detail = ""
@@ -144,7 +139,7 @@ class JournalChecker:
 
     def _compare(self) -> tuple[str, Coverage, str]:
         """Compare the readable journals. Return what was checked, how much that covers, and what is missing."""
-        journals = self._journals
+        journals = self.journals
         checked = self._facts.checked
         most_decided = max(journals, key=lambda journal: journal.decided)
         self._compare_nodes(journals, most_decided)
@@ -209,7 +204,7 @@ class JournalChecker:
 
     def _compare_decided(self, most_decided: NodeJournal) -> None:
         """Compare the file with the rounds that a journal marks as decided."""
-        less_compacted = [journal for journal in self._journals if journal.first < most_decided.first]
+        less_compacted = [journal for journal in self.journals if journal.first < most_decided.first]
         for journal in [*less_compacted, most_decided]:
             position = journal.matches_file.find(0, 0, journal.decided + 1 - journal.first)
             if position >= 0:
@@ -238,7 +233,7 @@ class JournalChecker:
     def _find_holders(self, index: int) -> list[NodeJournal]:
         """Return the largest group of voters that have the same round `index` as one another and as the file."""
         groups: dict[bytes, dict[int, NodeJournal]] = {}
-        for journal in self._journals:
+        for journal in self.journals:
             has_round = journal.first <= index <= len(journal) and journal.matches_file[index - journal.first]
             if has_round and journal.node in self._find_voters(journal, index):
                 groups.setdefault(journal.digest(index), {})[journal.node] = journal
@@ -249,22 +244,22 @@ class JournalChecker:
         listed = journal.voters(index)
         if listed:
             return listed
-        first_members = frozenset[int]().union(*(other.first_members for other in self._journals))
-        return first_members or frozenset(other.node for other in self._journals if len(other))
+        first_members = frozenset[int]().union(*(other.first_members for other in self.journals))
+        return first_members or frozenset(other.node for other in self.journals if len(other))
 
     def _check_undecided(self, index: int, offset: int) -> None:
         """Check the bytes from `offset` on, whose round no majority has. That is a violation if no voter can have lost it."""
-        longest = max(self._journals, key=len)
+        longest = max(self.journals, key=len)
         voters = self._find_voters(longest, len(longest))
-        whole = {journal.node for journal in self._journals if journal.is_complete}
+        whole = {journal.node for journal in self.journals if journal.is_complete}
         are_voters_known = longest.voters(len(longest)) or longest.first_members
         if not are_voters_known:
             return
         if not voters <= whole:
             self._check_against_majority(index, voters)
             return
-        matching = {journal.node for journal in self._journals if _has_bytes_after(journal, offset)}
-        may_lack_votes = {journal.node for journal in self._journals if not journal.has_all_votes}
+        matching = {journal.node for journal in self.journals if _has_bytes_after(journal, offset)}
+        may_lack_votes = {journal.node for journal in self.journals if not journal.has_all_votes}
         if matching and len((matching | may_lack_votes) & voters) > len(voters) // 2:
             return
         later = bisect_right(longest.ends, offset)
@@ -284,7 +279,7 @@ class JournalChecker:
     def _check_against_majority(self, index: int, voters: frozenset[int]) -> None:
         """Report a round if a majority of complete journals agree on it and differ from the file."""
         versions: dict[bytes, dict[int, NodeJournal]] = {}
-        for journal in self._journals:
+        for journal in self.journals:
             is_reliable = journal.is_complete and journal.has_all_votes and journal.node in voters
             if is_reliable and journal.first <= index <= len(journal) and not journal.matches_file[index - journal.first]:
                 versions.setdefault(journal.digest(index), {})[journal.node] = journal
@@ -295,7 +290,7 @@ class JournalChecker:
     def _compare_size(self, size: int, decided_end: int) -> None:
         """Check that the file still has what is known to have been in it."""
         owners = self._facts.owners
-        own = [journal for journal in self._journals if not owners or journal.node in owners]
+        own = [journal for journal in self.journals if not owners or journal.node in owners]
         synced = max(own, key=lambda journal: journal.end(journal.synced), default=None)
         written = min(self._facts.written, decided_end)
         if synced is not None and size < synced.end(synced.synced):

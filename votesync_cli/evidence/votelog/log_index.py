@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 import zlib
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from votesync_cli.evidence.votelog.events import RoundEvent
 from votesync_cli.evidence.votelog.recording import ManualStop, Recording, build_recording, find_clock_base, read_events
@@ -113,10 +113,10 @@ class VoteLogIndex:
         return self._limit_recording(build_recording(read_events(self._select_lines(context)), self._base), rounds)
 
     def _limit_recording(self, recording: Recording, rounds: range) -> Recording:
-        limited = recording.limited_to(rounds)
-        limited.paused = self.paused
-        limited.stops = self.stops
-        return limited
+        """Return a copy whose `traces` and `rounds` are only these. It has no messages yet, and shares the events."""
+        traces = {number: trace for number, trace in recording.traces.items() if number in rounds}
+        views = [view for view in recording.rounds if view.round in rounds]
+        return replace(recording, traces=traces, rounds=views, sent={}, paused=self.paused, stops=self.stops)
 
     def _select_lines(self, rounds: range) -> Iterator[bytes]:
         for entry in self._entries:

@@ -7,7 +7,6 @@ logged on another machine or after a reboot is shifted by the difference of the 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from copy import copy
 from dataclasses import dataclass, field
 from math import isfinite
 from operator import attrgetter
@@ -115,14 +114,6 @@ class Recording:
         if self.custom is not None:
             return {round_.start: round_.ordinal for round_ in self.custom.rounds}
         return {event.offset: event.round for event in self.events if isinstance(event, Ballot) and event.count}
-
-    def limited_to(self, rounds: range) -> Recording:
-        """Return a copy whose `traces` and `rounds` are only these. It has no messages yet, and shares the events."""
-        limited = copy(self)
-        limited.traces = {number: trace for number, trace in self.traces.items() if number in rounds}
-        limited.rounds = [view for view in self.rounds if view.round in rounds]
-        limited.sent = {}
-        return limited
 
 
 def session_sort_key(session: str) -> tuple[int, int, str]:
