@@ -144,11 +144,11 @@ class CommandApp(typer.Typer):
         defaults: dict[str, Any] = {"add_completion": False, "rich_markup_mode": None, "pretty_exceptions_enable": False}
         super().__init__(cls=cls, **defaults, **settings)
 
-    def register(self, name: str | None = None, **settings: Any) -> Callable[[CommandFunction], CommandFunction]:
-        """Return a decorator that registers a function as a command; `settings` go to `typer.Typer.command`."""
+    def register(self, name: str | None = None) -> Callable[[CommandFunction], CommandFunction]:
+        """Return a decorator that registers a function as a command."""
 
         def add(function: CommandFunction) -> CommandFunction:
-            self.command(name or function.__name__, cls=VotesyncCommand, **settings)(_as_callback(function))
+            self.command(name or function.__name__, cls=VotesyncCommand)(_as_callback(function))
             return function
 
         return add

@@ -147,7 +147,7 @@ class RunReader:
         earlier_lines = chain.from_iterable(part.read_lines() for part in reversed(parts))
         index = VoteLogIndex(chain(earlier_lines, self._vote_lines(since)))
         outline = index.read_outline()
-        if outline.events and not self.evidence.overrides.votes:  # other logs may be those of another run
+        if outline.base is not None and not self.evidence.overrides.votes:  # other logs may be those of another run
             actions = self._read_actions(parts, outline.clocks, outline.base)
             index.paused = find_downtimes(actions, outline.base, outline.events[-1].t)
             index.stops = find_stops(actions, outline.base)
@@ -174,20 +174,18 @@ class RunReader:
         except VotesyncError as error:
             print_progress(f"No vote logs: {error.message}")
 
-    def read_actions(self, clocks: Clocks, base: int | None = None) -> list[ManualAction]:
+    def read_actions(self, clocks: Clocks, base: int) -> list[ManualAction]:
         """Return the commands that were run on the nodes since their logs began, such as `kill` and `pause`.
 
-        With `base`, the start of the time axis, those of `chaos` are included.
+        Those of `chaos` are included. `base` is the start of the time axis.
         """
         return self._read_actions(self.continued_parts, clocks, base)
 
-    def _read_actions(self, parts: Sequence[EarlierPart], clocks: Clocks, base: int | None) -> list[ManualAction]:
+    def _read_actions(self, parts: Sequence[EarlierPart], clocks: Clocks, base: int) -> list[ManualAction]:
         runs = [*(part.run for part in reversed(parts)), *filter(None, [self.evidence.run])]
         directories = [run.path for run in runs] or filter(None, [self.evidence.directory])
         files = [file for directory in directories for file in files_in(directory / store.MANUAL_ACTIONS)]
         actions = parse_manual_actions(read_file_lines(*files), clocks)
-        if base is None:
-            return actions
         for run in runs:
             # While a run is open, its records of chaos are still in the project.
             project = self.evidence.project if run is self.evidence.run else None

@@ -88,7 +88,7 @@ def run_details(
 ) -> CommandResult:
     """Describe one run: its cluster, its verdicts, the manual actions, its files (name, bytes), and what to try next.
 
-    `run_argument` is what `--run` takes for this run.
+    `verdict` comes from `RunVerdict.to_json`. `run_argument` is what `--run` takes for this run.
     """
     run = summary.run
     head = f"Run {run.name} of project {run.project}: {run.nodes} nodes and {run.clients} clients on the {run.engine} engine."
@@ -145,19 +145,19 @@ def _describe_verdict(verdict: Mapping[str, Any], file_size: int | None) -> str:
     if not verdict:
         return f"none: run {format_command('verify')}"
     text = f"{verdict.get('verdict')}, by {verdict.get('by')} at {verdict.get('at')}"
-    checked_size = next((row["size"] for row in _verdict_rows(verdict, "verify") if "size" in row), None)
+    checked_size = next((row["size"] for row in verdict.get("verify", ()) if "size" in row), None)
     if checked_size is not None and file_size not in (None, checked_size):
         return f"{text}, when the file had {checked_size:,} bytes"
     return text
 
 
 def _verdict_facts(verdict: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
-    rules = [row for row in _verdict_rows(verdict, "verify") if "rule" in row]
+    rules = [row for row in verdict.get("verify", ()) if "rule" in row]
     for status in ("FAIL", "PASS", "NOT CHECKED"):
         names = [str(row["rule"]) for row in rules if row.get("status") == status]
         if names:
             yield status, ", ".join(names)
-    last = next((row for row in _verdict_rows(verdict, "chaos") if "seed" in row), None)
+    last = next((row for row in verdict.get("chaos", ()) if "seed" in row), None)
     if last is not None:
         yield "chaos", f"{last.get('verdict')}: seed {last['seed']}, {last.get('faults')} faults in {last.get('seconds')} s"
         yield from (("chaos found", str(finding)) for finding in (*last.get("wrong", ()), *last.get("doubts", ())))
@@ -198,10 +198,3 @@ def prune_result(candidates: Sequence[PruneCandidate], total: int, *, done: bool
     if sizes and not done:
         summary += " Run the command again with --yes to remove them."
     return CommandResult([*lines, summary], rows)
-
-
-def _verdict_rows(verdict: Mapping[str, Any], by: str) -> list[Mapping[str, Any]]:
-    rows = verdict.get(by)
-    if not isinstance(rows, list):
-        return []
-    return [row for row in rows if isinstance(row, dict)]

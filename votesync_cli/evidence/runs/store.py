@@ -150,10 +150,8 @@ def now() -> datetime:
     return datetime.now(UTC).replace(microsecond=0)
 
 
-def iso_time(moment: datetime | None) -> str | None:
+def iso_time(moment: datetime) -> str:
     """Format a time as `2026-11-24T02:31:07Z`."""
-    if moment is None:
-        return None
     return moment.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 

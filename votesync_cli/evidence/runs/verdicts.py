@@ -64,7 +64,7 @@ class RunVerdict:
             merged = replace(self, chaos=new_rows)
         if merged.word != _find_totals(new_rows).get("verdict"):
             return merged
-        return replace(merged, by=command, at=str(store.iso_time(moment)))
+        return replace(merged, by=command, at=store.iso_time(moment))
 
     def _merge_rules(self, rows: Sequence[Row], sha256: str) -> list[Row]:
         """Return the rows of a new check, with the earlier row in place of each one that knows less."""

@@ -334,8 +334,6 @@ class RoundAssembler:
                 trace.finished_by = ending
         elif winner.decided is not None:
             trace.state = "decided"
-        else:
-            trace.state = "open"
         proposals = list(trace.proposals.values())
         proposals.sort(key=lambda proposal: (proposal is trace.winner, proposal.term, proposal.digest))
         for proposal in proposals:
