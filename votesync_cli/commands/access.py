@@ -54,17 +54,12 @@ def access(global_options: GlobalOptions, host: HostOption = None, here: HereOpt
             diagnosis = diagnose_project(engine, project, observed=services)
             hint = str(diagnosis) if diagnosis.prevents(Intent.WAIT) else f"Start one: {format_command_line('up')}"
             raise CommandFailed(f"Project {project.name} has no cluster.", hint)
-    if not nodes and project.node_kind.is_hand_written:
-        raise CommandFailed(
-            "No node has an address that clients can use.",
-            f"Start them with {format_command('up')}, or publish each node's PORT under `ports` in {project.file.name}.",
-        )
     if not nodes:
-        raise CommandFailed(
-            "No node has an address that clients can use.",
-            f"Start them with {format_command('up')},"
-            f" or publish them on this machine: {format_command_line('up --publish 5100')}",
-        )
+        remedy = f"publish them on this machine: {format_command_line('up --publish 5100')}"
+        if project.node_kind.is_hand_written:
+            remedy = f"publish each node's PORT under `ports` in {project.file.name}."
+        hint = f"Start them with {format_command('up')}, or {remedy}"
+        raise CommandFailed("No node has an address that clients can use.", hint)
     if not is_open and not here and not project.node_kind.is_built_in:  # they have no TLS, which `--listen` would turn on
         print_progress("These addresses work on this machine only.")
     elif not is_open and not here:
