@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 import psutil
 
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.debug_log import suppress_and_log
 
 MIN_PROCESS_MEMORY = 64 << 20  # bytes that are reserved for each node of a cluster, and for its links
 MEMORY_GROWTH = 2  # under load, a node may need this many times the memory that it needed for its first message
@@ -46,11 +46,9 @@ def measure_capacity() -> Capacity:
 
 def measure_process_memory(pid: int) -> int:
     """Return the bytes of memory that a process uses; 0 if it has just ended."""
-    try:
+    with suppress_and_log(psutil.Error):
         return int(psutil.Process(pid).memory_info().rss)
-    except psutil.Error:
-        log_suppressed_error()
-        return 0
+    return 0
 
 
 def apply_cgroup_limits(host: Capacity, root: Path) -> Capacity:

@@ -23,7 +23,7 @@ from rich.live import Live
 from rich.theme import Theme
 
 from votesync_cli import streams, system
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.escapes import escape_codes
 
 UNLIMITED_WIDTH = 100_000  # for a pipe, so that no line is wrapped
@@ -80,11 +80,9 @@ def colorize(output: Console, line: str, style: str = "") -> str:
 
 def is_in_background() -> bool:
     """Return whether the shell runs this command in the background, so that the last line is the shell's prompt."""
-    try:
+    with suppress_and_log(OSError):  # not the terminal that controls this process
         return sys.platform != "win32" and os.tcgetpgrp(sys.stdout.fileno()) != os.getpgrp()
-    except OSError:  # not the terminal that controls this process
-        log_suppressed_error()
-        return False
+    return False
 
 
 @contextlib.contextmanager

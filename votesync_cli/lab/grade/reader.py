@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from node_runtime.client.history import now_mono
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.lab.grade.failure_report import describe_change
 from votesync_cli.lab.grade.promises import NO_LOSS
 from votesync_cli.lab.grade.trial import ReaderViolation, TrialMessage
@@ -28,11 +28,9 @@ class FileWatcher:
 
     def read(self) -> bytes:
         """Return the whole file, or b"" if there is none."""
-        try:
+        with suppress_and_log(FileNotFoundError):
             return self._path.read_bytes()
-        except FileNotFoundError:
-            log_suppressed_error()
-            return b""
+        return b""
 
     def missing(self, messages: Iterable[TrialMessage]) -> list[TrialMessage]:
         """Return those of these messages that are not in the file."""

@@ -340,11 +340,9 @@ def _list_process_tree(pid: int) -> list[int]:
 
 def _waiting_time(schedstat: Path) -> int:
     """Return the nanoseconds for which a thread has waited for a processor; 0 if it has just ended."""
-    try:
+    with suppress_and_log(OSError, IndexError):
         return int(schedstat.read_text("ascii").split()[1])
-    except (OSError, IndexError):
-        log_suppressed_error()
-        return 0
+    return 0
 
 
 def _isolated_nodes(command: str, arguments: Iterable[str]) -> tuple[int, ...]:
