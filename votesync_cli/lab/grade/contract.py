@@ -7,7 +7,6 @@ from __future__ import annotations
 import contextlib
 import threading
 import time
-from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -73,7 +72,7 @@ class _Unplayable(Exception):
 
 def check_contract(setup: GradeSetup, runs: RunStore) -> ContractResult:
     """Start a cluster, send one message to each node, and check the answers and the file. Raises: VotesyncError."""
-    with _open_probe(setup) as probe:
+    with contextlib.closing(_Probe(setup)) as probe:
         try:
             probe.connect()
             greetings = probe.send_greetings()
@@ -90,7 +89,7 @@ def check_contract(setup: GradeSetup, runs: RunStore) -> ContractResult:
 def _check_text(setup: GradeSetup, runs: RunStore) -> ContractResult | None:
     """Check the contract in the text protocol, on a cluster that has seen no JSON. Return None if the nodes do not speak it."""
     print_progress("No answer in JSON so far. Trying the text protocol on a second cluster …")
-    with _open_probe(replace(setup, protocol="text")) as probe:
+    with contextlib.closing(_Probe(replace(setup, protocol="text"))) as probe:
         try:
             probe.connect()
             first = probe.send_messages()[0]
@@ -106,21 +105,11 @@ def _check_text(setup: GradeSetup, runs: RunStore) -> ContractResult | None:
             return probe.record(unplayable.breach, runs)
 
 
-@contextlib.contextmanager
-def _open_probe(setup: GradeSetup) -> Iterator[_Probe]:
-    trial_cluster = TrialCluster(setup)
-    probe = _Probe(setup, trial_cluster)
-    try:
-        yield probe
-    finally:
-        probe.close()
-        trial_cluster.cluster.close(keep=False)
-
-
 class _Probe:
     """Talks to a new cluster, over one connection per node, since many text-protocol nodes accept no second one."""
 
-    def __init__(self, setup: GradeSetup, trial_cluster: TrialCluster) -> None:
+    def __init__(self, setup: GradeSetup) -> None:
+        trial_cluster = TrialCluster(setup)
         self.setup = setup
         self._trial_cluster = trial_cluster
         self._started = time.monotonic()
@@ -138,9 +127,10 @@ class _Probe:
         self._wrong_last_seqs: list[WrongLastSeq] = []
 
     def close(self) -> None:
-        """Close the connections."""
+        """Close the connections, and remove the cluster."""
         for connection in self._connections.values():
             connection.close()
+        self._trial_cluster.cluster.close(keep=False)
 
     def record(self, breach: Breach, runs: RunStore) -> ContractResult:
         """End the check at this breach, and record its run with the nodes' output."""
