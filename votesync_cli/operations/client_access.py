@@ -13,7 +13,7 @@ from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.project.project_files import translate_os_errors
 from votesync_cli.cluster.project.services import ComposeProject, Service
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import EnvironmentFault
 
 
@@ -56,13 +56,10 @@ def list_access_addresses(
 
 def _detect_host_address() -> str:
     """Return this machine's address in its network."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-        try:
-            probe.connect(("192.0.2.1", 9))  # sends nothing, but selects the outgoing interface
-        except OSError:
-            log_suppressed_error()
-            return "127.0.0.1"
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe, suppress_and_log(OSError):
+        probe.connect(("192.0.2.1", 9))  # sends nothing, but selects the outgoing interface
         return str(probe.getsockname()[0])
+    return "127.0.0.1"
 
 
 def read_client_keys(project: ComposeProject) -> ClientKeys:

@@ -15,7 +15,7 @@ from votesync_cli.cluster.project.loading import load_project
 from votesync_cli.cluster.project.old_images import choose_builders, has_one_builder
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import ClusterSpec, node_service_name
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import ComposeFileError
 from votesync_cli.global_options import GlobalOptions
 
@@ -48,8 +48,6 @@ def render_project(
 def _has_old_form(sources: ComposeSources) -> bool:
     if not sources.main.exists():
         return False
-    try:
+    with suppress_and_log(ComposeFileError):  # the new file does not depend on an old one that cannot be read
         return has_one_builder(read_shared_settings(ComposeDocument((sources.main.name, read_text(sources.main)))))
-    except ComposeFileError:  # the new file does not depend on an old one that cannot be read
-        log_suppressed_error()
-        return False
+    return False

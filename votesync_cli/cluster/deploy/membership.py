@@ -19,7 +19,7 @@ from votesync_cli.cluster.project.certificates import authority_of
 from votesync_cli.cluster.project.peer_addresses import list_peer_addresses
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import node_service_name
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed, TimedOut, VotesyncError
 from votesync_cli.progress import print_progress
 
@@ -170,16 +170,13 @@ def _explain_timeout(engine: Engine, project: ComposeProject, progress: str, ref
 def _fetch_members(engine: Engine, project: ComposeProject) -> Mapping[str, Any] | None:
     """Return the leader's decided list of members, or None if no node knows a leader that answers."""
     for node in project.nodes:
-        try:
+        with suppress_and_log(VotesyncError):
             leader = decode_report(engine.admin_request(project, node.name, {"op": "status"})).leader
             if leader is not None:
                 members = engine.admin_request(project, node_service_name(leader), {"op": "members"})
                 if members.get("decided") and members.get("leader") == leader:
                     return members
                 return None
-        except VotesyncError:
-            log_suppressed_error()
-            continue
     return None
 
 

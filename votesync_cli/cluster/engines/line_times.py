@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from votesync_cli.cluster.engines.polling import poll_for
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.debug_log import suppress_and_log
 
 _RECORD = re.compile(rb"(\d+) (\d+\.\d+)\n")
 _RECORD_DELAY_SECONDS = 2.0  # if a record has not come after this time, the recorder has ended
@@ -28,11 +28,9 @@ class LineTimes:
 
     def read_chunks(self, log: BinaryIO, limit: int) -> Iterator[tuple[bytes, float]] | None:
         """Return the rest of the log in chunks of at most `limit` bytes, each with its Unix time; None if it has no times."""
-        try:
+        with suppress_and_log(FileNotFoundError, PermissionError):
             return self._date_chunks(log, self._path.open("rb"), limit)
-        except (FileNotFoundError, PermissionError):
-            log_suppressed_error()
-            return None
+        return None
 
     def _date_chunks(self, log: BinaryIO, records: BinaryIO, limit: int) -> Iterator[tuple[bytes, float]]:
         with records:

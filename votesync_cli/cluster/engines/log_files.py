@@ -21,7 +21,7 @@ from node_runtime.protocol.link_records import RECORD_START
 from votesync_cli.cluster.engines.base import LineFilter, LogLine
 from votesync_cli.cluster.engines.line_times import LineTimes
 from votesync_cli.cluster.engines.polling import poll_for
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 
 _POLL = 0.1  # seconds between two checks for new lines
 _LIVENESS_INTERVAL = 0.5  # seconds between two checks whether any service still runs
@@ -167,18 +167,14 @@ def _next_time(file: BinaryIO) -> float:
 def read_last_lines(path: Path, count: int) -> list[str]:
     """Return the last lines of a file, read from its end, or none if there is no file."""
     chunks: list[bytes] = []
-    try:
-        with path.open("rb") as file:
-            offset = file.seek(0, os.SEEK_END)
-            newlines = 0
-            while offset > 0 and newlines <= count:
-                size = min(offset, _CHUNK_BYTES)
-                offset = file.seek(offset - size)
-                chunks.append(file.read(size))
-                newlines += chunks[-1].count(b"\n")
-    except FileNotFoundError:
-        log_suppressed_error()
-        return []
+    with suppress_and_log(FileNotFoundError), path.open("rb") as file:
+        offset = file.seek(0, os.SEEK_END)
+        newlines = 0
+        while offset > 0 and newlines <= count:
+            size = min(offset, _CHUNK_BYTES)
+            offset = file.seek(offset - size)
+            chunks.append(file.read(size))
+            newlines += chunks[-1].count(b"\n")
     lines = b"".join(reversed(chunks)).decode(errors="replace").removesuffix("\n").split("\n")
     return lines[-count:] if chunks and count > 0 else []
 

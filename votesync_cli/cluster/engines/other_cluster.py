@@ -24,7 +24,7 @@ from votesync_cli.cluster.project.loading import load_project
 from votesync_cli.cluster.project.ownership import read_last_used_file
 from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import EnvironmentFault, VotesyncError, importing
 
 
@@ -96,20 +96,16 @@ def _map_container_origins(project: ComposeProject) -> Mapping[Path, bool]:
     with importing():
         from votesync_cli.cluster.engines.docker.origins import map_container_origins  # imported late, as it needs the SDK
 
-    try:
+    with suppress_and_log(EnvironmentFault):
         return map_container_origins(project, selection.DOCKER_CONNECT_TIMEOUT)
-    except EnvironmentFault:
-        log_suppressed_error()
-        return {}
+    return {}
 
 
 def _load_cluster(file: Path) -> ComposeProject | None:
     """Return the project of a file, or None if it describes no cluster."""
-    try:
+    with suppress_and_log(VotesyncError):
         return load_project(find_sources(file, os.environ))
-    except VotesyncError:
-        log_suppressed_error()
-        return None
+    return None
 
 
 def _is_variant(other: ComposeProject, project: ComposeProject) -> bool:

@@ -102,11 +102,9 @@ class CertificateAuthority:
 
     def key_fingerprint(self, node: int) -> str:
         """Return the fingerprint by which the cluster knows a node's key, in hexadecimal. Empty if it has no certificate."""
-        try:
+        with suppress_and_log(OSError, ValueError):
             return public_key_digest((self._directory / f"node_{node}" / CERT).read_text("ascii")).hex()
-        except (OSError, ValueError):
-            log_suppressed_error()
-            return ""
+        return ""
 
     def renew(self, node: int) -> TlsFiles:
         """Replace the certificate and key of a node id, for the new node that takes over this id.

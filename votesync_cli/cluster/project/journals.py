@@ -178,11 +178,9 @@ def _read_marked_nodes(directory: Path) -> set[str]:
 
 def is_superseded(project: ComposeProject, node: int, identity: bytes) -> bool:
     """Return whether a node's marker file names another journal than the one with this identity (invariant 28)."""
-    try:
+    with suppress_and_log(FileNotFoundError):
         return (find_markers_dir(project) / f"node_{node}").read_bytes().strip() != identity.hex().encode()
-    except FileNotFoundError:
-        log_suppressed_error()
-        return False
+    return False
 
 
 def mark_recovered(project: ComposeProject, identities: Mapping[str, str]) -> None:

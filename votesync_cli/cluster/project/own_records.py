@@ -8,7 +8,7 @@ from pathlib import Path
 
 from node_runtime.protocol.layout import MARKER_DIR
 from votesync_cli.cluster.project.services import Service
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.debug_log import suppress_and_log
 
 # How the files in a data directory begin, in every format (docs/internals/journal-format.md).
 _HEADERS = {"state": b"VSST", "promised": b"VSW"}
@@ -41,20 +41,15 @@ def _has_marker(node: Service) -> bool:
 
 
 def _has_visible_files(directory: Path) -> bool:
-    try:
+    with suppress_and_log(OSError):  # it is gone, or only the node's user may read it
         return any(not name.startswith(".") for name in os.listdir(directory))
-    except OSError:  # it is gone, or only the node's user may read it
-        log_suppressed_error()
-        return False
+    return False
 
 
 def _read_start(path: Path) -> bytes:
     """Return the first bytes of a regular file, or none if there is no such file that can be read."""
     if not os.path.isfile(path):
         return b""
-    try:
-        with path.open("rb") as stream:
-            return stream.read(_START_BYTES)
-    except OSError:
-        log_suppressed_error()
-        return b""
+    with suppress_and_log(OSError), path.open("rb") as stream:
+        return stream.read(_START_BYTES)
+    return b""

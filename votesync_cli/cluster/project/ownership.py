@@ -29,7 +29,7 @@ from votesync_cli.cluster.project.project_files import (
     write_file,
 )
 from votesync_cli.cluster.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CheckFailed, EnvironmentFault, VotesyncError
 from votesync_cli.progress import print_warning
 
@@ -211,11 +211,9 @@ def _list_owned_paths(project: ComposeProject, claim: _Claim) -> Iterator[Path]:
 
 def _load_claim(claim: _Claim) -> ComposeProject | None:
     """Return the project of a claim, or None if its compose files are missing or invalid."""
-    try:
+    with suppress_and_log(VotesyncError):
         return load_project(replace(find_sources(claim.files[0], os.environ), files=claim.files))
-    except VotesyncError:
-        log_suppressed_error()
-        return None
+    return None
 
 
 def _has_cluster(project: ComposeProject) -> bool:

@@ -35,7 +35,7 @@ from votesync_cli.cluster.project.project_files import (
 from votesync_cli.cluster.project.recovery import RECOVERIES_FILE, RecoveryDir, is_installation_begun
 from votesync_cli.cluster.project.scripts import list_named_scripts
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CheckFailed, EnvironmentFault
 from votesync_cli.progress import is_showing_steps, print_note, print_progress
 
@@ -342,11 +342,9 @@ def _is_history_file(path: Path) -> bool:
 
 def _has_content(path: Path) -> bool:
     """Return whether a path is a file, or a directory that is not known to be empty."""
-    try:
+    with suppress_and_log(PermissionError):  # a container may run as another user
         return path.is_file() or (path.is_dir() and bool(list_entries(path)))
-    except PermissionError:  # a container may run as another user
-        log_suppressed_error()
-        return True
+    return True
 
 
 def start_fresh(project: ComposeProject, moves: list[Move]) -> None:

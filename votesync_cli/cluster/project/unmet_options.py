@@ -7,7 +7,7 @@ from collections.abc import Callable, Hashable, Iterable
 from node_runtime.protocol.config import TUNABLES, format_variable, read_tunable
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import CLIENT_VARIABLES, OPTIONS
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.debug_log import suppress_and_log
 
 _Reader = Callable[[ComposeProject], Iterable[Hashable]]
 
@@ -25,11 +25,9 @@ def _read_values(name: str, project: ComposeProject) -> set[Hashable]:
 
 def _read_variable(service: Service, variable: str, default: object = "") -> float | str:
     text = service.environment.get(variable) or format_variable(default)
-    try:
+    with suppress_and_log(ValueError):
         return float(text)
-    except ValueError:
-        log_suppressed_error()
-        return text.lower()
+    return text.lower()
 
 
 def _read_from_nodes(variable: str) -> _Reader:

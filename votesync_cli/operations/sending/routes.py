@@ -149,11 +149,9 @@ class ProjectRoute:
             return f"{error.message} {error.hint}".strip()
 
     def _read_last_lines(self, node: Service) -> Sequence[str]:
-        try:
+        with suppress_and_log(VotesyncError):  # a log that cannot be read proves nothing
             return self._engine.last_lines(self._project, node.name, _WATCHED_LINES)
-        except VotesyncError:  # a log that cannot be read proves nothing
-            log_suppressed_error()
-            return ()
+        return ()
 
     def send(self, data: bytes, first_time: int) -> Replies:
         """Deliver whole lines, and return their replies."""

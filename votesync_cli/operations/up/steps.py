@@ -21,7 +21,7 @@ from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.removal import describe_move
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.state import Intent
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import UsageError, VotesyncError
 from votesync_cli.evidence.runs import store
 from votesync_cli.global_options import GlobalOptions
@@ -191,11 +191,9 @@ def _begin_start(engine: Engine, global_options: GlobalOptions, draft: ComposeDr
 
 def previous_project(global_options: GlobalOptions, project: ComposeProject) -> ComposeProject:
     """Return the project of the old compose file, which says where its evidence is. Without an old file, return `project`."""
-    try:
+    with suppress_and_log(VotesyncError):
         return read_project(global_options)
-    except VotesyncError:
-        log_suppressed_error()
-        return project
+    return project
 
 
 def observe_draft(engine: Engine, draft: ComposeDraft, previous: ComposeProject) -> Sequence[ServiceState]:

@@ -22,7 +22,7 @@ from votesync_cli.cluster.engines.docker.images.identity import identify_contain
 from votesync_cli.cluster.engines.open_ports import NetworkCounters, OpenPorts, OpenSocket, find_peer_ports, format_address
 from votesync_cli.cluster.project.scripts import list_named_scripts
 from votesync_cli.cluster.project.services import Mount, Service
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 
 _MAX_LINKS = 40  # in one path, as in Linux
 # The tables in /proc/net, and the states of their sockets: listening, established, and without a peer.
@@ -108,12 +108,10 @@ def is_mounted(source: Path, inspected: Mapping[str, Any], target: str) -> bool 
     pid = inspected["State"].get("Pid")
     if not pid:
         return None
-    try:
+    with suppress_and_log(OSError):
         seen = os.stat(resolve_in_root(f"/proc/{pid}/root", target))
         return source.exists() and os.path.samestat(seen, source.stat())
-    except OSError:
-        log_suppressed_error()
-        return None
+    return None
 
 
 def read_container_ports(inspected: Mapping[str, Any], service: Service) -> OpenPorts | None:
@@ -172,7 +170,7 @@ def read_counters(path: Path) -> NetworkCounters | None:
 
     Each protocol has a line of names, followed by a line of values.
     """
-    try:
+    with suppress_and_log(OSError, LookupError, ValueError):
         rows = [line.split() for line in path.read_text("ascii").splitlines()]
         protocols = {
             names[0]: dict(zip(names, values, strict=False)) for names, values in zip(rows[::2], rows[1::2], strict=False)
@@ -181,9 +179,7 @@ def read_counters(path: Path) -> NetworkCounters | None:
         datagrams = int(protocols["Udp:"]["OutDatagrams"])
         tried, failed, accepted = (int(tcp[name]) for name in ("ActiveOpens", "AttemptFails", "PassiveOpens"))
         return NetworkCounters(tried, failed, accepted, datagrams, int(tcp["OutSegs"]))
-    except (OSError, LookupError, ValueError):
-        log_suppressed_error()
-        return None
+    return None
 
 
 def resolve_in_root(root: str, path: str) -> str:

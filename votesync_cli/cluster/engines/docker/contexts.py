@@ -15,7 +15,7 @@ from docker.errors import TLSParameterError
 from docker.tls import TLSConfig
 
 from votesync_cli.cluster.engines.docker.sdk_errors import DockerUnusable
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 
 DEFAULT_TLS_ADDRESS = "tcp://localhost:2376"  # where the docker command looks if a variable asks for TLS
 
@@ -81,11 +81,9 @@ def _find_config_directory() -> Path:
 
 def _read_current_context(config_file: Path) -> str:
     """Return the name of the current context. Like the docker command, use the default one if the file is unusable."""
-    try:
+    with suppress_and_log(OSError, ValueError, AttributeError):
         return str(json.loads(config_file.read_bytes()).get("currentContext") or "default")
-    except (OSError, ValueError, AttributeError):
-        log_suppressed_error()
-        return "default"
+    return "default"
 
 
 def _read_context(directory: Path, name: str) -> Endpoint:

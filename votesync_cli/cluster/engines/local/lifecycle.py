@@ -47,7 +47,7 @@ from votesync_cli.cluster.engines.parallel import complete_change
 from votesync_cli.cluster.engines.polling import poll_for, wait_until
 from votesync_cli.cluster.project.node_kinds import is_runtime_command, names_runtime
 from votesync_cli.cluster.project.project_files import write_file
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 from votesync_cli.programs import run_program
 
@@ -139,11 +139,9 @@ class Lifecycle:
 
     def find_exit_time(self, record: ServiceRecord) -> float | None:
         """Return when the supervisor wrote a service's exit code, in Unix seconds, or None if it has not."""
-        try:
+        with suppress_and_log(FileNotFoundError):
             return self._exit_file(record).stat().st_mtime
-        except FileNotFoundError:
-            log_suppressed_error()
-            return None
+        return None
 
     def read_log_offset(self, name: str) -> int:
         """Return the size that the log of a user's program had when that was last restarted."""

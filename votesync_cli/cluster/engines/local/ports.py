@@ -107,11 +107,9 @@ def _has_port(state: LocalState, port: int) -> bool:
 
 def _load_other_state(directory: Path) -> LocalState:
     """Return the state of another project. It is empty if that project is gone, or if this user cannot read it."""
-    try:
+    with suppress_and_log(EnvironmentFault):
         return load_state(directory)
-    except EnvironmentFault:
-        log_suppressed_error()
-        return LocalState(str(directory))
+    return LocalState(str(directory))
 
 
 def is_port_free(port: int, *, reuse: bool = True) -> bool:

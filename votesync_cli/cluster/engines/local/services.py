@@ -24,7 +24,7 @@ from votesync_cli.cluster.project.node_kinds import is_runtime_command
 from votesync_cli.cluster.project.peer_addresses import has_direct_peers, make_address_variables
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import LOOPBACK
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import EnvironmentFault, UsageError, advise_on_taken_port
 from votesync_cli.programs import run_program
 
@@ -190,8 +190,6 @@ def replace_missing_votesync(record: ServiceRecord) -> ServiceRecord:
 
 
 def _has_votesync(python: str, environment: Mapping[str, str]) -> bool:
-    try:
+    with suppress_and_log(OSError):
         return run_program([python, "-P", "-c", "import node_runtime"], env=environment, capture_output=True).returncode == 0
-    except OSError:
-        log_suppressed_error()
-        return False
+    return False

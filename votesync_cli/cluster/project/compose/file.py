@@ -213,11 +213,9 @@ def read_project_name(sources: ComposeSources, project: str | None = None) -> st
 
     Raises: UsageError.
     """
-    try:
+    with suppress_and_log(ComposeFileError, EnvironmentFault):
         return _resolve_name(sources, project, [read_text(path) for path in sources.files if path.exists()])
-    except (ComposeFileError, EnvironmentFault):
-        log_suppressed_error()
-        return _resolve_name(sources, project, ())
+    return _resolve_name(sources, project, ())
 
 
 def _resolve_name(sources: ComposeSources, project: str | None, texts: Iterable[str]) -> str:
@@ -237,11 +235,9 @@ def _name_in_text(text: str, sources: ComposeSources) -> str:
         log_suppressed_error()
         line = _NAME_LINE.search(text)
         name = ComposeDocument((sources.main.name, line[0])).data.get("name") if line else None
-    try:
+    with suppress_and_log(UnsetVariable, ValueError):
         return substitute_variables(str(name or ""), sources.environment.get)
-    except (UnsetVariable, ValueError):
-        log_suppressed_error()
-        return ""  # reading the whole file reports this with its line
+    return ""  # reading the whole file reports this with its line
 
 
 def read_text(path: Path) -> str:

@@ -25,7 +25,7 @@ from votesync_cli.cluster.project.compose.sources import read_env_file
 from votesync_cli.cluster.project.dependencies import JOINED, LINKED, STARTED
 from votesync_cli.cluster.project.node_kinds import role_of_command
 from votesync_cli.cluster.project.services import Build, Healthcheck, Logging, Mount, Port, Role, Service
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.durations import parse_duration
 from votesync_cli.errors import ComposeFileError, VotesyncError
 
@@ -403,11 +403,9 @@ def _env_files(fields: _Fields, directory: Path, environment: Mapping[str, str])
 
 
 def _read_command_words(fields: _Fields) -> tuple[str, ...]:
-    try:
+    with suppress_and_log(ComposeFileError):  # reported later, if the service is one of the cluster's
         return fields.get("command", _parse_command) or ()
-    except ComposeFileError:  # reported later, if the service is one of the cluster's
-        log_suppressed_error()
-        return tuple(re.findall(r"\w+", str(fields.raw["command"])))
+    return tuple(re.findall(r"\w+", str(fields.raw["command"])))
 
 
 def read_declared_role(source: ComposeDocument, name: str) -> str | None:

@@ -18,7 +18,7 @@ from votesync_cli.cluster.project.compose.parser import collect_error, count_con
 from votesync_cli.cluster.project.compose.peer_names import is_unknown_host
 from votesync_cli.cluster.project.services import Service
 from votesync_cli.cluster.project.spec import CLIENT_VARIABLES
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import ComposeFileError
 
 # The variables that the services read, apart from those that a setting declares.
@@ -96,11 +96,9 @@ def find_hand_written_problems(
 
 def _read_own_peers(node: Service) -> Mapping[int, Address]:
     """Return the PEERS of a node of the user's. One in another syntax is the node's own business."""
-    try:
+    with suppress_and_log(ConfigError):
         return {} if node.has_assumed_role else parse_peers("PEERS", node.environment.get("PEERS", ""))
-    except ConfigError:
-        log_suppressed_error()
-        return {}
+    return {}
 
 
 def _check_own_peer(
