@@ -113,9 +113,8 @@ def _survey_files(project: ComposeProject, observed: Sequence[ServiceState]) -> 
     lost = journals.find_lost_journals(project)
     voters = tuple(node.id for node in project.nodes)
     quorum = Quorum(voters, tuple(voter for voter in voters if voter not in lost))
-    foreign = ownership.find_foreign_data(project)
     return Survey(
-        foreign_data=foreign and (foreign.explanation, foreign.next_step),
+        foreign_data=ownership.find_foreign_data(project),
         broken_link=_survey_links(project),
         is_hard_linked=has_hard_linked_journals(project),
         name=project.name,

@@ -36,18 +36,6 @@ from votesync_cli.progress import print_warning
 _FORMAT = 1
 
 
-class ForeignData(NamedTuple):
-    """A path that leads to the data of another project. `owner` is the directory of that other project.
-
-    `explanation` and `next_step` are the two sentences of the error message.
-    """
-
-    path: Path
-    owner: Path
-    explanation: str
-    next_step: str
-
-
 class _Claim(NamedTuple):
     """The directory and the compose files of a project that may be the owner of some data."""
 
@@ -55,8 +43,8 @@ class _Claim(NamedTuple):
     files: tuple[Path, ...]
 
 
-def find_foreign_data(project: ComposeProject) -> ForeignData | None:
-    """Return the first of a project's directories or files that belongs to another project, or None."""
+def find_foreign_data(project: ComposeProject) -> tuple[str, str] | None:
+    """Return the problem and its solution, if one of a project's directories or files belongs to another project."""
     return _find_foreign(project, list_data_paths(project))
 
 
@@ -66,7 +54,7 @@ def require_own_data(project: ComposeProject) -> None:
     Raises: CheckFailed.
     """
     if foreign := find_foreign_data(project):
-        raise CheckFailed(foreign.explanation, foreign.next_step)
+        raise CheckFailed(*foreign)
 
 
 def describe_other_cluster(project: ComposeProject) -> tuple[str, str] | None:
@@ -87,7 +75,7 @@ def require_own_state(project: ComposeProject) -> None:
     Raises: CheckFailed.
     """
     if foreign := _find_foreign(project, _list_state_paths(project)):
-        raise CheckFailed(foreign.explanation, foreign.next_step)
+        raise CheckFailed(*foreign)
 
 
 def record_owner(project: ComposeProject) -> None:
@@ -162,8 +150,8 @@ def _list_recorded_paths(project: ComposeProject) -> Iterator[Path]:
             yield path
 
 
-def _find_foreign(project: ComposeProject, paths: Sequence[Path]) -> ForeignData | None:
-    """Return the first of these paths whose data belongs to another project, or None.
+def _find_foreign(project: ComposeProject, paths: Sequence[Path]) -> tuple[str, str] | None:
+    """Return the problem and its solution for the first of these paths whose data belongs to another project, or None.
 
     If the owner record of a path names this project, the path belongs to it, and no other project is looked at.
     """
@@ -254,7 +242,7 @@ def _list_files(directory: Path) -> list[Path]:
     return []
 
 
-def _describe_foreign(project: ComposeProject, path: Path, claim: _Claim) -> ForeignData:
+def _describe_foreign(project: ComposeProject, path: Path, claim: _Claim) -> tuple[str, str]:
     """Return the error message for a path of `project` that leads to the data of the project in `claim`."""
     owner = claim.directory
     kind = "directory" if path.is_dir() else "file"
@@ -265,7 +253,7 @@ def _describe_foreign(project: ComposeProject, path: Path, claim: _Claim) -> For
     next_step = f"For data of your own, {stop}{_describe_copying(project, path)}."
     if other is not None and path not in _list_state_paths(project) and not _is_copy(project, owner):
         next_step += f" To use the {kind} in turn, remove that cluster with `down -v` in its directory, then add --fresh here."
-    return ForeignData(path, owner, explanation, next_step)
+    return explanation, next_step
 
 
 def _describe_copying(project: ComposeProject, path: Path) -> str:

@@ -130,7 +130,8 @@ def test_a_moved_project_takes_its_data_along_and_a_later_copy_does_not(lab, par
     moved = lab.rename(lab.with_name("moved"))
     assert state_of(moved) is ProjectState.STOPPED
     record_owner(read(moved))
-    assert find_foreign_data(read(copy(moved, "lab"))).owner == moved
+    problem, _ = find_foreign_data(read(copy(moved, "lab")))
+    assert f"belongs to the project in {moved}," in problem
 
 
 def test_a_project_restored_in_its_place_has_the_data_and_the_one_moved_aside_does_not(lab):
@@ -208,7 +209,8 @@ def test_down_with_volumes_releases_the_output_directory_to_the_next_project(lab
     run(other, "generate --nodes 3")
     assert state_of(other) is ProjectState.FILE_ONLY, "only --fresh or recover touches the file"
     has_run(read(other))
-    assert find_foreign_data(read(lab)).owner == other
+    problem, _ = find_foreign_data(read(lab))
+    assert f"belongs to the project in {other}," in problem
     run(other, "down -v")
     assert state_of(lab) is ProjectState.FILE_ONLY
 

@@ -8,6 +8,7 @@ import pytest
 
 from tests.support.sketches import DATA, FILE, change_service, list_files, make_files, sketch_project
 from votesync_cli.cluster.project import ownership
+from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.services import Mount
 from votesync_cli.errors import CheckFailed
 
@@ -44,11 +45,10 @@ def test_a_copy_with_a_link_leads_to_the_data_of_its_original(tmp_path, part, ev
     else:
         record_start(lab, lab)
     copy = shutil.copytree(lab, tmp_path / "copy", symlinks=True)
-    foreign = find_foreign(copy)
-    assert foreign.path == copy / part
-    assert foreign.owner == lab
+    problem, solution = find_foreign(copy)
+    assert problem.startswith(f"{relative_to_cwd(copy / part)} belongs to the project in {lab},")
     assert find_foreign(lab) is None
-    assert foreign.next_step.endswith(f"that cluster, run `cp -RLp {copy} {copy}-own-own`, and use the new directory.")
+    assert solution.endswith(f"that cluster, run `cp -RLp {copy} {copy}-own-own`, and use the new directory.")
     lab.rename(tmp_path / "moved")
     assert find_foreign(copy) is None
 
@@ -92,11 +92,12 @@ def test_a_project_without_a_cluster_has_released_its_file(tmp_path):
     ],
 )
 def test_a_project_that_may_have_a_cluster_keeps_its_file(tmp_path, entry):
-    assert "stop or pause" in find_foreign(link_to_file_of_lab(tmp_path, of_lab=[entry])).next_step
+    assert "stop or pause" in find_foreign(link_to_file_of_lab(tmp_path, of_lab=[entry]))[1]
 
 
 def test_a_released_file_is_still_foreign_to_a_copy_that_has_journals(tmp_path):
-    assert find_foreign(link_to_file_of_lab(tmp_path, of_other=[f"{JOURNAL}/state"])).owner == tmp_path / "lab"
+    problem, _ = find_foreign(link_to_file_of_lab(tmp_path, of_other=[f"{JOURNAL}/state"]))
+    assert f"belongs to the project in {tmp_path / 'lab'}," in problem
 
 
 def test_a_file_belongs_to_the_project_that_was_last_recorded_as_its_owner(tmp_path):
@@ -129,7 +130,7 @@ def test_a_path_outside_of_a_project_is_its_own_only_while_it_has_a_compose_file
         for name in ("lab", "other")
     )
     ownership.record_owner(lab)
-    assert "name the copy in the compose file" in ownership.find_foreign_data(other).next_step
+    assert "name the copy in the compose file" in ownership.find_foreign_data(other)[1]
     lab.file.unlink()
     assert ownership.find_foreign_data(other) is None
 
@@ -166,7 +167,8 @@ def test_a_damaged_record_counts_as_none_and_is_written_again(tmp_path, content)
     make_files(tmp_path, f"lab/{COMPOSE}", "disk/", "lab/shared_data>disk", "copy/shared_data>disk")
     record_start(tmp_path / "copy", lab)
     (tmp_path / "disk" / RECORD).write_bytes(content)
-    assert find_foreign(tmp_path / "copy").owner == lab
+    problem, _ = find_foreign(tmp_path / "copy")
+    assert f"belongs to the project in {lab}," in problem
     ownership.record_owner(sketch_project(lab, 1))
     assert json.loads((tmp_path / "disk" / RECORD).read_text())["directory"] == str(lab)
 
@@ -188,7 +190,8 @@ def test_one_journal_of_two_keeps_the_file_from_nodes_without_data_directories(t
         "other/shared_data>lab/shared_data",
     )
     other = change_service(sketch_project(tmp_path / "other"), 1, volumes=())
-    assert ownership.find_foreign_data(other).owner == tmp_path / "lab"
+    problem, _ = ownership.find_foreign_data(other)
+    assert f"belongs to the project in {tmp_path / 'lab'}," in problem
 
 
 def test_the_histories_are_beside_the_file_wherever_that_is(tmp_path):
