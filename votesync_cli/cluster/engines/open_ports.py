@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Literal, NamedTuple
 
+from node_runtime.protocol.config import Address
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import CLIENT_PORT
 
@@ -181,12 +182,7 @@ def list_hidden_addresses(ports: OpenPorts) -> list[str]:
     reachable = {each.port for each in listening if not _is_hidden(ports, each)}
     needed = {ports.usual_port, *ports.peer_ports}
     hidden = (each for each in listening if each.port not in reachable and (each.port in needed or not reachable))
-    return sorted({format_address(each.host, each.port) for each in hidden})
-
-
-def format_address(host: str, port: int) -> str:
-    """Return a host and a port as they are written together."""
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+    return sorted({str(Address(each.host, each.port)) for each in hidden})
 
 
 def _is_hidden(ports: OpenPorts, socket: OpenSocket) -> bool:

@@ -1,4 +1,4 @@
-"""Makes a plain socket of a connection that reaches a node through the Docker Engine or through a supervisor."""
+"""Makes a plain socket that reaches a node directly, through the Docker Engine, or through a supervisor."""
 
 from __future__ import annotations
 
@@ -26,3 +26,13 @@ def start_tunnel(far: socket.socket, cleanup: contextlib.ExitStack, decode: Call
 
     threading.Thread(target=copy, name="tunnel", daemon=True).start()
     return ours
+
+
+def connect_directly(node_name: str, host: str, port: int, timeout: float) -> socket.socket:
+    """Return a connection to a node to which this machine has a route. Raises: CommandFailed."""
+    try:
+        connection = socket.create_connection((host, port), timeout)
+    except OSError as error:
+        raise CommandFailed(f"Cannot connect to {node_name}: {error.strerror or error}.", "") from None
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return connection

@@ -16,10 +16,11 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Literal
 
+from node_runtime.protocol.config import Address
 from votesync_cli.cluster.engines.base import Connection, ContainerFacts
 from votesync_cli.cluster.engines.docker import labels
 from votesync_cli.cluster.engines.docker.images.identity import identify_container_image
-from votesync_cli.cluster.engines.open_ports import NetworkCounters, OpenPorts, OpenSocket, find_peer_ports, format_address
+from votesync_cli.cluster.engines.open_ports import NetworkCounters, OpenPorts, OpenSocket, find_peer_ports
 from votesync_cli.cluster.project.scripts import list_named_scripts
 from votesync_cli.cluster.project.services import Mount, Service
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
@@ -155,7 +156,7 @@ def parse_unanswered(table: str) -> Iterator[str]:
         _, _, address, state, *_ = line.split()
         if state == _CONNECTING:
             host, port = _parse_address(address)
-            yield format_address(str(getattr(host, "ipv4_mapped", None) or host), port)
+            yield str(Address(str(getattr(host, "ipv4_mapped", None) or host), port))
 
 
 def _parse_address(address: str) -> tuple[ipaddress.IPv4Address | ipaddress.IPv6Address, int]:

@@ -16,6 +16,7 @@ from votesync_cli.cluster.engines.docker.helper_containers import ANY_PYTHON, cr
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
 from votesync_cli.cluster.engines.docker.tunnel import connect_through_exec
 from votesync_cli.cluster.engines.open_ports import OpenPorts, choose_port_to_connect, explain_unknown_port
+from votesync_cli.cluster.engines.tunnels import connect_directly
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import LOOPBACK
 from votesync_cli.debug_log import suppress_and_log
@@ -70,7 +71,7 @@ class CustomNodeConnector:
             assert ports is not None
             raise CommandFailed(f"Cannot connect to {node.display_name}: {explain_unknown_port(ports)}.", "")
         if self._may_have_route and _is_own_address(endpoint.gateway):
-            return _connect_directly(node, endpoint.address, port)
+            return connect_directly(node.display_name, endpoint.address, port, _CONNECT_TIMEOUT)
         address = f"{endpoint.address}:{port}"
         if links_container is not None:
             return connect_through_exec(self._api, links_container, node, address)
@@ -113,12 +114,3 @@ def _is_own_address(address: str) -> bool:
         probe.bind((address, 0))
         return bool(address)
     return False
-
-
-def _connect_directly(node: Service, address: str, port: int) -> socket.socket:
-    try:
-        connection = socket.create_connection((address, port), _CONNECT_TIMEOUT)
-    except OSError as error:
-        raise CommandFailed(f"Cannot connect to {node.display_name}: {error.strerror or error}.", "") from None
-    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    return connection

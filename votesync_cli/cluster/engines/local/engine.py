@@ -61,6 +61,7 @@ from votesync_cli.cluster.engines.local.state import (
 )
 from votesync_cli.cluster.engines.local.time_recording import restart_time_recorder, stop_time_recorder
 from votesync_cli.cluster.engines.open_ports import OpenPorts, choose_port_to_connect, explain_unknown_port, find_client_port
+from votesync_cli.cluster.engines.tunnels import connect_directly
 from votesync_cli.cluster.project.node_kinds import names_runtime
 from votesync_cli.cluster.project.project_files import hold_lock, make_directory, service_user
 from votesync_cli.cluster.project.services import ComposeProject, Service
@@ -293,12 +294,7 @@ class LocalEngine(Engine):
             if chosen is None:
                 raise CommandFailed(f"Cannot connect to {node.display_name}: {explain_unknown_port(ports)}.", "")
             port = chosen
-        try:
-            connection = socket.create_connection((LOOPBACK, port), _HEALTH_TIMEOUT)
-        except OSError as error:
-            raise CommandFailed(f"Cannot connect to {node.display_name}: {error.strerror or error}.", "") from None
-        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        return connection
+        return connect_directly(node.display_name, LOOPBACK, port, _HEALTH_TIMEOUT)
 
     def read_open_ports(self, project: ComposeProject, node: Service) -> OpenPorts | None:
         lifecycle = self._load_lifecycle(project, strict=True)
