@@ -144,16 +144,14 @@ def _has_ended_before(node: ServiceState, client: ServiceState) -> bool:
     return has_ended(node) and node.ended_at is not None and client.started_at is not None and node.ended_at < client.started_at
 
 
-def check_services(
-    engine: Engine, project: ComposeProject, *, with_clients: bool, observed: Sequence[ServiceState] | None = None
-) -> None:
+def check_services(engine: Engine, project: ComposeProject, *, with_clients: bool, observed: Sequence[ServiceState]) -> None:
     """Check that no node has exited, unless it may finish, or, once `up` has started the clients, that no client has failed.
 
     The error begins with the service that failed first. A node that crashes after it was ready gives only a warning, as long
     as the clients go on. Raises: CommandFailed, EnvironmentFault.
     """
     names = {service.name for service in project.services if with_clients or service.role != "client"}
-    services = [each for each in (engine.observe(project) if observed is None else observed) if each.service in names]
+    services = [each for each in observed if each.service in names]
     if not with_clients:  # otherwise the end of such a node may be why a client has failed
         services = [each for each in services if not _is_finished_node(project, each)]
     exited = [each for each in services if each.state in EXITED_STATES]

@@ -35,7 +35,7 @@ def end(lab, name, moment, lines=(), code=1):
 
 def fail_up(lab, observed=None):
     with pytest.raises(CommandFailed) as caught:
-        check_services(lab, lab.project, with_clients=True, observed=observed)
+        check_services(lab, lab.project, with_clients=True, observed=observed or lab.observe(lab.project))
     return caught.value.message
 
 
@@ -130,7 +130,7 @@ def test_a_handled_error_does_not_hide_the_last_words(lab):
 
 def test_up_only_warns_of_a_node_whose_clients_go_on(lab, capfd):
     end(lab, "node0", 100, TRACEBACK)
-    check_services(lab, lab.project, with_clients=True)
+    check_services(lab, lab.project, with_clients=True, observed=lab.observe(lab.project))
     assert "node0 | NameError" in capfd.readouterr().err
 
 

@@ -490,7 +490,8 @@ class DockerEngine(Engine):
     def run_command(
         self, project: ComposeProject, name: str, command: Sequence[str], stdin: bytes = b"", timeout: float = 10.0
     ) -> ExecResult:
-        return exec_in_container(self._api, self._container_id(project, name), name, command, stdin, timeout)
+        container = str(self._containers.find(project, name)["Id"])
+        return exec_in_container(self._api, container, name, command, stdin, timeout)
 
     def connect_to_node(self, project: ComposeProject, node: Service) -> socket.socket:
         summary = self._containers.find(project, node.name)
@@ -554,9 +555,6 @@ class DockerEngine(Engine):
         own_hash = summary["Labels"].get(labels.COMPOSE_HASH)  # Compose does not see a container that has none
         if own_hash and forecast is not None and labelled_service(summary) not in forecast.services:
             yield own_hash
-
-    def _container_id(self, project: ComposeProject, name: str) -> str:
-        return str(self._containers.find(project, name)["Id"])
 
     def _start_or_remove(self, project: ComposeProject, container: str, service: str) -> None:
         try:

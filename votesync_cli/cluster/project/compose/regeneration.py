@@ -11,29 +11,29 @@ from node_runtime.file_system import is_same_path
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.spec import OPTIONS, STANDALONE_DEFAULTS, format_option
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import ComposeFileError
 
 _SETTINGS_SECTION = re.compile(r"^x-votesync:\n(?:  .*\n)+", re.MULTILINE)
 
 
-def format_generate_command(words: str, settings: Mapping[str, Any], directory: Path) -> str:
-    """Return `generate` with these words, and with the options that keep the `settings` of the project in `directory`.
+def format_generate_command(settings: Mapping[str, Any], directory: Path) -> str:
+    """Return `generate --force` with the options that keep the `settings` of the project in `directory`.
 
     Return "" if no such command works in the current directory, which `generate` makes that of a custom node.
     """
     if settings.get("node") and not is_same_path(directory / str(settings.get("node_dir", ".")), Path.cwd()):
         return ""
     defaults = {name: option.default for name, option in OPTIONS.items()}
-    parts = ["generate", words]
+    parts = ["generate", "--force"]
     if settings.get("standalone"):
         defaults |= STANDALONE_DEFAULTS
-        parts.append("" if "--standalone" in words.split() else "--standalone")
+        parts.append("--standalone")
     for name, default in defaults.items():
         value = settings.get(name, OPTIONS[name].default)
         if value not in (None, default):
             parts.append(format_option(name, value.replace("$$", "$") if isinstance(value, str) else value))
-    return format_command(" ".join(filter(None, parts)))
+    return format_command(" ".join(parts))
 
 
 def advise_on_invalid_line(path: Path, text: str) -> str:
@@ -43,10 +43,8 @@ def advise_on_invalid_line(path: Path, text: str) -> str:
     nodes run, so the file cannot be written again.
     """
     section = _SETTINGS_SECTION.search(text)
-    try:
+    settings: Mapping[str, Any] = {}
+    with suppress_and_log(ComposeFileError):
         settings = ComposeDocument((path.name, section[0])).settings if section else {}
-    except ComposeFileError:
-        log_suppressed_error()
-        settings = {}
-    command = format_generate_command("--force", settings, path.parent) if settings else ""
+    command = format_generate_command(settings, path.parent) if settings else ""
     return f"Fix that line, or recreate the file with {command}." if command else "Fix that line."
