@@ -14,6 +14,7 @@ from typing import Literal, NamedTuple
 from node_runtime.protocol.config import Address
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import CLIENT_PORT
+from votesync_cli.errors import CommandFailed
 
 EXPECTED_PORT_SECONDS = 30.0  # how long after its start a node without PORT is expected to listen
 _POSSIBLE_PORT_SECONDS = 2.0  # how long `up` lets a node that has one port take to open a second one
@@ -212,6 +213,10 @@ def name_ports(ports: OpenPorts, *, marks_loopback: bool = False) -> list[str]:
     return names
 
 
-def explain_unknown_port(ports: OpenPorts) -> str:
-    """Return why there is no port to connect to."""
-    return f"it has no PORT, and {describe_ports(ports)}. If it has a port for clients, set PORT in the compose file"
+def require_port_to_connect(project: ComposeProject, node: Service, ports: OpenPorts) -> int:
+    """Return the port of a node that may get requests. Raises: CommandFailed if there is none."""
+    port = choose_port_to_connect(project, ports)
+    if port is None:
+        reason = f"it has no PORT, and {describe_ports(ports)}. If it has a port for clients, set PORT in the compose file"
+        raise CommandFailed(f"Cannot connect to {node.display_name}: {reason}.", "")
+    return port

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 from votesync_cli.cluster.engines.docker.helper_containers import ANY_PYTHON, create_helper
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
 from votesync_cli.cluster.engines.docker.tunnel import connect_through_exec
-from votesync_cli.cluster.engines.open_ports import OpenPorts, choose_port_to_connect, explain_unknown_port
+from votesync_cli.cluster.engines.open_ports import OpenPorts, require_port_to_connect
 from votesync_cli.cluster.engines.tunnels import connect_directly
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import LOOPBACK
@@ -66,10 +66,7 @@ class CustomNodeConnector:
         if summary.get("State") != "running" or endpoint is None:
             reason = "it is in no network" if summary.get("State") == "running" else "it is not running"
             raise CommandFailed(f"Cannot connect to {node.display_name}: {reason}.", "")
-        port = int(node.client_port) if ports is None else choose_port_to_connect(project, ports)
-        if port is None:
-            assert ports is not None
-            raise CommandFailed(f"Cannot connect to {node.display_name}: {explain_unknown_port(ports)}.", "")
+        port = int(node.client_port) if ports is None else require_port_to_connect(project, node, ports)
         if self._may_have_route and _is_own_address(endpoint.gateway):
             return connect_directly(node.display_name, endpoint.address, port, _CONNECT_TIMEOUT)
         address = f"{endpoint.address}:{port}"

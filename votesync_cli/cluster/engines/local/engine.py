@@ -60,7 +60,7 @@ from votesync_cli.cluster.engines.local.state import (
     save_state,
 )
 from votesync_cli.cluster.engines.local.time_recording import restart_time_recorder, stop_time_recorder
-from votesync_cli.cluster.engines.open_ports import OpenPorts, choose_port_to_connect, explain_unknown_port, find_client_port
+from votesync_cli.cluster.engines.open_ports import OpenPorts, find_client_port, require_port_to_connect
 from votesync_cli.cluster.engines.tunnels import connect_directly
 from votesync_cli.cluster.project.node_kinds import names_runtime
 from votesync_cli.cluster.project.project_files import hold_lock, make_directory, service_user
@@ -290,10 +290,7 @@ class LocalEngine(Engine):
         port = int(lifecycle.get_record(node.name).environment["PORT"])
         lifecycle.require_state(node.name, "running")  # otherwise the port may be another program's
         if "PORT" not in node.environment and not node.runs_votesync and (ports := self.read_open_ports(project, node)):
-            chosen = choose_port_to_connect(project, ports)
-            if chosen is None:
-                raise CommandFailed(f"Cannot connect to {node.display_name}: {explain_unknown_port(ports)}.", "")
-            port = chosen
+            port = require_port_to_connect(project, node, ports)
         return connect_directly(node.display_name, LOOPBACK, port, _HEALTH_TIMEOUT)
 
     def read_open_ports(self, project: ComposeProject, node: Service) -> OpenPorts | None:
