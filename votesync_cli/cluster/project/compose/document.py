@@ -29,7 +29,6 @@ from votesync_cli.cluster.project.compose.yaml_nodes import (
     NO_BREAK_SPACE,
     UNQUOTED,
     USE_PLAIN_SPACES,
-    YamlError,
     parse_documents,
 )
 from votesync_cli.cluster.project.old_versions import remove_version_guard
@@ -146,13 +145,9 @@ def _service_at(path: KeyPath) -> str | None:
 
 def _read_documents(name: str, text: str, environment: Mapping[str, str] | None) -> list[_YamlDocument]:
     """Return the documents of a file, without those that are empty or have only comments."""
-    try:
-        roots = parse_documents(text)
-    except YamlError as error:
-        raise ComposeFileError(name, error.line, error.problem, error.hint) from None
     parts = []
     characters = 0
-    for root in roots:
+    for root in parse_documents(name, text):
         if isinstance(root, yaml.MappingNode):
             parts.append(_YamlDocument(root, name, environment, characters))
             characters = parts[-1].characters

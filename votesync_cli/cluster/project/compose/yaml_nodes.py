@@ -14,6 +14,7 @@ import yaml
 
 from votesync_cli.cluster.project.compose.limits import MAX_DEPTH, MAX_VALUES, SIMPLIFY_HINT
 from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.errors import ComposeFileError
 
 UNQUOTED = "!unquoted"  # the tag of a scalar without quotes and without a tag of its own
 NO_BREAK_SPACE = "\xa0"  # text that was copied from a web page has them; YAML treats them as letters
@@ -22,55 +23,45 @@ USE_PLAIN_SPACES = "Replace it with an ordinary space."
 _LIBYAML = getattr(yaml, "CSafeLoader", yaml.SafeLoader)  # every wheel of PyYAML has it
 
 
-class YamlError(Exception):
-    """A text cannot be read. `hint` is empty if the line simply has to be fixed."""
-
-    def __init__(self, line: int, problem: str, hint: str = "") -> None:
-        super().__init__(problem)
-        self.line = line
-        self.problem = problem
-        self.hint = hint
-
-
 @lru_cache(maxsize=8)  # a `Cluster` reads the same file again for most of its calls
-def parse_documents(text: str) -> tuple[yaml.Node, ...]:
-    """Return the root of each document in the text.
+def parse_documents(name: str, text: str) -> tuple[yaml.Node, ...]:
+    """Return the root of each document in the text of the file `name`.
 
-    Raises: YamlError.
+    Raises: ComposeFileError.
     """
     if forbidden := yaml.reader.Reader.NON_PRINTABLE.search(text):
         line = text.count("\n", 0, forbidden.start()) + 1
-        raise YamlError(line, f"the character {forbidden[0]!r} is not allowed.")
+        raise ComposeFileError(name, line, f"the character {forbidden[0]!r} is not allowed.", "")
     try:
-        return _TreeBuilder().build(yaml.parse(text, _LIBYAML))
+        return _TreeBuilder(name).build(yaml.parse(text, _LIBYAML))
     except yaml.MarkedYAMLError as error:
         # Released versions wrote an emoji as two escaped surrogates, which only PyYAML's own parser reads.
         if "Unicode character escape" not in str(error.problem):
-            raise _syntax_error(error, text) from None
+            raise _syntax_error(error, name, text) from None
         log_suppressed_error()
     try:
-        return _TreeBuilder().build(yaml.parse(text, yaml.SafeLoader))
+        return _TreeBuilder(name).build(yaml.parse(text, yaml.SafeLoader))
     except yaml.MarkedYAMLError as error:
-        raise _syntax_error(error, text) from None
+        raise _syntax_error(error, name, text) from None
     except (ValueError, OverflowError) as error:
-        raise YamlError(1, f"invalid YAML: {error}.") from None
+        raise ComposeFileError(name, 1, f"invalid YAML: {error}.", "") from None
 
 
-def _syntax_error(error: yaml.MarkedYAMLError, text: str) -> YamlError:
+def _syntax_error(error: yaml.MarkedYAMLError, name: str, text: str) -> ComposeFileError:
     mark = error.problem_mark or error.context_mark
     line = mark.line + 1 if mark else 1
     reason = ", ".join(filter(None, (error.context, error.problem)))
     lines = text.split("\n")
     line_text = "".join(lines[line - 1 : line])
     if line_text.lstrip(" ").startswith("\t"):
-        return YamlError(line, "invalid YAML: the line is indented with a tab.", "Indent with spaces.")
+        return ComposeFileError(name, line, "invalid YAML: the line is indented with a tab.", "Indent with spaces.")
     if line_text.startswith("```"):
-        return YamlError(line, "invalid YAML: the line is a code fence of Markdown.", "Remove it.")
+        return ComposeFileError(name, line, "invalid YAML: the line is a code fence of Markdown.", "Remove it.")
     # A key with such a space after its colon runs on into the next line, where the parser gives up.
     for number in range(max(line - 1, 1), min(line, len(lines)) + 1):
         if NO_BREAK_SPACE in lines[number - 1]:
-            return YamlError(number, "invalid YAML: the line has a no-break space (U+00A0).", USE_PLAIN_SPACES)
-    return YamlError(line, f"invalid YAML: {reason}.")
+            return ComposeFileError(name, number, "invalid YAML: the line has a no-break space (U+00A0).", USE_PLAIN_SPACES)
+    return ComposeFileError(name, line, f"invalid YAML: {reason}.", "")
 
 
 @dataclass(slots=True)
@@ -86,7 +77,8 @@ class _Subtree:
 class _TreeBuilder:
     """Builds nodes from the events of a parser. An alias shares its node with the anchor, so nothing is copied."""
 
-    def __init__(self) -> None:
+    def __init__(self, name: str) -> None:
+        self._name = name
         self._roots: list[yaml.Node] = []
         self._open: list[_Subtree] = []  # the lists and mappings around the next value
         self._anchors: dict[str, _Subtree] = {}
@@ -120,11 +112,12 @@ class _TreeBuilder:
         return subtree
 
     def _resolve_alias(self, event: Any) -> _Subtree:
+        line = event.start_mark.line + 1
         subtree = self._anchors.get(event.anchor)
         if subtree is None:
-            raise YamlError(event.start_mark.line + 1, f"invalid YAML: there is no anchor &{event.anchor} before this alias.")
+            raise ComposeFileError(self._name, line, f"invalid YAML: there is no anchor &{event.anchor} before this alias.", "")
         if not subtree.is_complete:
-            raise YamlError(event.start_mark.line + 1, "this value contains itself.")
+            raise ComposeFileError(self._name, line, "this value contains itself.", "")
         self._count(subtree, event)
         return subtree
 
@@ -132,9 +125,11 @@ class _TreeBuilder:
         line = event.start_mark.line + 1
         self._size += subtree.size
         if self._size > MAX_VALUES:
-            raise YamlError(line, f"with its aliases expanded, the file has more than {MAX_VALUES:,} values.", SIMPLIFY_HINT)
+            problem = f"with its aliases expanded, the file has more than {MAX_VALUES:,} values."
+            raise ComposeFileError(self._name, line, problem, SIMPLIFY_HINT)
         if len(self._open) + subtree.height > MAX_DEPTH:
-            raise YamlError(line, f"lists and mappings are nested more than {MAX_DEPTH} levels deep.", SIMPLIFY_HINT)
+            problem = f"lists and mappings are nested more than {MAX_DEPTH} levels deep."
+            raise ComposeFileError(self._name, line, problem, SIMPLIFY_HINT)
 
     def _add(self, subtree: _Subtree) -> None:
         """Append a finished subtree to the list or mapping around it."""
