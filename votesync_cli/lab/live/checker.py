@@ -56,7 +56,7 @@ class FileChecker(threading.Thread):
                 unchanged_at = now
             elif self._watcher.is_busy():
                 self._publish_outdated(BUSY)
-            elif now >= next_check:
+            elif now >= next_check or checked_stamp[0] == 0:  # a verdict on the empty file must not stay
                 checked_stamp = stamp
                 cpu_before = _read_child_cpu_time()
                 self.check()

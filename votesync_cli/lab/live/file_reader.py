@@ -6,6 +6,7 @@ import io
 from dataclasses import replace
 from pathlib import Path
 
+from node_runtime.file_system import file_size
 from node_runtime.protocol.block_parser import split_incomplete_block
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.debug_log import log_suppressed_error
@@ -46,6 +47,10 @@ class SharedFileReader:
         self._position = 0
         self._line_count = 0  # before `_position`
         self._round_count = 0
+
+    def has_lost_rounds(self) -> bool:
+        """Return whether the file was emptied or removed after a whole round had been read."""
+        return file_size(self._path) < self._position
 
     def read_new_rounds(self) -> list[FileRound]:
         """Return the rounds that were closed since the last call, and the one that is open. For nodes without vote logs."""

@@ -159,11 +159,12 @@ class ClusterWatcher(threading.Thread):
 
     def _read_manual_actions(self, now: float) -> None:
         run = store.current_run(self.project)
-        if run is None:
-            return
-        if not self._logs_votes and run.path != self._run_path:  # such nodes do not log that `up --fresh` has replaced them
+        is_new_run = (run is not None and run.path != self._run_path) or self._file_reader.has_lost_rounds()
+        if is_new_run and not self._logs_votes:  # such nodes do not log that they have been replaced
             self._start_over()
             self._hub.reset()
+        if run is None:
+            return
         path = run.path / store.MANUAL_ACTIONS
         stamp = read_file_stamp(path)
         if stamp != self._actions_stamp:

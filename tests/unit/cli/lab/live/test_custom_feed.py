@@ -66,6 +66,16 @@ def test_each_message_is_shown_once_and_whole_without_waiting_for_its_separator(
     ]
 
 
+def test_the_reader_notices_that_the_user_has_removed_the_file(tmp_path):
+    file = tmp_path / "output.txt"
+    file.write_bytes(native_block(0, "c0", 9, "one") + SEPARATOR)
+    reader = SharedFileReader(file)
+    reader.read_new_rounds()
+    assert not reader.has_lost_rounds()
+    file.unlink()
+    assert reader.has_lost_rounds()
+
+
 def test_nodes_that_keep_printing_do_not_hide_the_file():
     feed = ExchangeFeed(NOW * 10**6)
     add_round(feed, [7])
