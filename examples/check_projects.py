@@ -500,7 +500,11 @@ def main() -> int:
     parser.add_argument("--seconds", type=int, default=120, help="how long to wait for a project's clients (%(default)s)")
     parser.add_argument("--messages", type=int, metavar="N", help="how many the assignment requires, of all clients together")
     parser.add_argument(
-        "--idle", type=int, default=20, metavar="SECONDS", help="end a run that writes nothing for so long (%(default)s)"
+        "--idle",
+        type=int,
+        default=20,
+        metavar="SECONDS",
+        help="end a run that writes nothing for so long (%(default)s); the feedback shows where it hangs only from 15 on",
     )
     parser.add_argument(
         "--pauses", type=int, default=45, metavar="SECONDS", help="limit of the test with slow nodes, or 0 (%(default)s)"
