@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import json
+import re
 import time
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -47,6 +49,15 @@ def choose_wait_seconds(limit: float, *, quiet_seconds: float) -> float:
     return min(limit, max(STALL_SECONDS, IDLE_SECONDS - quiet_seconds))  # `verify` shows no shorter stall
 
 
+def list_senders(clients: Sequence[Service]) -> list[str]:
+    """Return the clients of which a pass needs messages.
+
+    Any service that the project builds may be assumed to be a client, also a monitor. So its name has to support that guess.
+    """
+    supported = [each for each in clients if not each.has_assumed_role or re.search(r"client|\d", each.name.lower())]
+    return [client.name for client in supported or clients]
+
+
 def list_lagging_clients(before: Mapping[str, int], since: Mapping[str, int], running: int) -> list[str]:
     """Return the clients that are behind another one and have no message since the last fault, if one of them still runs."""
     if len(since) >= running:
@@ -84,7 +95,7 @@ class ChaosRun:
     outcomes: list[Outcome] = field(default_factory=list)
     unexpected_exits: dict[str, str] = field(default_factory=dict)
     start_errors: dict[str, str] = field(default_factory=dict)
-    _running_clients: int = 0
+    _running_clients: set[str] = field(default_factory=set)
     _pids: dict[str, int | None] = field(default_factory=dict)  # by service
     _lagging_clients: Sequence[str] = ()
     _down: dict[str, str] = field(default_factory=dict)  # by service: "start" or "unpause", which restores it
@@ -130,14 +141,16 @@ class ChaosRun:
         """
         with treat_termination_as_interrupt():
             try:
-                self._inject_all()
-            except KeyboardInterrupt:
-                message = "Interrupted: the faults are healed, and the cluster keeps running."
-                raise Interrupted(message, f"Run {format_command('verify')} to check what it wrote.") from None
+                with suppress(KeyboardInterrupt):
+                    self._inject_all()
+                    return
             finally:
                 self.undo()
                 self._print_last_news()
                 show_status_line("")
+        state = f"{', '.join(self._down)} could not be resumed" if self._down else "the faults are healed"
+        hint = f"Run {format_command('verify')} to check what it wrote."
+        raise Interrupted(f"Interrupted: {state}, and the cluster keeps running.", hint)
 
     def repeat_clients(self, names: Sequence[str]) -> None:
         """Start clients again that had finished before this run."""
@@ -156,7 +169,8 @@ class ChaosRun:
             if self.unexpected_exits:
                 return "crashed"
             since = self.growth.count_by_client(healed_size, self.growth.sizes[-1])
-            self._lagging_clients = list_lagging_clients(before, since, self._running_clients)
+            senders = self._running_clients.intersection(list_senders(self.project.repeatable_clients))
+            self._lagging_clients = list_lagging_clients(before, since, len(senders))
             if self.have_clients_ended:  # the nodes may still have messages, if the clients wait for no answers
                 if self.read_time() > max(healed_at, self.growth.times[-1]) + STALL_SECONDS:
                     return "finished"
@@ -177,14 +191,17 @@ class ChaosRun:
         facts = facts._replace(tested=are_tested.count(True))
         if has_histories(self.project):
             return facts._replace(has_histories=True)
-        earlier = self.growth.count_by_client(0, self.growth.sizes[0])
+        clients = len(list_senders(self.project.repeatable_clients))
+        shares_name = len(file.by_client) == 1 and clients > 1  # only their nodes tell such clients apart
+        earlier = self.growth.count_by_client(0, self.growth.sizes[0], by_node=shares_name)
+        counts = self.growth.count_by_client(0, file.size, by_node=True) if shares_name else file.by_client
         return facts._replace(
             untested=are_tested.count(False),
             minimum=MIN_MESSAGES,
             last_write=max(0, written_at - self.started_at),
-            clients=len(self.project.repeatable_clients),
+            clients=clients,
             written=max(0, file.messages - earlier.total()),
-            written_by_client=[max(0, count - earlier[name]) for name, count in file.by_client.items()],
+            written_by_client=[max(0, count - earlier[name]) for name, count in counts.items()],
             lagging_clients=self._lagging_clients,
             has_repeated_clients=self.has_repeated_clients,
             calm_messages=self._count_calm_messages() if ending == "stalled" else None,
@@ -373,7 +390,7 @@ class ChaosRun:
         self._pids = {observed.service: observed.pid for observed in services}
         clients = [observed for observed in services if observed.role == "client"]
         controls_clients = self.controls_clients
-        self._running_clients = sum(each.state not in EXITED_STATES for each in clients)
+        self._running_clients = {each.service for each in clients if each.state not in EXITED_STATES}
         self.have_clients_ended = bool(clients) and not (controls_clients or self._running_clients)
         for observed in services:
             if observed.state not in EXITED_STATES or observed.service in self._down:

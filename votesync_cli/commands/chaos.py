@@ -21,7 +21,7 @@ from votesync_cli.chaos import evaluation
 from votesync_cli.chaos.explanation import advise_next_step, show_violation
 from votesync_cli.chaos.inject import RESPONSE_TIMEOUT_S, allows_faults
 from votesync_cli.chaos.news import ChaosNews
-from votesync_cli.chaos.plan import CHAOS_KINDS, DEFAULT_KINDS, PlannedFault, draw_chaos_plan, schedule_table, without_roles
+from votesync_cli.chaos.plan import CHAOS_KINDS, DEFAULT_KINDS, draw_chaos_plan, schedule_table, without_roles
 from votesync_cli.chaos.results import MIN_MESSAGES, ChaosResult, find_inconclusive_reasons, timeline_table
 from votesync_cli.chaos.run import ChaosRun
 from votesync_cli.chaos.slow_plan import SLOW_KIND, SlowPlan, draw_delays
@@ -134,11 +134,10 @@ def chaos(
             fault_kinds = tuple(kind for kind in fault_kinds if kind not in LOCAL_KINDS)
             if not fault_kinds:
                 raise UsageError(f"--kinds {kinds} works only on votesync's own nodes.", "Choose others, or omit --kinds.")
-        steps = draw_chaos_plan(seed, for_, len(project.nodes), len(project.repeatable_clients), fault_kinds)
         options = [f"--kinds {','.join(fault_kinds)}"] if kinds else []
         options += [f"--for {for_:g}s"] if for_ != _DEFAULT_SECONDS else []
-        settings = _Settings(seed, for_, drain, " ".join([*options, f"--seed {seed}"]), SLOW_KIND in fault_kinds)
-        return _run_chaos(global_options, engine, project, () if settings.is_slow else steps, settings)
+        settings = _Settings(seed, for_, drain, " ".join([*options, f"--seed {seed}"]), fault_kinds)
+        return _run_chaos(global_options, engine, project, settings)
 
 
 def _show_schedule(seed: int, seconds: float, nodes: int, kinds: Sequence[str]) -> CommandResult:
@@ -155,7 +154,7 @@ class _Settings(NamedTuple):
     seconds: float
     drain: float
     options: str  # those that give the same schedule again
-    is_slow: bool
+    kinds: tuple[str, ...]
 
 
 def _parse_kinds(text: str | None) -> tuple[str, ...]:
@@ -224,7 +223,7 @@ def note_earlier_problems(nodes: Sequence[NodeStatus]) -> str:
 
 
 def _run_chaos(
-    global_options: GlobalOptions, engine: Engine, project: ComposeProject, steps: Sequence[PlannedFault], settings: _Settings
+    global_options: GlobalOptions, engine: Engine, project: ComposeProject, settings: _Settings
 ) -> ChaosResult | CommandResult:
     """Inject the faults, wait until the healed cluster has written everything, and verify the result."""
     engine.fetch_files(project)
@@ -232,23 +231,29 @@ def _run_chaos(
     if project.node_protocol or evaluation.has_histories(project):  # other nodes might write a request into the file
         wait_for_client_ports(engine, project)
         statuses = query_node_statuses(engine, project, RESPONSE_TIMEOUT_S)
-    if all(node.report.role_name is None for node in statuses):
-        steps = without_roles(steps)
     obstacle = note_earlier_problems(statuses) if statuses else ""
     recorder.ensure_open_run(project, engine.name)
     record = project.paths.chaos / f"{datetime.now(UTC):%Y%m%dT%H%M%S}-{settings.seed}"
     is_terminal = sys.stdout.isatty() and not global_options.json
-    run = _create_run(engine, project, steps, settings, record)
+    run = _create_run(engine, project, settings, record / "deeds.jsonl")
+    if all(node.report.role_name is None for node in statuses):
+        run.plan = without_roles(run.plan)
     run.is_brief = is_terminal and not project.node_kind.is_built_in
-    if is_terminal and is_progress_on_terminal() and not (run.is_brief or settings.is_slow):
-        run.news = ChaosNews(global_options, engine, project, agreed_leader(statuses))
-    _announce_run(run, settings, record)
+    is_slow = isinstance(run, SlowRun)
+    if run.is_brief or is_slow:
+        print_progress(f"Testing the nodes with {run.noun}s for up to {settings.seconds:g} s (seed {settings.seed}).")
+    else:
+        print_progress(f"Seed {settings.seed}: {len(run.plan)} faults in {settings.seconds:g} s, recorded in {record}.")
+        if is_terminal and is_progress_on_terminal():
+            run.news = ChaosNews(global_options, engine, project, agreed_leader(statuses))
+        else:
+            print_progress(_render_text([schedule_table(run.plan)]).rstrip())
     traffic = evaluation.ClientTraffic.begin(project)
     # Nodes with a protocol of their own never say that they are healthy.
     only_listen = not (project.node_kind.has_admin_socket or any(node.is_healthy for node in statuses))
     with run.news.follower if run.news else contextlib.nullcontext():
         _inject_faults(run, record)
-        if settings.is_slow:  # it may end early
+        if is_slow:  # it may end early
             settings = settings._replace(seconds=round(run.read_time() - run.started_at, 1))
         ending, failures = _wait_for_nodes(run, traffic, settings.drain, only_listen=only_listen)
     checked = _check_file(run, ending)
@@ -256,12 +261,12 @@ def _run_chaos(
         failures += run.confirm_two_writers(checked.report, checked.evidence)
     result = _judge_run(run, checked, traffic, settings, ending, failures, obstacle)
     _save_verdict(checked.run_evidence, result)
-    if run.plan or not settings.is_slow:
+    if run.plan or not is_slow:
         record_verdict(checked.run_evidence, "chaos", result.to_json())
     # This follows the check, since a correct node need not survive the end of its client.
     if run.stops_clients(ending) and not run.controls_clients:
         run.print_step("Stopping the clients. The nodes keep running.")
-        problems = evaluation.stop_clients(engine, project, is_quick=settings.is_slow)
+        problems = evaluation.stop_clients(engine, project, is_quick=is_slow)
         show_status_line("")
         for problem in problems:
             print_progress(problem)
@@ -274,26 +279,16 @@ def _run_chaos(
     return replace(result, report=replace(checked.report, is_brief=True).page) if is_terminal else result
 
 
-def _create_run(
-    engine: Engine, project: ComposeProject, steps: Sequence[PlannedFault], settings: _Settings, record: Path
-) -> ChaosRun:
+def _create_run(engine: Engine, project: ComposeProject, settings: _Settings, log: Path) -> ChaosRun:
     def check_now() -> Report:
         return check_run(find_project_evidence(project, engine), CheckOptions(saves="never")).report
 
-    log = record / "deeds.jsonl"
-    if not settings.is_slow:
-        return ChaosRun(engine, project, steps, log)
-    delays = SlowPlan(len(project.nodes), draw_delays(settings.seed, len(project.nodes)))
-    return SlowRun(engine, project, steps, log, delays=delays, seconds=settings.seconds, check_run=check_now)
-
-
-def _announce_run(run: ChaosRun, settings: _Settings, record: Path) -> None:
-    if run.is_brief or settings.is_slow:
-        print_progress(f"Testing the nodes with {run.noun}s for up to {settings.seconds:g} s (seed {settings.seed}).")
-        return
-    print_progress(f"Seed {settings.seed}: {len(run.plan)} faults in {settings.seconds:g} s, recorded in {record}.")
-    if run.news is None:
-        print_progress(_render_text([schedule_table(run.plan)]).rstrip())
+    nodes = len(project.nodes)
+    if SLOW_KIND in settings.kinds:
+        delays = SlowPlan(nodes, draw_delays(settings.seed, nodes))
+        return SlowRun(engine, project, (), log, delays=delays, seconds=settings.seconds, check_run=check_now)
+    steps = draw_chaos_plan(settings.seed, settings.seconds, nodes, len(project.repeatable_clients), settings.kinds)
+    return ChaosRun(engine, project, steps, log)
 
 
 def _inject_faults(run: ChaosRun, record: Path) -> None:
@@ -394,7 +389,7 @@ def _judge_run(
         )
     else:
         counts = replace(counts, under_load=seen.tested)
-    seen = seen._replace(tested=seen.tested if settings.is_slow else counts.under_load, failures=failures, doubts=doubts)
+    seen = seen._replace(tested=seen.tested if seen.required_delays else counts.under_load, failures=failures, doubts=doubts)
     # Once the clients were stopped, the state of the services shows nothing about the program.
     facts = facts._replace(chaos=seen, state=RunState() if run.controls_clients else facts.state)
     outcome, _, evidence = decide_outcome(facts)

@@ -181,7 +181,8 @@ def _list_signs(facts: RunFacts) -> list[Finding]:
     """Return what is probably wrong, although no rule can prove it."""
     signs = [*facts.state.problems, *facts.file.problems]
     finished = len(facts.state.finished_clients)
-    if 0 < facts.file.senders < finished and not facts.file.is_lossless:
+    has_all_clients = facts.chaos and 0 < facts.chaos.clients <= len(facts.chaos.written_by_client)
+    if 0 < facts.file.senders < finished and not (facts.file.is_lossless or has_all_clients):
         signs.append(f"{finished} clients finished, but the file has messages of only {facts.file.senders}")
     return [Finding(Outcome.POSSIBLE_MISTAKE, sign) for sign in signs]
 
@@ -240,8 +241,8 @@ def _conclude_pass(facts: RunFacts) -> Conclusion:
     file = facts.file
     text = f"{_count_finished(facts, 'and')}{plural(file.messages, 'message')} are in {_count_rounds(file)}"
     chaos = facts.chaos
-    if chaos and file.messages == chaos.calm_messages:
-        text += ", as many as in the last run without faults"
+    if chaos and file.messages == chaos.calm_messages and not _has_all_messages(facts):
+        text += ", as many as in the last run without faults. If the clients had more to send, both runs hung"
     if file.has_uneven_numbers:
         text += ". But their numbers are not consecutive, which is a mistake if the clients are meant to count"
     if chaos and chaos.tested_writes:

@@ -15,7 +15,7 @@ from votesync_cli.chaos.inject import add_identity, send_to_all_nodes
 from votesync_cli.chaos.news import ChaosNews
 from votesync_cli.chaos.plan import PlannedFault, fault_requests
 from votesync_cli.chaos.results import Counts, Outcome, find_inconclusive_reasons
-from votesync_cli.chaos.run import ChaosRun
+from votesync_cli.chaos.run import ChaosRun, list_senders
 from votesync_cli.cluster.engines.base import LogLine, NodeStatus
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.project.services import ComposeProject
@@ -250,6 +250,28 @@ def test_the_schedule_begins_when_the_clients_are_restarted(project, monkeypatch
     monkeypatch.setattr(engine, "start", lambda *_: restarts.append(chaos.read_time()))
     chaos.execute()
     assert restarts[0] <= chaos.news.started_at <= chaos.outcomes[0].begun
+
+
+@pytest.mark.parametrize(
+    ("names", "is_assumed", "senders"),
+    [
+        pytest.param("cliente_a user2 monitor", True, "cliente_a user2", id="a monitor was taken for a client"),
+        pytest.param("client1 monitor", False, "client1 monitor", id="both are declared"),
+        pytest.param("left right", True, "left right", id="the names say nothing"),
+    ],
+)
+def test_a_pass_needs_no_messages_of_a_service_that_may_be_no_client(project, names, is_assumed, senders):
+    clients = [replace(project.clients[0], name=name, has_assumed_role=is_assumed) for name in names.split()]
+    assert list_senders(clients) == senders.split()
+
+
+def test_an_interrupted_run_does_not_call_a_paused_node_healed(project, monkeypatch):
+    monkeypatch.setattr("votesync_cli.chaos.run._UNDO_TIMEOUT_S", 0)
+    chaos, engine = run(project, step(1, "pause", "one", 0.0, 60.0), step(2, "client", "one", 0.1, 1.0))
+    engine.faults["kill client_5"] = KeyboardInterrupt()
+    engine.faults["unpause cluster_sync_5"] = CommandFailed("The engine refuses.", "")
+    with pytest.raises(Interrupted, match="cluster_sync_5 could not be resumed"):
+        chaos.execute()
 
 
 def test_a_node_that_cannot_be_unpaused_is_reported(project, monkeypatch, capsys):

@@ -67,7 +67,7 @@ RUNS = {
     "the file confirms it": (ROUNDS._replace(broken_rules=["unsorted"]), {"two_writers": "a and b"}, "mistake", "unsorted"),
     "quick clients": (LOCK, {"ending": "finished", "tested": 0, "tested_writes": 0}, "not-tested", "0.5 s apart"),
     "a short --for": (ROUNDS, {"tested": 1}, "not-tested", "Raise --for"),
-    "clients that never exit": (ROUNDS, STALLED | {"calm_messages": 60}, "no-mistake", "as many as in the last run"),
+    "clients that never exit": (ROUNDS, STALLED | {"calm_messages": 60}, "no-mistake", "more to send, both runs hung"),
     "a hang": (ROUNDS, STALLED | {"calm_messages": 90}, "not-finished", "wrote 90"),
     "the calm run was cut short": (ROUNDS, STALLED | {"calm_messages": 30}, "not-finished", "the file stopped"),
 }
