@@ -136,3 +136,8 @@ def test_progress_is_reported_only_for_work_that_takes_a_while():
     with redirect_progress(lines.append):
         assert list(track_progress("abcd", "Reading", clock)) == list("abcd")
     assert lines == ["Reading: 50%"]
+
+
+def test_a_script_finds_the_fix_in_the_row_of_its_check():
+    (table,) = doctor.summarize_checks([Check("disk", False, "full", "make room")], is_piped=True).page
+    assert table.rows == (("disk", "MISSING", "full", "make room"),)
