@@ -22,8 +22,9 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from docker.api.client import APIClient
+from docker.errors import create_api_error_from_http_exception
 from docker.types import CancellableStream
-from requests import Response
+from requests import HTTPError, Response
 from requests.exceptions import ChunkedEncodingError
 
 from votesync_cli.cluster.engines.base import LineFilter, LogLine
@@ -183,8 +184,7 @@ def request_log(api: APIClient, container: str, *, may_idle: bool = False, **opt
     response = api.get(
         url, params={"stdout": 1, "stderr": 1, **options}, stream=True, timeout=None if may_idle else api.timeout
     )
-    client: Any = api  # the SDK has no public way to raise its error for a response
-    client._raise_for_status(response)
+    _check_status(response)
     return response
 
 
@@ -195,6 +195,14 @@ def raw_log(service: str, request: Callable[[], Response]) -> Iterator[bytes]:
     """
     with translate_sdk_errors(f"read the log of {service}"), request() as response:
         yield from strip_frame_headers(response.iter_content(_CHUNK_BYTES))
+
+
+def _check_status(response: Response) -> None:
+    """If the response is an error, raise the SDK's exception, which contains the engine's explanation."""
+    try:
+        response.raise_for_status()
+    except HTTPError as error:
+        create_api_error_from_http_exception(error)
 
 
 def strip_frame_headers(chunks: Iterable[bytes]) -> Iterator[bytes]:
