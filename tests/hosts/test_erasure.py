@@ -48,6 +48,14 @@ def test_a_directory_without_the_keys_erases_a_cluster_only_after_taking_it_over
     assert other.votesync("file", "--messages") == "saved\n"
 
 
+@pytest.mark.parametrize("steps", [["down --no-keep"], ["down", "up --no-wait"]], ids=["not kept", "starting"])
+def test_the_owner_erases_its_cluster(lab, steps):
+    start(lab, 1)
+    for command in (*steps, "down -v"):
+        lab.votesync(*command.split())
+    assert lab.directory.name not in lab.machines.docker(1, "config", "ls", "--format", "{{.Labels}}")
+
+
 def test_a_majority_confirms_the_copy(lose_host, lab):
     start(lab, 3)
     lose_host(3)

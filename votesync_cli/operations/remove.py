@@ -93,6 +93,7 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
         others += removal.remove_journals(project)
     selection.record_engine(project, None)
     if has_nodes:
+        engine.release_remote_files(project, needs_copy=record)
         recorder.drop_run(project, engine.name)
         release_spare_copy(project)
     other_containers = () if project.services else engine.list_other_containers(project)

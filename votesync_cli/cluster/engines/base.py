@@ -288,6 +288,10 @@ class Engine(Protocol):
         """
         return
 
+    def release_remote_files(self, project: ComposeProject, *, needs_copy: bool) -> None:
+        """Record for `check_discard` that the files of the removed nodes were copied here, or that the user wants no copy."""
+        return
+
     def discard_remote_data(self, project: ComposeProject, names: Collection[str] | None = None) -> Sequence[str]:
         """Erase the data that these services (default: all) have on other hosts, so that `create` starts them empty.
 

@@ -8,12 +8,11 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
-from node_runtime.file_system import is_same_path
 from votesync_cli.advice import ProjectFlags, format_command
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine, ServiceState, no_such_service_error
 from votesync_cli.cluster.engines.existing import describe_other_containers, find_existing_services
-from votesync_cli.cluster.engines.journal_facts import read_directory_facts
+from votesync_cli.cluster.engines.journal_facts import find_journal_place, read_directory_facts
 from votesync_cli.cluster.engines.log_files import lines_from_chunks
 from votesync_cli.cluster.engines.other_cluster import check_assumed_roles
 from votesync_cli.cluster.project.compose import file as files
@@ -23,7 +22,6 @@ from votesync_cli.cluster.project.compose_reading import find_current_compose
 from votesync_cli.cluster.project.journal_place import Place, locate_journals
 from votesync_cli.cluster.project.loading import load_project
 from votesync_cli.cluster.project.ownership import require_own_state
-from votesync_cli.cluster.project.path_text import decode_path, read_start_directory
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import BASE_IMAGE_VARIABLE, DEFAULT_BASE_IMAGE
 from votesync_cli.debug_log import log_suppressed_error
@@ -201,11 +199,8 @@ def open_engine(
         # The engines of this machine know from which directory each service was started, and see no others.
         swarm = engine.inspect_hosts(project)
         place = locate_journals(read_directory_facts(project), swarm) if swarm else Place.HERE
-        if swarm and place is Place.HOSTS:
-            recorded = read_start_directory(project.directory) or project.directory  # older releases tell the swarm nothing
-            origins = [Path(decode_path(text)) for text in swarm.started_from] or [recorded]
-            if not any(is_same_path(origin, project.directory) for origin in origins):
-                print_note(escape_codes(f"This is the swarm's cluster {project.name}, which was started from {origins[-1]}."))
+        if swarm and swarm.other_directory:
+            _mention_other_directory(project, place, escape_codes(str(swarm.other_directory)))
         if place.is_foreign:
             problem = f"The swarm has another cluster named {project.name} than the one whose messages are in this directory."
             if only_reads:
@@ -215,6 +210,16 @@ def open_engine(
             else:
                 raise CheckFailed(problem, _advise_on_foreign_cluster(global_options, project))
         yield engine
+
+
+def _mention_other_directory(project: ComposeProject, place: Place, directory: str) -> None:
+    if place is Place.HOSTS:
+        print_note(f"This is the swarm's cluster {project.name}, which was started from {directory}.")
+    elif place is Place.HERE and find_journal_place(project) is Place.HOSTS:  # the directory expects journals there
+        print_warning(
+            f"The swarm's cluster {project.name} was erased from {directory}, so the copy here may lack acknowledged messages."
+            " `down -v` saves the whole file in the directory where it runs: continue there."
+        )
 
 
 def _advise_on_foreign_cluster(global_options: GlobalOptions, project: ComposeProject) -> str:

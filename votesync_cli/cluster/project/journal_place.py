@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import Enum, auto
+from pathlib import Path
 
 
 class Place(Enum):
@@ -56,7 +57,7 @@ class SwarmFacts:
     has_services: bool = False
     is_older: bool = False  # its cluster is from before the directory's last recovery
     has_other_identity: bool = False
-    started_from: tuple[str, ...] = ()  # the directories that have created its nodes
+    other_directory: Path | None = None  # that has started its cluster, or discarded the last one, unless this one has
     discarded_generation: int = 0  # if it has no cluster: that of the last one
 
 

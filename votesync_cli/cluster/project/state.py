@@ -285,6 +285,7 @@ def _find_obstacles_to_move(survey: Survey, advice: _Advice) -> Iterator[Project
     step = f"To continue with the messages in this directory, run {recover}. {advice.start_over}"
     if change.has_only_copies:
         explanation = f"No host of this swarm has a journal of {survey.name}, and this directory has only copies of them."
+        explanation += " They may lack messages: if another directory ran `down -v`, that one has the whole file."
         yield ProjectDiagnosis(ProjectState.CANNOT_MOVE, explanation, step)
     if change.is_to_hosts and survey.has_journals and survey.lost:
         explanation = f"The journal of {_name_nodes(survey.lost)} is missing or unusable, so it cannot move to the swarm."

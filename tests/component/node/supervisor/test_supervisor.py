@@ -313,11 +313,12 @@ class OneService:
     def list_markers(self, project: ComposeProject, kind: str = "") -> set[str]:
         return set() if kind else self.marked
 
-    def add_marker(self, project: ComposeProject, name: str, *_: str) -> None:
+    def add_marker(self, project: ComposeProject, name: str, *_: str, **record: str) -> None:
         self.marked.add(name)
 
-    def remove_markers(self, project: ComposeProject, names: list[str]) -> None:
-        self.marked -= set(names)
+    def remove_markers(self, project: ComposeProject, names: list[str], kinds=()) -> None:
+        if not kinds:
+            self.marked -= set(names)
 
     def hosts(self) -> list[object]:
         return []

@@ -19,6 +19,10 @@ CONNECT_TIMEOUT = 2.0
 _REPLY_MARGIN = 5.0  # seconds that a reply may take beyond the timeout of the request
 
 
+class NotListening(EnvironmentFault):
+    """The host answers, but nothing listens on the supervisor's port."""
+
+
 class SupervisorReply(NamedTuple):
     """A supervisor's reply: the JSON header, and the bytes that follow it."""
 
@@ -97,7 +101,8 @@ def connect_supervisor(
             ) from None
         except OSError as error:
             problem = f"{title} cannot be reached at {address}:{port} ({error.strerror or error})."
-            raise EnvironmentFault(problem, f"Is the host up? {_advise_doctor()}") from None
+            error_class = NotListening if isinstance(error, ConnectionRefusedError) else EnvironmentFault
+            raise error_class(problem, f"Is the host up? {_advise_doctor()}") from None
         if isinstance(sock, ssl.SSLSocket) and expected not in {None, peer_identity(sock)[1:3]}:
             raise EnvironmentFault(f"At {address}:{port}, a service other than {title} answers.", _advise_doctor())
         yield SupervisorConnection(sock, title)

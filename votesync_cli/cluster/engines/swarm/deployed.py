@@ -13,6 +13,8 @@ from votesync_cli.cluster.engines.swarm import labels
 from votesync_cli.cluster.engines.swarm.labels import Host
 from votesync_cli.cluster.project.services import Role
 
+_UNSTARTED_STATES = {"new", "pending", "assigned", "accepted", "preparing", "ready", "rejected"}  # of a task
+
 
 @dataclass(frozen=True, slots=True)
 class SwarmService:
@@ -39,6 +41,7 @@ class SwarmService:
     is_on_manager: bool = False
     has_lost_host: bool = False  # its host was drained or removed
     is_host_down: bool = False
+    has_run: bool = True  # False if the swarm is known to have started no container for it
 
     @classmethod
     def from_api(cls, item: Mapping[str, Any], tasks: Sequence[Mapping[str, Any]], host: Host | None) -> SwarmService:
@@ -72,6 +75,7 @@ class SwarmService:
             is_on_manager=host is not None and host.is_manager,
             has_lost_host=host is None or host.availability != "active",
             is_host_down=host is not None and host.is_down,
+            has_run=host is None or any(task["Status"]["State"] not in _UNSTARTED_STATES for task in tasks),
         )
 
     @property

@@ -166,6 +166,9 @@ class SwarmEngine(Engine):
     def check_discard(self, project: ComposeProject, *, starts_over: bool = False) -> None:
         self._guard.check_discard(project, starts_over=starts_over)
 
+    def release_remote_files(self, project: ComposeProject, *, needs_copy: bool) -> None:
+        self._guard.release_files(project, needs_copy=needs_copy)
+
     def discard_remote_data(self, project: ComposeProject, names: Collection[str] | None = None) -> Sequence[str]:
         """Erase the files of existing services, and forget the volumes of all. They get new volumes, perhaps on other hosts.
 
@@ -217,7 +220,9 @@ class SwarmEngine(Engine):
         return target
 
     def measure_remote_output(self, project: ComposeProject) -> int | None:
-        return mirror.measure_output(self.supervisors, project)
+        names = self.supervisors.list_services(project).keys() & {node.name for node in project.nodes}
+        answers, _ = query_in_parallel(names, lambda name: self._volumes.list_sizes(project, name))
+        return max((sizes[mirror.REMOTE_OUTPUT] for sizes in answers.values() if mirror.REMOTE_OUTPUT in sizes), default=None)
 
     def list_remote_files(self, project: ComposeProject, name: str) -> Mapping[str, int]:
         return self._volumes.list_sizes(project, name)
@@ -261,6 +266,7 @@ class SwarmEngine(Engine):
         self._has_created = True
         self.manager.create(service.name, request)
         self.supervisors.clear_cache(project)
+        preflight.locate_adoption_record(project, generation_of(service)).unlink(missing_ok=True)
         if is_node and service.name not in self.manager.list_markers(project):
             self.first_starts.start_in_background(project, service.name, run)
 
@@ -302,10 +308,11 @@ class SwarmEngine(Engine):
         """Remove a service. Its process ends first, so that the next one finds the journal unlocked."""
         if service := self.supervisors.list_services(project).get(name):
             with suppress_and_log(VotesyncError):  # its host may be permanently gone
+                self.supervisors.wait_for_start(project, service)
                 self._stop_and_fetch_histories(project, name)
                 self.first_starts.undo_start(project, name)
             if name in self.manager.list_markers(project):
-                self._guard.record_file(project, name)
+                self._guard.record_file(project, service)
                 self.manager.add_marker(project, name, labels.RECORD, **service.record)
             self.manager.remove(project, name)
             self.supervisors.clear_cache(project)

@@ -1,26 +1,27 @@
 """Checks that a directory may give up the data on a swarm's hosts: the cluster is no later one, and its file is saved here.
 
-A node's file is known by its *fingerprint*: its size and the hash of its last bytes. After `down`, a host label has it.
+A node's file is known by its *fingerprint*: its size and the hash of its last bytes. After `down`, a marker has it.
 """
 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Collection, Mapping, Sequence
-from pathlib import Path
+import os
+from collections.abc import Collection
 
-from node_runtime.file_system import is_same_path
+from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.polling import query_in_parallel
 from votesync_cli.cluster.engines.swarm import labels, mirror, preflight
+from votesync_cli.cluster.engines.swarm.deployed import SwarmService
 from votesync_cli.cluster.engines.swarm.manager import SwarmManager
-from votesync_cli.cluster.engines.swarm.supervisors import Supervisors
+from votesync_cli.cluster.engines.swarm.supervisors import Supervisors, local_directory
 from votesync_cli.cluster.engines.swarm.volumes import VolumeReader
 from votesync_cli.cluster.project import journals, recovery
 from votesync_cli.cluster.project.certificates import authority_of
-from votesync_cli.cluster.project.path_text import decode_path, read_start_directory
-from votesync_cli.cluster.project.project_files import HISTORY_DIR
-from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.project.journal_place import SwarmFacts
+from votesync_cli.cluster.project.project_files import HISTORY_DIR, write_file
+from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CheckFailed, VotesyncError
 from votesync_cli.majority import is_majority
@@ -28,6 +29,7 @@ from votesync_cli.progress import print_warning
 
 _HASHED_BYTES = 64 * 1024
 _UNREAD = "unread"  # in place of the fingerprint of a node that did not answer
+_RELEASED = ".released"  # the suffix of the file with the fingerprints that need no further copy
 
 
 class ErasureGuard:
@@ -49,18 +51,21 @@ class ErasureGuard:
         has_keys = project.paths.tls.exists() and authority_of(project).fingerprint in authorities
         if starts_over and not (has_keys or services):
             return  # a new directory, such as a clean checkout, takes the name of a cluster that is down
-        if max(int(record.get(labels.GENERATION, 0)) for record in records) > _find_own_generation(project, records):
+        if not _is_own_generation(project, max(int(record.get(labels.GENERATION, 0)) for record in records)):
             problem = f"The swarm's cluster {project.name} was restored or recovered in another directory"
             raise _make_refusal(problem, "Run the command there.")
         if starts_over and (has_keys or project.paths.members.exists()):
             return
-        recorded = labels.read_host_labels(project, labels.FILE, self._manager.hosts())
-        if has_keys and project.paths.runs.exists() and not services and not recorded:
+        recorded = self._read_recorded(project)
+        started = {name for name, service in services.items() if service.has_run}
+        if has_keys and project.paths.runs.exists() and not started and not recorded:
             print_warning("An older votesync has taken this cluster down, so the copy of its file here could not be checked.")
             return
-        read = {name: value for name, value in recorded.items() if name not in services and value != _UNREAD}
-        saved = {name: _has_file(project, fingerprint) for name, fingerprint in read.items()}
+        released = _read_released(project, preflight.inspect_hosts(self._manager, project, services.values()))
+        read = {name: value for name, value in recorded.items() if name not in started and value != _UNREAD}
+        saved = {name: value in released or _has_file(project, value) for name, value in read.items()}
         if project.paths.tls.exists():  # a connection would create keys
+            query_in_parallel(nodes & started, lambda name: self._supervisors.wait_for_start(project, services[name]))
             saved |= self.save_files(project, nodes & services.keys())
         if not (all(saved.values()) and is_majority(len(saved), len(nodes))):
             missing = ", ".join(sorted(name for name in nodes if not saved.get(name)))
@@ -80,13 +85,29 @@ class ErasureGuard:
             print_warning(f"Could not copy the files of {name}: {error.message}")
         return {name: name not in errors and _has_file(project, value) for name, value in fingerprints.items()}
 
-    def record_file(self, project: ComposeProject, name: str) -> None:
-        """Record the fingerprint of a stopped node's file, which nobody can read once its service is removed."""
+    def record_file(self, project: ComposeProject, node: SwarmService) -> None:
+        """Record the fingerprint of a stopped node's file, which nobody can read once its service is removed.
+
+        The marker has the project's label, so the `down` of an older release, which cannot update it, removes it.
+        """
         fingerprint = _UNREAD
         with suppress_and_log(VotesyncError):
-            fingerprint = self._read_fingerprint(project, name)
-        if host := labels.host_of(project, name, self._manager.hosts()):
-            self._manager.label_host(host.id, {labels.placement_label(project, name, labels.FILE): fingerprint})
+            fingerprint = self._read_fingerprint(project, node.service)
+        if node.has_run or fingerprint != _UNREAD:
+            record = {labels.FINGERPRINT: fingerprint, labels.PROJECT: project.name}
+            self._manager.remove_markers(project, [node.service], [labels.FILE])
+            self._manager.add_marker(project, node.service, labels.FILE, **record)
+
+    def release_files(self, project: ComposeProject, *, needs_copy: bool) -> None:
+        """See `Engine.release_remote_files`."""
+        fingerprints = set(self._read_recorded(project).values()) - {_UNREAD}
+        if released := [each for each in fingerprints if not needs_copy or _has_file(project, each)]:
+            with suppress_and_log(VotesyncError):  # `down` works on a full disk, and `down -v` then asks for a copy
+                write_file(local_directory(project).with_suffix(_RELEASED), "\n".join(released))
+
+    def _read_recorded(self, project: ComposeProject) -> dict[str, str]:
+        markers = self._manager.read_markers(f"{labels.FILE}={project.name}")
+        return {marker[labels.SERVICE]: marker[labels.FINGERPRINT] for marker in markers}
 
     def _read_fingerprint(self, project: ComposeProject, name: str) -> str:
         size = self._volumes.list_sizes(project, name).get(mirror.REMOTE_OUTPUT, 0)
@@ -99,7 +120,8 @@ def _has_file(project: ComposeProject, fingerprint: str) -> bool:
     """Return whether a copy in the project's directory begins with the file that has this fingerprint."""
     size, digest = fingerprint.split()
     count = min(int(size), _HASHED_BYTES)
-    for path in journals.find_outputs(project) if project.nodes else ():
+    default_copies = project.directory.glob(f"{SHARED_DIR_NAME}/*/{OUTPUT_FILE}")
+    for path in journals.find_outputs(project) if project.nodes else default_copies:
         with suppress_and_log(OSError), path.open("rb") as copy:
             copy.seek(int(size) - count)
             if hashlib.sha256(copy.read(count)).hexdigest() == digest:
@@ -107,17 +129,22 @@ def _has_file(project: ComposeProject, fingerprint: str) -> bool:
     return count == 0
 
 
-def _find_own_generation(project: ComposeProject, records: Sequence[Mapping[str, str]]) -> int:
-    """Return the last generation that the directory has started or made. `status` and `up` also copy the swarm's one."""
+def _read_released(project: ComposeProject, swarm: SwarmFacts) -> list[str]:
+    """Return the fingerprints that `down` has released here. They count in a moved directory, but not in a copy."""
+    if swarm.other_directory is None or not os.path.exists(swarm.other_directory):
+        with suppress_and_log(OSError, ValueError):
+            return local_directory(project).with_suffix(_RELEASED).read_text("ascii").splitlines()
+    return []
+
+
+def _is_own_generation(project: ComposeProject, generation: int) -> bool:
+    """Return whether the directory has made or started this generation or a later one, and has not only heard of it."""
+    if preflight.locate_adoption_record(project, generation).exists():
+        return False
     if not project.nodes:
-        return recovery.current_generation(project)
-    histories = project.shared_dir.glob(f"{HISTORY_DIR}*/")  # `up --fresh` moves the records aside, but keeps the generation
-    recovered = [int(record.get("generation", 0)) for history in histories for record in recovery.read_recoveries(history)]
-    origins = [Path(decode_path(record[labels.DIRECTORY])) for record in records if labels.DIRECTORY in record]
-    own_paths = project.directory, read_start_directory(project.directory) or project.directory  # it may be a copy
-    if origins and not any(is_same_path(origin, path) for origin in origins for path in own_paths):
-        return max(recovered, default=0)
-    return max([*recovered, *map(recovery.generation_of, project.nodes)])
+        return generation <= recovery.current_generation(project)
+    recovered = [int(record.get("generation", 0)) for record in recovery.read_recoveries(project.shared_dir / HISTORY_DIR)]
+    return generation <= max([*recovered, *map(recovery.generation_of, project.nodes)])
 
 
 def _make_refusal(problem: str, hint: str) -> CheckFailed:

@@ -24,6 +24,8 @@ AUTHORITY = "io.votesync.authority"  # the CA whose certificates the service's s
 SETTINGS = "io.votesync.settings"  # the hash of a service's settings that is the same in every directory
 HAS_JOURNAL = "io.votesync.mark"  # on a Docker config object: a node has a journal, wherever that is now
 MEMBER_REMOVED = "io.votesync.left"  # on a Docker config object: a member was removed, so the next node with its id is new
+FILE = "io.votesync.file"  # on a Docker config object: a removed node's file has the following label's fingerprint
+FINGERPRINT = "io.votesync.fingerprint"
 RECORD = "io.votesync.record"  # on a Docker config object: what a removed node ran with, in the following labels
 FIRST = "io.votesync.first"  # the number of nodes that the cluster began with
 GENERATION = "io.votesync.generation"
@@ -36,8 +38,7 @@ KEY = "io.votesync.key"  # the name of the secret with the key
 HEARTBEAT = "io.votesync.heartbeat"
 # On a host, followed by `.<project>.<service>`:
 VOLUME = "votesync"
-FILE = "io.votesync.file"  # the fingerprint of the node's file when its service was last removed
-FORMER = "io.votesync.former"  # the node was here when its cluster was discarded; the value is that cluster's generation
+FORMER = "io.votesync.former"  # the node was here when its cluster was discarded: "<generation> <discarding directory>"
 ADDRESS = "votesync.address"  # on a host: its address for the operator, if that differs from the one for other hosts
 
 

@@ -221,10 +221,10 @@ class SwarmManager:
         config_name = labels.file_name(project, kind.rpartition(".")[2], f" {name}{record or ''}".encode())
         self._create_once(f"mark {name}", lambda: self._api.create_config(config_name, name.encode(), labels=marker_labels))
 
-    def remove_markers(self, project: ComposeProject, names: Collection[str] | None = None) -> None:
-        """Allow these nodes to start with an empty journal again. Without `names`, allow all of them, as a new cluster."""
-        kinds = [labels.MEMBER_REMOVED] if names is None else []
-        for kind in (*kinds, labels.RECORD, labels.HAS_JOURNAL):
+    def remove_markers(self, project: ComposeProject, names: Collection[str] | None = None, kinds: Sequence[str] = ()) -> None:
+        """Remove these nodes' markers. Without `kinds`, they may then start empty; without `names`, as a new cluster."""
+        former_members = [labels.MEMBER_REMOVED] if names is None else []
+        for kind in kinds or (*former_members, labels.RECORD, labels.HAS_JOURNAL, labels.FILE):
             for item in self._list("configs", {"label": [f"{kind}={project.name}"]}):
                 if names is None or item["Spec"]["Labels"][labels.SERVICE] in names:
                     self._remove("remove a marker", self._api.remove_config, item["ID"])
@@ -238,7 +238,7 @@ class SwarmManager:
         self._remove(f"remove {name}", self._api.remove_service, service_name(project, name))
 
     def teardown(self, project: ComposeProject) -> Sequence[str]:
-        """Remove services that are left, the network, the configs and the secrets."""
+        """Remove services that are left, the network, the secrets, and the configs that are not markers."""
         removed = [service.service for service in self.list_services(project)]
         for name in removed:
             self.remove(project, name)
@@ -246,7 +246,8 @@ class SwarmManager:
         removed += self._remove_networks(project)
         for kind, remove in ("config", self._api.remove_config), ("secret", self._api.remove_secret):
             for item in self._list(f"{kind}s", labels.swarm_filter(project)):
-                self._remove(f"remove a {kind}", remove, item["ID"])
+                if labels.FILE not in item["Spec"]["Labels"]:
+                    self._remove(f"remove a {kind}", remove, item["ID"])
         return removed
 
     def _remove_networks(self, project: ComposeProject) -> Sequence[str]:

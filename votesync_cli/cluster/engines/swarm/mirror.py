@@ -54,21 +54,6 @@ def has_other_cluster_here(project: ComposeProject) -> bool:
     return bool(find_local_journals(project)) and not runs_on_swarm(project)
 
 
-def measure_output(supervisors: Supervisors, project: ComposeProject) -> int | None:
-    """Return the size of the longest output file of the project's nodes. None if no node that has one answers.
-
-    Raises: EnvironmentFault.
-    """
-
-    def measure(name: str) -> list[int]:
-        with supervisors.connect(project, name) as connection:
-            return [file.size for file in remote_files(connection) if file.name == REMOTE_OUTPUT]
-
-    existing = supervisors.list_services(project)
-    answers, _ = query_in_parallel([node.name for node in project.nodes if node.name in existing], measure)
-    return max((size for sizes in answers.values() for size in sizes), default=None)
-
-
 def fetch_all(supervisors: Supervisors, project: ComposeProject) -> Mapping[str, VotesyncError]:
     """Copy histories, then journals, then output files. Return the errors by service.
 

@@ -8,9 +8,10 @@ from collections.abc import Collection, Mapping, Sequence
 
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.polling import poll_for
-from votesync_cli.cluster.engines.swarm.labels import FILE, FORMER, VOLUME, Host, host_of, placement_label, read_host_labels
+from votesync_cli.cluster.engines.swarm.labels import FORMER, VOLUME, Host, host_of, placement_label, read_host_labels
 from votesync_cli.cluster.engines.swarm.manager import ELECTION_TIMEOUT, SwarmManager
 from votesync_cli.cluster.engines.swarm.supervisors import Supervisors
+from votesync_cli.cluster.project.path_text import encode_resolved_path
 from votesync_cli.cluster.project.project_files import HISTORY_DIR, translate_os_errors
 from votesync_cli.cluster.project.recovery import RecoveryDir, current_generation
 from votesync_cli.cluster.project.services import ComposeProject, Service
@@ -81,12 +82,13 @@ def place_services(manager: SwarmManager, supervisors: Supervisors, project: Com
 def remove_placement(manager: SwarmManager, project: ComposeProject, names: Collection[str] | None) -> set[str]:
     """Remove the placement labels of these services, and return those that had one. For all (None), record the nodes' hosts."""
     nodes = manager.list_markers(project) if names is None else set()
+    former = f"{current_generation(project)} {encode_resolved_path(project.directory)}"
     removed = set[str]()
     for host in manager.hosts():
         leaving = {name for name in read_host_labels(project, VOLUME, [host]) if names is None or name in names}
-        changes = dict.fromkeys(placement_label(project, name, kind) for name in leaving for kind in (VOLUME, FILE))
-        for name in nodes:
-            changes[placement_label(project, name, FORMER)] = str(current_generation(project)) if name in leaving else None
+        changes = dict.fromkeys(placement_label(project, name) for name in leaving)
+        for name in {*nodes, *read_host_labels(project, FORMER, [host])} if nodes else ():
+            changes[placement_label(project, name, FORMER)] = former if name in leaving else None
         if changes := {key: value for key, value in changes.items() if host.labels.get(key) != value}:
             manager.label_host(host.id, changes)
         removed |= leaving

@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
+from pathlib import Path
 
+from node_runtime.file_system import is_same_path
 from votesync_cli.advice import format_command, format_retry, quote_word
 from votesync_cli.cluster.engines import cluster_id
 from votesync_cli.cluster.engines.swarm import labels
 from votesync_cli.cluster.engines.swarm.deployed import SwarmService
 from votesync_cli.cluster.engines.swarm.manager import SwarmManager
-from votesync_cli.cluster.engines.swarm.supervisors import Supervisors
+from votesync_cli.cluster.engines.swarm.supervisors import Supervisors, local_directory
 from votesync_cli.cluster.project import journals, recovery
 from votesync_cli.cluster.project.certificates import authority_of
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.file import read_text
 from votesync_cli.cluster.project.journal_place import SwarmFacts
+from votesync_cli.cluster.project.path_text import decode_path, read_start_directory
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import node_service_name
@@ -54,15 +57,28 @@ def inspect_hosts(manager: SwarmManager, project: ComposeProject, services: Coll
     if not records or cluster_id.is_other_identity(project, _find_identity(records)):
         records = [*read_records(manager, project, services)]
     generations = [int(record[labels.GENERATION]) for record in records if labels.GENERATION in record]
-    discarded = {} if records else labels.read_host_labels(project, labels.FORMER, manager.hosts())
+    directories = [record[labels.DIRECTORY] for record in records if labels.DIRECTORY in record]
+    former = {} if records else labels.read_host_labels(project, labels.FORMER, manager.hosts())
+    discarded_generation, *discarded_from = max(former.values(), default="0").split(" ", 1)
     return SwarmFacts(
         has_journals=bool(records),
         has_services=bool(services),
         is_older=bool(generations) and max(generations) < recovery.current_generation(project),
         has_other_identity=bool(records) and cluster_id.is_other_identity(project, _find_identity(records)),
-        started_from=tuple(record[labels.DIRECTORY] for record in records if labels.DIRECTORY in record),
-        discarded_generation=max(map(int, discarded.values()), default=0),
+        other_directory=_find_other_directory(project, directories or discarded_from) if records or discarded_from else None,
+        discarded_generation=int(discarded_generation),
     )
+
+
+def _find_other_directory(project: ComposeProject, labeled: Iterable[str]) -> Path | None:
+    """Return the last of the directories in the swarm's labels, unless one is the project's. Older releases set no label."""
+    paths = [Path(decode_path(text)) for text in labeled] or [read_start_directory(project.directory) or project.directory]
+    return None if any(is_same_path(path, project.directory) for path in paths) else paths[-1]
+
+
+def locate_adoption_record(project: ComposeProject, generation: int) -> Path:
+    """Return a file that exists if the directory has read this generation from the swarm, and has created none of its nodes."""
+    return local_directory(project).with_suffix(f".adopted-{generation}")
 
 
 def _find_identity(records: Iterable[Mapping[str, str]]) -> str | None:
@@ -92,6 +108,8 @@ def restore_records(manager: SwarmManager, supervisors: Supervisors, project: Co
     generation = max(int(records[-1].get(labels.GENERATION, 0)), recovery.current_generation(project))
     if has_other_cluster or (first, generation) == (recorded, recovery.current_generation(project)):
         return False
+    if generation > recovery.current_generation(project):
+        write_file(locate_adoption_record(project, generation), "")
     recovery.record_generation(project, generation)
     write_file(project.paths.members, f"{count} {first}\n")
     return True

@@ -18,8 +18,13 @@ from typing import Any
 from node_runtime import tls
 from votesync_cli.cluster.engines.base import no_such_service_error
 from votesync_cli.cluster.engines.docker.sdk_errors import DockerUnusable
-from votesync_cli.cluster.engines.polling import query_in_parallel
-from votesync_cli.cluster.engines.swarm.connection import CONNECT_TIMEOUT, SupervisorConnection, connect_supervisor
+from votesync_cli.cluster.engines.polling import poll_for, query_in_parallel
+from votesync_cli.cluster.engines.swarm.connection import (
+    CONNECT_TIMEOUT,
+    NotListening,
+    SupervisorConnection,
+    connect_supervisor,
+)
 from votesync_cli.cluster.engines.swarm.deployed import SwarmService
 from votesync_cli.cluster.engines.swarm.manager import SwarmManager
 from votesync_cli.cluster.project.certificates import authority_of
@@ -31,6 +36,7 @@ from votesync_cli.errors import EnvironmentFault
 _SERVICES = "services.json"  # the last answer of the managers
 _MANAGER_TIMEOUT = 60.0  # seconds to wait for managers that are electing a leader
 _SHORT_MANAGER_TIMEOUT = 3.0  # the same, if their last answer is saved locally
+_START_TIMEOUT = 10.0  # seconds from the start of a container until its supervisor listens
 
 
 def local_directory(project: ComposeProject) -> Path:
@@ -90,6 +96,12 @@ class Supervisors:
         services = self.list_services(project)
         answers, errors = query_in_parallel(services, lambda name: self.ask(project, name, "look", 2.0))
         return {services[name].host for name in errors} - {services[name].host for name in answers}
+
+    def wait_for_start(self, project: ComposeProject, service: SwarmService) -> None:
+        """Wait briefly for a supervisor whose container is starting, as after `up --no-wait`. Raises: VotesyncError."""
+        for _ in poll_for(_START_TIMEOUT) if service.has_run and service.state != "dead" else ():
+            with suppress_and_log(NotListening), self.connect(project, service.service):
+                return
 
     def ask(self, project: ComposeProject, name: str, op: str, timeout: float = 10.0, **request: object) -> dict[str, Any]:
         """Send a single request, and return the header of its reply."""

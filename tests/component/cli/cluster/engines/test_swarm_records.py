@@ -19,7 +19,7 @@ from tests.support.stopped_cluster import OUTPUT, has_run
 from votesync_cli.cluster.deploy.exits import explain_timeout
 from votesync_cli.cluster.deploy.plan import effective_operations, plan
 from votesync_cli.cluster.engines import cluster_id, selection
-from votesync_cli.cluster.engines.context import read_project
+from votesync_cli.cluster.engines.context import open_engine, read_project
 from votesync_cli.cluster.engines.docker.sdk_errors import DockerUnusable
 from votesync_cli.cluster.engines.journal_facts import find_journal_place
 from votesync_cli.cluster.engines.swarm import labels
@@ -32,7 +32,6 @@ from votesync_cli.cluster.engines.swarm.supervisors import local_directory, sugg
 from votesync_cli.cluster.project import journals, recovery, uploads
 from votesync_cli.cluster.project.certificates import authority_of
 from votesync_cli.cluster.project.journal_place import Place
-from votesync_cli.cluster.project.recovery import record_recovery
 from votesync_cli.cluster.project.state import Intent, ProjectState
 from votesync_cli.errors import CheckFailed, EnvironmentFault, TimedOut
 from votesync_cli.evidence.runs import recorder
@@ -51,6 +50,7 @@ class Swarm:
         self.hosts = {name: {"Availability": "active", "Labels": {}} for name in ("vm1", "vm2", "vm3")}
         self.down = set()
         self.index = 0
+        self.task_state = None  # of each service's one task, if it has any
 
     def __getattr__(self, name):
         verb, _, kind = name.rpartition("_")
@@ -81,7 +81,8 @@ class Swarm:
         return [{"Id": "net"}]
 
     def tasks(self, filters):
-        return []
+        task = {"CreatedAt": "", "Status": {"State": self.task_state}}
+        return [task | {"ServiceID": name} for name in filters["service"] if self.task_state]
 
     def nodes(self):
         return [self.inspect_node(name) for name in self.hosts]
@@ -321,12 +322,11 @@ def test_the_suggested_manager_is_one_that_answers(tmp_path, monkeypatch):
 # --- giving up the hosts' data ---
 
 
-def record_files(swarm, files):
+def record_files(engine, project, files):
     """Leave what `down` records of each node's file. A node with None did not answer."""
-    for number, data in enumerate(files, 1):
-        if data is not None:
-            fingerprint = f"{len(data)} {hashlib.sha256(data).hexdigest()}"
-            swarm.hosts[f"vm{number}"]["Labels"][f"{labels.FILE}.demo.cluster_sync_{number}"] = fingerprint
+    for node, data in zip(project.nodes, files, strict=True):
+        fingerprint = "unread" if data is None else f"{len(data)} {hashlib.sha256(data).hexdigest()}"
+        engine.manager.add_marker(project, node.name, labels.FILE, **{labels.FINGERPRINT: fingerprint})
 
 
 @pytest.mark.parametrize(
@@ -338,9 +338,9 @@ def record_files(swarm, files):
         pytest.param([b""] * 3, "", id="nobody has written"),
     ],
 )
-def test_a_complete_copy_allows_giving_up_the_volumes_after_down(swarm, engine, project, files, copy):
+def test_a_complete_copy_allows_giving_up_the_volumes_after_down(engine, project, files, copy):
     stop(engine, project)
-    record_files(swarm, files)
+    record_files(engine, project, files)
     make_files(project.directory, f"shared_data/node_0/output.txt={copy}")
     engine.manager.teardown = lambda project: []
     remove_cluster(engine, project, volumes=True)
@@ -356,13 +356,81 @@ def test_a_complete_copy_allows_giving_up_the_volumes_after_down(swarm, engine, 
         pytest.param([None] * 3, id="down was run without the keys"),
     ],
 )
-def test_without_a_complete_copy_the_volumes_are_kept_after_down(swarm, engine, project, files):
+def test_without_a_complete_copy_the_volumes_are_kept_after_down(engine, project, files):
     stop(engine, project)
-    record_files(swarm, files)
+    record_files(engine, project, files)
     make_files(project.directory, "shared_data/node_0/output.txt=ab")
     with pytest.raises(CheckFailed, match="no confirmed copy"):
         remove_cluster(engine, project, volumes=True)
     assert engine.has_remote_journals(project)
+
+
+def test_no_keep_gives_up_the_file_in_its_own_directory_wherever_that_moves_but_not_in_a_copy(engine, project, tmp_path):
+    stop(engine, project)
+    record_files(engine, project, [b"ab"] * 3)
+    engine.release_remote_files(project, needs_copy=False)
+    engine.check_discard(project)
+    with pytest.raises(CheckFailed, match="no confirmed copy"):
+        engine.check_discard(describe(shutil.copytree(project.directory, tmp_path / "copy")))
+    moved = describe(project.directory.rename(tmp_path / "moved"))
+    engine.check_discard(moved)
+    record_files(engine, moved, [b"abc"] * 3)  # another directory has continued the cluster
+    with pytest.raises(CheckFailed, match="no confirmed copy"):
+        engine.check_discard(moved)
+
+
+def test_a_copy_that_down_has_made_may_be_deleted_but_a_failed_one_does_not_count(engine, project):
+    stop(engine, project)
+    record_files(engine, project, [b"ab"] * 3)
+    engine.release_remote_files(project, needs_copy=True)
+    with pytest.raises(CheckFailed, match="no confirmed copy"):
+        engine.check_discard(project)
+    make_files(project.directory, "shared_data/node_0/output.txt=ab")
+    engine.release_remote_files(project, needs_copy=True)
+    shutil.rmtree(project.shared_dir)
+    engine.check_discard(project)
+
+
+def test_a_fingerprint_holds_until_a_container_of_its_node_starts(swarm, engine, project):
+    record_files(engine, project, [b""] * 3)
+    swarm.task_state = "rejected"
+    engine.check_discard(project)
+    stop(engine, project)
+    engine.check_discard(project)
+    start(engine, project)
+    swarm.task_state = "failed"
+    with pytest.raises(CheckFailed, match="no confirmed copy"):
+        engine.check_discard(project)
+    stop(engine, project)
+    with pytest.raises(CheckFailed, match="no confirmed copy"):
+        engine.check_discard(project)
+
+
+def test_an_older_release_removes_the_fingerprints_that_it_cannot_update(swarm, engine, project):
+    swarm.task_state = "failed"
+    stop(engine, project)
+    project.paths.runs.mkdir()
+    swarm.networks = lambda filters: []
+    swarm.inspect_swarm = lambda: {"Spec": {}}
+    engine.teardown(project)
+    with pytest.raises(CheckFailed, match="no confirmed copy"):
+        engine.check_discard(project)
+    for config in swarm.configs(labels.swarm_filter(project)):  # the `down` of 0.16.0
+        swarm.remove_config(config["ID"])
+    engine.check_discard(project)
+
+
+def test_the_owner_learns_which_directory_has_erased_its_cluster(swarm, engine, project, monkeypatch, progress):
+    selection.record_last_engine(project, "swarm")
+    stop(engine, project)
+    copy = back_up(project)
+    selection.record_last_engine(copy, "swarm")
+    engine.discard_remote_data(copy)
+    swarm.close = lambda: None
+    monkeypatch.setitem(selection.ENGINES, "swarm", lambda: engine)
+    for directory, warnings in (copy, 0), (project, 1):
+        with open_engine(GlobalOptions(engine="swarm"), directory):
+            assert sum(f"erased from {copy.directory}, so the copy here may lack" in line for line in progress) == warnings
 
 
 def test_the_erasing_itself_refuses_while_no_node_answers(engine, project):
@@ -384,18 +452,23 @@ def test_a_clean_checkout_may_start_over_but_not_erase(engine, project, tmp_path
         engine.check_discard(checkout)
 
 
-def test_a_later_generation_in_the_compose_file_does_not_let_an_abandoned_directory_erase(engine, tmp_path):
-    start(engine, describe(tmp_path / "restored", generation=1))
+def test_a_generation_that_a_directory_has_read_from_the_swarm_is_its_own_once_it_starts_the_nodes(engine, tmp_path):
+    restored = describe(tmp_path / "restored", generation=1)
+    start(engine, restored)
+    stop(engine, restored)
+    abandoned = back_up(restored)
+    engine.restore_records(abandoned)
+    abandoned = describe(abandoned.directory, generation=1)  # as `up` updates the compose file
     with pytest.raises(CheckFailed, match="in another directory"):
-        engine.check_discard(describe(tmp_path / "abandoned", generation=1))
+        engine.check_discard(abandoned, starts_over=True)
+    start(engine, abandoned)
+    engine.check_discard(abandoned, starts_over=True)
 
 
-def test_a_moved_directory_owns_the_generation_that_it_restored_before_a_fresh_start(engine, tmp_path):
+def test_a_moved_directory_keeps_its_generation(engine, tmp_path):
     start(engine, describe(tmp_path / "restored", generation=1))
     moved = describe((tmp_path / "restored").rename(tmp_path / "moved"), generation=1)
-    with pytest.raises(CheckFailed, match="in another directory"):
-        engine.check_discard(moved, starts_over=True)
-    record_recovery(moved.shared_dir / "history-20270103T040602Z", {"generation": 1})
+    engine.restore_records(moved)
     engine.check_discard(moved, starts_over=True)
 
 
