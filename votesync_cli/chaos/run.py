@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -49,13 +48,9 @@ def choose_wait_seconds(limit: float, *, quiet_seconds: float) -> float:
     return min(limit, max(STALL_SECONDS, IDLE_SECONDS - quiet_seconds))  # `verify` shows no shorter stall
 
 
-def list_senders(clients: Sequence[Service]) -> list[str]:
-    """Return the clients of which a pass needs messages.
-
-    Any service that the project builds may be assumed to be a client, also a monitor. So its name has to support that guess.
-    """
-    supported = [each for each in clients if not each.has_assumed_role or re.search(r"client|\d", each.name.lower())]
-    return [client.name for client in supported or clients]
+def list_known_clients(clients: Sequence[Service]) -> list[str]:
+    """Return the services that the user has declared as clients, or has named so. Any other may be a monitor."""
+    return [client.name for client in clients if not client.has_assumed_role or "client" in client.name.lower()]
 
 
 def list_lagging_clients(before: Mapping[str, int], since: Mapping[str, int], running: int) -> list[str]:
@@ -162,6 +157,7 @@ class ChaosRun:
         healed_at = self.read_time()
         healed_size = self.growth.sizes[-1]
         before = self.growth.count_by_client(0, healed_size)
+        known_clients = list_known_clients(self.project.repeatable_clients)
         for _ in poll_for(choose_wait_seconds(limit, quiet_seconds=healed_at - self.growth.times[-1])):
             self.engine.fetch_files(self.project)
             self.growth.measure_size(self.read_time())
@@ -169,7 +165,7 @@ class ChaosRun:
             if self.unexpected_exits:
                 return "crashed"
             since = self.growth.count_by_client(healed_size, self.growth.sizes[-1])
-            senders = self._running_clients.intersection(list_senders(self.project.repeatable_clients))
+            senders = self._running_clients.intersection(known_clients or self._running_clients)
             self._lagging_clients = list_lagging_clients(before, since, len(senders))
             if self.have_clients_ended:  # the nodes may still have messages, if the clients wait for no answers
                 if self.read_time() > max(healed_at, self.growth.times[-1]) + STALL_SECONDS:
@@ -191,17 +187,15 @@ class ChaosRun:
         facts = facts._replace(tested=are_tested.count(True))
         if has_histories(self.project):
             return facts._replace(has_histories=True)
-        clients = len(list_senders(self.project.repeatable_clients))
-        shares_name = len(file.by_client) == 1 and clients > 1  # only their nodes tell such clients apart
-        earlier = self.growth.count_by_client(0, self.growth.sizes[0], by_node=shares_name)
-        counts = self.growth.count_by_client(0, file.size, by_node=True) if shares_name else file.by_client
+        earlier = self.growth.count_by_client(0, self.growth.sizes[0])
         return facts._replace(
             untested=are_tested.count(False),
             minimum=MIN_MESSAGES,
             last_write=max(0, written_at - self.started_at),
-            clients=clients,
+            clients=len(self.project.repeatable_clients),
+            known_clients=len(list_known_clients(self.project.repeatable_clients)),
             written=max(0, file.messages - earlier.total()),
-            written_by_client=[max(0, count - earlier[name]) for name, count in counts.items()],
+            written_by_client=[max(0, count - earlier[name]) for name, count in file.by_client.items()],
             lagging_clients=self._lagging_clients,
             has_repeated_clients=self.has_repeated_clients,
             calm_messages=self._count_calm_messages() if ending == "stalled" else None,

@@ -120,7 +120,7 @@ def _list_chaos_findings(facts: RunFacts, chaos: ChaosFacts) -> Iterator[Finding
 def _list_untested(file: FileFacts, chaos: ChaosFacts, *, has_stopped: bool) -> Iterator[Finding]:
     """Yield why the faults prove too little. A lock has no order to compare, but delayed writes test it."""
     yield from (Finding(Outcome.NOT_TESTED, doubt) for doubt in chaos.doubts)
-    shortage = _describe_shortage(chaos) if chaos.minimum and not (has_stopped and chaos.tested) else ""
+    shortage = _describe_shortage(file, chaos) if chaos.minimum and not (has_stopped and chaos.tested) else ""
     if file.untested_order and not (file.has_compared or chaos.has_histories):
         if not file.is_of_lock:
             yield Finding(Outcome.ORDER_NOT_TESTED, file.untested_order)
@@ -181,8 +181,9 @@ def _list_signs(facts: RunFacts) -> list[Finding]:
     """Return what is probably wrong, although no rule can prove it."""
     signs = [*facts.state.problems, *facts.file.problems]
     finished = len(facts.state.finished_clients)
-    has_all_clients = facts.chaos and 0 < facts.chaos.clients <= len(facts.chaos.written_by_client)
-    if 0 < facts.file.senders < finished and not (facts.file.is_lossless or has_all_clients):
+    chaos = facts.chaos
+    may_have_all = chaos and chaos.clients and (0 < chaos.known_clients <= facts.file.senders or not facts.file.is_numbered)
+    if 0 < facts.file.senders < finished and not (facts.file.is_lossless or may_have_all):
         signs.append(f"{finished} clients finished, but the file has messages of only {facts.file.senders}")
     return [Finding(Outcome.POSSIBLE_MISTAKE, sign) for sign in signs]
 
@@ -210,7 +211,7 @@ def _describe_stop(facts: RunFacts, chaos: ChaosFacts) -> str:
     return f"{reason}. Let a client exit once it has sent everything. If it has not, the nodes are stuck"
 
 
-def _describe_shortage(chaos: ChaosFacts) -> str:
+def _describe_shortage(file: FileFacts, chaos: ChaosFacts) -> str:
     """Return how much more the clients have to send for a verdict; "" if they have sent enough."""
     if chaos.tested < chaos.required_delays:
         remedy = "Run the test right after `up --fresh`, with clients that send at least 20 messages, 0.5 s apart"
@@ -227,10 +228,11 @@ def _describe_shortage(chaos: ChaosFacts) -> str:
             " while chaos runs, for example 200 that are 0.2 s apart"
         )
     counts = chaos.written_by_client
-    if 0 < len(counts) < chaos.clients:
-        return f"the file has messages of only {len(counts)} of the {chaos.clients} clients"
-    # The average has to do if the names in the file do not tell the clients apart.
-    count = min(counts) if 0 < len(counts) == chaos.clients else chaos.written // max(1, chaos.clients)
+    if file.is_numbered and 0 < len(counts) < chaos.known_clients:
+        return f"the file has messages of only {len(counts)} of the {chaos.known_clients} clients"
+    count = chaos.written // max(1, chaos.clients)  # the average has to do if the names do not tell the clients apart
+    if 0 < len(counts) <= chaos.clients:
+        count = min(count, *counts)
     if count >= chaos.minimum:
         return "" if chaos.tested or chaos.untested else f"no {chaos.noun} could be injected"
     remedy = "Let each client send more" + (" in that time, or raise --for" if chaos.ending == "writing" else "")
@@ -245,6 +247,9 @@ def _conclude_pass(facts: RunFacts) -> Conclusion:
         text += ", as many as in the last run without faults. If the clients had more to send, both runs hung"
     if file.has_uneven_numbers:
         text += ". But their numbers are not consecutive, which is a mistake if the clients are meant to count"
+    if chaos and 0 < file.senders < chaos.clients:
+        text += f". But the file names only {file.senders} of the {chaos.clients} services that were taken as clients."
+        text += " That is a mistake if the others send messages under their own names"
     if chaos and chaos.tested_writes:
         text += f". In {plural(chaos.tested_writes, 'tested write')}, no second node opened the file"
     elif not file.has_compared:

@@ -28,6 +28,7 @@ class FileFacts(NamedTuple):
     has_compared: bool  # any times within a round, or critical sections
     is_lossless: bool  # histories prove it
     has_uneven_numbers: bool
+    is_numbered: bool = False  # the messages of each name are numbered consecutively, so no two clients share a name
 
     @property
     def is_of_lock(self) -> bool:
@@ -58,6 +59,7 @@ class ChaosFacts(NamedTuple):
     last_write: float = 0.0  # seconds into the run
     ended_at: float = 0.0  # Unix time
     clients: int = 0
+    known_clients: int = 0  # see `list_known_clients`
     written: int = 0  # messages since it began
     written_by_client: Sequence[int] = ()  # empty if that is not known
     minimum: int = 0  # of those for each client; 0 if the load is not judged by the file
@@ -116,6 +118,7 @@ def summarize_file(report: Report) -> FileFacts:
         has_compared=any(each.rule not in unchecked or each.is_partly_checked for each in comparisons),
         is_lossless="no-loss" in passed,
         has_uneven_numbers="session-order" in unchecked and bool(unchecked["session-order"].remark),
+        is_numbered="session-order" in passed,
     )
 
 

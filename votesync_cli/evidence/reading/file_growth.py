@@ -54,16 +54,15 @@ class FileGrowth:
             stream.seek(self.find_size(since))
             return SEPARATOR.rstrip() in stream.read()
 
-    def count_by_client(self, start: int, end: int, *, by_node: bool = False) -> Counter[str]:
-        """Return how many messages each client, or node, has between two sizes. Those that name no client count for ""."""
+    def count_by_client(self, start: int, end: int) -> Counter[str]:
+        """Return how many messages each client has between two sizes. Those that name no client count for ""."""
         counts = Counter[str]()
         if start < end:
             with self.file.open("rb") as stream:
                 stream.seek(start)
                 for batch in read_blocks(stream, end - start):
                     if isinstance(batch, BlockBatch):
-                        names = Counter(batch.nodes if by_node else batch.sessions)
-                        counts.update({printable_text(name): count for name, count in names.items()})
+                        counts.update({printable_text(name): count for name, count in Counter(batch.sessions).items()})
         return counts
 
     def count_messages(self) -> int | None:

@@ -15,7 +15,7 @@ from votesync_cli.chaos.inject import add_identity, send_to_all_nodes
 from votesync_cli.chaos.news import ChaosNews
 from votesync_cli.chaos.plan import PlannedFault, fault_requests
 from votesync_cli.chaos.results import Counts, Outcome, find_inconclusive_reasons
-from votesync_cli.chaos.run import ChaosRun, list_senders
+from votesync_cli.chaos.run import ChaosRun, list_known_clients
 from votesync_cli.cluster.engines.base import LogLine, NodeStatus
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.project.services import ComposeProject
@@ -255,14 +255,14 @@ def test_the_schedule_begins_when_the_clients_are_restarted(project, monkeypatch
 @pytest.mark.parametrize(
     ("names", "is_assumed", "senders"),
     [
-        pytest.param("cliente_a user2 monitor", True, "cliente_a user2", id="a monitor was taken for a client"),
+        pytest.param("cliente_a Client2 monitor", True, "cliente_a Client2", id="a monitor was taken for a client"),
         pytest.param("client1 monitor", False, "client1 monitor", id="both are declared"),
-        pytest.param("left right", True, "left right", id="the names say nothing"),
+        pytest.param("left right", True, "", id="the names say nothing"),
     ],
 )
 def test_a_pass_needs_no_messages_of_a_service_that_may_be_no_client(project, names, is_assumed, senders):
     clients = [replace(project.clients[0], name=name, has_assumed_role=is_assumed) for name in names.split()]
-    assert list_senders(clients) == senders.split()
+    assert list_known_clients(clients) == senders.split()
 
 
 def test_an_interrupted_run_does_not_call_a_paused_node_healed(project, monkeypatch):

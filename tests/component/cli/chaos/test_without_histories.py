@@ -76,6 +76,7 @@ ROUNDS = good_rounds(12, sessions=2)
 COMPLETE = file_of(ROUNDS)
 ONE_CLIENT = file_of([rows[:1] for rows in ROUNDS])
 ONE_NAME = file_of([[(node, "me", time, f"at {time}") for node, _, time, _ in rows] for rows in ROUNDS])
+ONE_WRITER = file_of([[(0, "me", time + node, text) for node, _, time, text in rows] for rows in ROUNDS])
 FINISHED = {"client0": 0, "client1": 0}
 # The file before the pause, what is added after it, the exit codes of services, the outcome, and the exit code of chaos.
 RUNS = {
@@ -83,6 +84,7 @@ RUNS = {
     "chaos stops the clients": (b"", COMPLETE, {}, "no-mistake", 0),
     "the clients share a name": (b"", ONE_NAME, {}, "no-mistake", 0),
     "clients with one name finish": (b"", ONE_NAME, FINISHED, "no-mistake", 0),
+    "one node writes for clients that share a name": (b"", ONE_WRITER, {}, "no-mistake", 0),
     "a round is not sorted": (b"", TEN_MESSAGES + UNSORTED_ROUND, {}, "mistake", 1),
     "a node crashes": (b"", COMPLETE, {"node0": 1}, "mistake", 1),
     "a node drops its client's messages": (b"", ONE_CLIENT, FINISHED, "possible-mistake", 3),

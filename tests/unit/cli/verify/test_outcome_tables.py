@@ -186,7 +186,6 @@ PAUSES = ChaosFacts("writing", tested=3, clients=2, written=4, minimum=2)
 UNDER_PAUSES = {
     "each client has the minimum": ({"written_by_client": (2, 2)}, None, "no-mistake"),
     "only the total is enough": ({"written_by_client": (3, 1)}, None, "not-tested"),
-    "a running client has no message": ({"written_by_client": (4,)}, None, "not-tested"),
     "each message has another name": ({"written_by_client": (1, 1, 1, 1)}, None, "no-mistake"),
     "one node hangs, and the others go on": ({"lagging_clients": ["b"]}, None, "not-finished"),
     "the clients may be done": ({"ending": "stalled"}, None, "not-finished"),
@@ -199,6 +198,27 @@ UNDER_PAUSES = {
 @pytest.mark.parametrize(("seen", "expected", "outcome"), UNDER_PAUSES.values(), ids=UNDER_PAUSES)
 def test_a_pass_under_pauses_needs_the_progress_of_each_client(seen, expected, outcome):
     assert decide(make_report(), RUNNING, chaos=PAUSES._replace(**seen), expected_messages=expected)[0] == outcome
+
+
+NUMBERED = Verdict("session-order", Status.PASS, "")
+# The verdicts on a file with one name, how many of the two services are known to be clients, their state, and the outcome.
+ONE_NAME = {
+    "a running client has no message": ([NUMBERED], 2, RUNNING, "not-tested", "only 1 of the 2 clients"),
+    "a finished client has no message": ([NUMBERED], 2, FINISHED, "possible-mistake", "messages of only 1"),
+    "a finished service of any name has no message": ([NUMBERED], 0, FINISHED, "possible-mistake", "messages of only 1"),
+    "running clients may share the name": ([], 2, RUNNING, "no-mistake", "names only 1 of the 2 services"),
+    "finished clients may share the name": ([], 2, FINISHED, "no-mistake", "names only 1 of the 2 services"),
+    "a monitor runs beside the client": ([NUMBERED], 1, RUNNING, "no-mistake", "names only 1 of the 2 services"),
+    "either service may be a monitor": ([NUMBERED], 0, RUNNING, "no-mistake", "names only 1 of the 2 services"),
+}
+
+
+@pytest.mark.parametrize(("verdicts", "known", "state", "outcome", "words"), ONE_NAME.values(), ids=ONE_NAME)
+def test_a_missing_name_prevents_a_pass_or_is_mentioned_in_it(verdicts, known, state, outcome, words):
+    chaos = PAUSES._replace(known_clients=known, written_by_client=(4,))
+    found, sentence = decide(make_report(PASSED, *verdicts, sessions=1), state, chaos=chaos)
+    assert found == outcome
+    assert words in sentence
 
 
 @pytest.mark.parametrize(("untested", "words"), [(2, "3 pauses, but not after the last 2."), (0, "3 pauses.")])
