@@ -200,7 +200,7 @@ def open_engine(
         swarm = engine.inspect_hosts(project)
         place = locate_journals(read_directory_facts(project), swarm) if swarm else Place.HERE
         if swarm and swarm.other_directory:
-            _mention_other_directory(project, place, escape_codes(str(swarm.other_directory)))
+            _mention_other_directory(project, place, swarm.other_directory)
         if place.is_foreign:
             problem = f"The swarm has another cluster named {project.name} than the one whose messages are in this directory."
             if only_reads:
@@ -212,13 +212,15 @@ def open_engine(
         yield engine
 
 
-def _mention_other_directory(project: ComposeProject, place: Place, directory: str) -> None:
+def _mention_other_directory(project: ComposeProject, place: Place, path: Path) -> None:
+    """Say which directory has started or erased the cluster. An erasing one that is gone may be this one, which was moved."""
+    directory = escape_codes(str(path))
     if place is Place.HOSTS:
         print_note(f"This is the swarm's cluster {project.name}, which was started from {directory}.")
-    elif place is Place.HERE and find_journal_place(project) is Place.HOSTS:  # the directory expects journals there
+    elif place is Place.HERE and find_journal_place(project) is Place.HOSTS and os.path.exists(path):
         print_warning(
-            f"The swarm's cluster {project.name} was erased from {directory}, so the copy here may lack acknowledged messages."
-            " `down -v` saves the whole file in the directory where it runs: continue there."
+            f"The swarm's last cluster named {project.name} was erased from {directory}, where `down -v` has saved its file."
+            " If that was this directory's cluster, continue there: the copy here may lack acknowledged messages."
         )
 
 

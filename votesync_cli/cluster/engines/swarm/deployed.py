@@ -75,13 +75,18 @@ class SwarmService:
             is_on_manager=host is not None and host.is_manager,
             has_lost_host=host is None or host.availability != "active",
             is_host_down=host is not None and host.is_down,
-            has_run=host is None or any(task["Status"]["State"] not in _UNSTARTED_STATES for task in tasks),
+            has_run=host is None or any(_has_started(task["Status"]) for task in tasks),
         )
 
     @property
     def display_name(self) -> str:
         """The name in messages, with the host."""
         return f"{self.service} on {self.host}" if self.host else self.service
+
+
+def _has_started(status: Mapping[str, Any]) -> bool:
+    """Return whether the container of a task may have run. One that cannot start, as for a taken port, ends as "failed" too."""
+    return status["State"] not in _UNSTARTED_STATES and not status.get("Err", "").startswith("starting container failed")
 
 
 def _read_record(container: Mapping[str, Any]) -> dict[str, str]:

@@ -51,6 +51,7 @@ class Swarm:
         self.down = set()
         self.index = 0
         self.task_state = None  # of each service's one task, if it has any
+        self.task_error = ""
 
     def __getattr__(self, name):
         verb, _, kind = name.rpartition("_")
@@ -81,7 +82,7 @@ class Swarm:
         return [{"Id": "net"}]
 
     def tasks(self, filters):
-        task = {"CreatedAt": "", "Status": {"State": self.task_state}}
+        task = {"CreatedAt": "", "Status": {"State": self.task_state, "Err": self.task_error}}
         return [task | {"ServiceID": name} for name in filters["service"] if self.task_state]
 
     def nodes(self):
@@ -391,14 +392,24 @@ def test_a_copy_that_down_has_made_may_be_deleted_but_a_failed_one_does_not_coun
     engine.check_discard(project)
 
 
-def test_a_fingerprint_holds_until_a_container_of_its_node_starts(swarm, engine, project):
+@pytest.mark.parametrize(
+    ("state", "error"),
+    [
+        pytest.param("rejected", "No such image: python", id="the image is missing"),
+        pytest.param("failed", "starting container failed: address already in use", id="the port is taken"),
+    ],
+)
+def test_a_fingerprint_holds_until_a_container_of_its_node_starts(swarm, engine, project, state, error):
+    """Moby's daemon/cluster/executor/container/controller.go wraps every error of a start in those words."""
     record_files(engine, project, [b""] * 3)
-    swarm.task_state = "rejected"
+    swarm.task_state = state
+    swarm.task_error = error
     engine.check_discard(project)
     stop(engine, project)
     engine.check_discard(project)
     start(engine, project)
     swarm.task_state = "failed"
+    swarm.task_error = "task: non-zero exit (1)"
     with pytest.raises(CheckFailed, match="no confirmed copy"):
         engine.check_discard(project)
     stop(engine, project)
@@ -430,7 +441,10 @@ def test_the_owner_learns_which_directory_has_erased_its_cluster(swarm, engine, 
     monkeypatch.setitem(selection.ENGINES, "swarm", lambda: engine)
     for directory, warnings in (copy, 0), (project, 1):
         with open_engine(GlobalOptions(engine="swarm"), directory):
-            assert sum(f"erased from {copy.directory}, so the copy here may lack" in line for line in progress) == warnings
+            assert sum(f"erased from {copy.directory}, where `down -v` has saved" in line for line in progress) == warnings
+    progress.clear()
+    with open_engine(GlobalOptions(engine="swarm"), describe(copy.directory.rename(copy.directory.with_name("moved")))):
+        assert not any("erased from" in line for line in progress)
 
 
 def test_the_erasing_itself_refuses_while_no_node_answers(engine, project):
