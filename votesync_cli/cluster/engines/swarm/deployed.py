@@ -42,6 +42,7 @@ class SwarmService:
     has_lost_host: bool = False  # its host was drained or removed
     is_host_down: bool = False
     has_run: bool = True  # False if the swarm is known to have started no container for it
+    cannot_start: bool = False  # as for a taken port. The swarm keeps only five tasks, so an earlier one may have run
 
     @classmethod
     def from_api(cls, item: Mapping[str, Any], tasks: Sequence[Mapping[str, Any]], host: Host | None) -> SwarmService:
@@ -75,7 +76,8 @@ class SwarmService:
             is_on_manager=host is not None and host.is_manager,
             has_lost_host=host is None or host.availability != "active",
             is_host_down=host is not None and host.is_down,
-            has_run=host is None or any(_has_started(task["Status"]) for task in tasks),
+            has_run=host is None or any(task["Status"]["State"] not in _UNSTARTED_STATES for task in tasks),
+            cannot_start=_fails_to_start([task["Status"] for task in tasks]),
         )
 
     @property
@@ -84,9 +86,10 @@ class SwarmService:
         return f"{self.service} on {self.host}" if self.host else self.service
 
 
-def _has_started(status: Mapping[str, Any]) -> bool:
-    """Return whether the container of a task may have run. One that cannot start, as for a taken port, ends as "failed" too."""
-    return status["State"] not in _UNSTARTED_STATES and not status.get("Err", "").startswith("starting container failed")
+def _fails_to_start(statuses: Sequence[Mapping[str, Any]]) -> bool:
+    """Return whether the start of a container has failed, and the other tasks are only further attempts."""
+    others = [status for status in statuses if not status.get("Err", "").startswith("starting container failed")]
+    return len(others) < len(statuses) and all(status["State"] in {*_UNSTARTED_STATES, "starting"} for status in others)
 
 
 def _read_record(container: Mapping[str, Any]) -> dict[str, str]:

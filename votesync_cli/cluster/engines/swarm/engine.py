@@ -76,7 +76,7 @@ class SwarmEngine(Engine):
         self.first_starts = FirstStarts(manager, self.supervisors)
         self._volumes = VolumeReader(self.supervisors)
         self._guard = ErasureGuard(manager, self.supervisors, self._volumes)
-        self._has_created = False  # then a rollback may remove the nodes that run now
+        self._created: set[str] = set()  # by this command, whose rollback may then remove the nodes that run now
 
     def close(self) -> None:
         """Wait until new nodes have been started, and close the connections."""
@@ -149,7 +149,7 @@ class SwarmEngine(Engine):
     def _advise_on_down_host(self, project: ComposeProject, lost: ServiceState, nodes: Sequence[ServiceState]) -> str:
         """Return whether the other hosts have a majority, and both ways to continue."""
         left = len(project.nodes) - sum(node.state in {"dead", "unreachable"} for node in nodes)
-        outcome = "repeat this command if it has failed by then" if self._has_created else "its node starts by itself"
+        outcome = "repeat this command if it has failed by then" if self._created else "its node starts by itself"
         rest = f"is left: {left} of {plural(len(project.nodes), 'node')}. Bring the host back, and {outcome}."
         if is_majority(left, len(project.nodes)):
             return f"A majority {rest} {self._advise_replacement(project, lost, nodes)}"
@@ -160,7 +160,7 @@ class SwarmEngine(Engine):
         if sum(node.state == "dead" for node in nodes) > count_minority(len(project.nodes)):
             return f"To continue with what is left, run {format_command('recover')}."
         has_majority = is_majority(sum(node.state == "running" for node in nodes), len(project.nodes))
-        start = "" if has_majority and not self._has_created else f"{format_retry('up --no-wait')}, then "
+        start = "" if has_majority and not self._created else f"{format_retry('up --no-wait')}, then "
         return f"To put a new node in its place, run {start}{format_command(f'replace {lost.id}')}."
 
     def check_discard(self, project: ComposeProject, *, starts_over: bool = False) -> None:
@@ -263,7 +263,7 @@ class SwarmEngine(Engine):
             authority_of(project).renew(service.id)
         image = project.base_image or project.image
         request = service_request(project, service, location, self._mounted_files(project, service), image=image, run=run)
-        self._has_created = True
+        self._created.add(service.name)
         self.manager.create(service.name, request)
         self.supervisors.clear_cache(project)
         preflight.locate_adoption_record(project, generation_of(service)).unlink(missing_ok=True)
@@ -307,6 +307,8 @@ class SwarmEngine(Engine):
     def remove(self, project: ComposeProject, name: str) -> None:
         """Remove a service. Its process ends first, so that the next one finds the journal unlocked."""
         if service := self.supervisors.list_services(project).get(name):
+            if service.cannot_start and name in self._created:  # this command has made it, so it has no earlier run
+                service = replace(service, has_run=False)
             with suppress_and_log(VotesyncError):  # its host may be permanently gone
                 self.supervisors.wait_for_start(project, service)
                 self._stop_and_fetch_histories(project, name)

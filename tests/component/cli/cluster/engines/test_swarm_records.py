@@ -1,5 +1,6 @@
 """What the swarm engine reads from the swarm for a restored backup, and what it advises when a host fails."""
 
+import contextlib
 import hashlib
 import json
 import shutil
@@ -392,28 +393,31 @@ def test_a_copy_that_down_has_made_may_be_deleted_but_a_failed_one_does_not_coun
     engine.check_discard(project)
 
 
-@pytest.mark.parametrize(
-    ("state", "error"),
-    [
-        pytest.param("rejected", "No such image: python", id="the image is missing"),
-        pytest.param("failed", "starting container failed: address already in use", id="the port is taken"),
-    ],
-)
-def test_a_fingerprint_holds_until_a_container_of_its_node_starts(swarm, engine, project, state, error):
-    """Moby's daemon/cluster/executor/container/controller.go wraps every error of a start in those words."""
+def test_a_fingerprint_holds_until_a_container_of_its_node_starts(swarm, engine, project):
     record_files(engine, project, [b""] * 3)
-    swarm.task_state = state
-    swarm.task_error = error
+    swarm.task_state = "rejected"
     engine.check_discard(project)
     stop(engine, project)
     engine.check_discard(project)
     start(engine, project)
     swarm.task_state = "failed"
-    swarm.task_error = "task: non-zero exit (1)"
     with pytest.raises(CheckFailed, match="no confirmed copy"):
         engine.check_discard(project)
     stop(engine, project)
     with pytest.raises(CheckFailed, match="no confirmed copy"):
+        engine.check_discard(project)
+
+
+@pytest.mark.parametrize("is_rollback", [True, False], ids=["up rolls back", "a later down cannot know what has run"])
+def test_a_fingerprint_outlasts_a_start_whose_port_is_taken(swarm, engine, project, is_rollback):
+    """Moby's daemon/cluster/executor/container/controller.go wraps every error of a start in these words."""
+    record_files(engine, project, [b""] * 3)
+    swarm.task_state = "failed"
+    swarm.task_error = "starting container failed: address already in use"
+    if not is_rollback:
+        engine._created.clear()
+    stop(engine, project)
+    with contextlib.nullcontext() if is_rollback else pytest.raises(CheckFailed, match="no confirmed copy"):
         engine.check_discard(project)
 
 
