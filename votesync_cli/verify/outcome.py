@@ -182,7 +182,7 @@ def _list_signs(facts: RunFacts) -> list[Finding]:
     signs = [*facts.state.problems, *facts.file.problems]
     finished = len(facts.state.finished_clients)
     chaos = facts.chaos
-    may_have_all = chaos and chaos.clients and (0 < chaos.known_clients <= facts.file.senders or not facts.file.is_numbered)
+    may_have_all = chaos and chaos.clients and (0 < chaos.known_clients <= facts.file.senders or facts.file.may_share_names)
     if 0 < facts.file.senders < finished and not (facts.file.is_lossless or may_have_all):
         signs.append(f"{finished} clients finished, but the file has messages of only {facts.file.senders}")
     return [Finding(Outcome.POSSIBLE_MISTAKE, sign) for sign in signs]
@@ -228,7 +228,7 @@ def _describe_shortage(file: FileFacts, chaos: ChaosFacts) -> str:
             " while chaos runs, for example 200 that are 0.2 s apart"
         )
     counts = chaos.written_by_client
-    if file.is_numbered and 0 < len(counts) < chaos.known_clients:
+    if 0 < len(counts) < chaos.known_clients and not file.may_share_names:
         return f"the file has messages of only {len(counts)} of the {chaos.known_clients} clients"
     count = chaos.written // max(1, chaos.clients)  # the average has to do if the names do not tell the clients apart
     if 0 < len(counts) <= chaos.clients:
@@ -245,11 +245,11 @@ def _conclude_pass(facts: RunFacts) -> Conclusion:
     chaos = facts.chaos
     if chaos and file.messages == chaos.calm_messages and not _has_all_messages(facts):
         text += ", as many as in the last run without faults. If the clients had more to send, both runs hung"
-    if file.has_uneven_numbers:
-        text += ". But their numbers are not consecutive, which is a mistake if the clients are meant to count"
     if chaos and 0 < file.senders < chaos.clients:
-        text += f". But the file names only {file.senders} of the {chaos.clients} services that were taken as clients."
-        text += " That is a mistake if the others send messages under their own names"
+        text += f". But {chaos.clients} services were taken as clients, and the file has only {plural(file.senders, 'name')}."
+        text += " That is a mistake unless clients share a name, or the other services send nothing"
+    elif file.has_uneven_numbers:
+        text += ". But their numbers are not consecutive, which is a mistake if the clients are meant to count"
     if chaos and chaos.tested_writes:
         text += f". In {plural(chaos.tested_writes, 'tested write')}, no second node opened the file"
     elif not file.has_compared:

@@ -28,7 +28,7 @@ class FileFacts(NamedTuple):
     has_compared: bool  # any times within a round, or critical sections
     is_lossless: bool  # histories prove it
     has_uneven_numbers: bool
-    is_numbered: bool = False  # the messages of each name are numbered consecutively, so no two clients share a name
+    may_share_names: bool = False  # the numbers of a name are uneven, or there is one name whose messages have no numbers
 
     @property
     def is_of_lock(self) -> bool:
@@ -104,6 +104,7 @@ def summarize_file(report: Report) -> FileFacts:
     passed = {verdict.rule for verdict in report.verdicts if verdict.status is Status.PASS}
     comparisons = [each for each in report.verdicts if each.rule in ("order", "one-writer") and not each.has_compared_nothing]
     by_client = dict(zip(report.client_names, report.message_counts, strict=True))
+    has_uneven_numbers = "session-order" in unchecked and bool(unchecked["session-order"].remark)
     return FileFacts(
         size=report.size,
         messages=report.blocks,
@@ -117,8 +118,8 @@ def summarize_file(report: Report) -> FileFacts:
         untested_order=_explain_untested_order(report),
         has_compared=any(each.rule not in unchecked or each.is_partly_checked for each in comparisons),
         is_lossless="no-loss" in passed,
-        has_uneven_numbers="session-order" in unchecked and bool(unchecked["session-order"].remark),
-        is_numbered="session-order" in passed,
+        has_uneven_numbers=has_uneven_numbers,
+        may_share_names=has_uneven_numbers or (report.sessions == 1 and "session-order" not in passed),
     )
 
 

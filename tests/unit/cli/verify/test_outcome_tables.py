@@ -206,10 +206,10 @@ ONE_NAME = {
     "a running client has no message": ([NUMBERED], 2, RUNNING, "not-tested", "only 1 of the 2 clients"),
     "a finished client has no message": ([NUMBERED], 2, FINISHED, "possible-mistake", "messages of only 1"),
     "a finished service of any name has no message": ([NUMBERED], 0, FINISHED, "possible-mistake", "messages of only 1"),
-    "running clients may share the name": ([], 2, RUNNING, "no-mistake", "names only 1 of the 2 services"),
-    "finished clients may share the name": ([], 2, FINISHED, "no-mistake", "names only 1 of the 2 services"),
-    "a monitor runs beside the client": ([NUMBERED], 1, RUNNING, "no-mistake", "names only 1 of the 2 services"),
-    "either service may be a monitor": ([NUMBERED], 0, RUNNING, "no-mistake", "names only 1 of the 2 services"),
+    "running clients may share the name": ([], 2, RUNNING, "no-mistake", "the file has only 1 name"),
+    "finished clients may share the name": ([], 2, FINISHED, "no-mistake", "the file has only 1 name"),
+    "a monitor runs beside the client": ([NUMBERED], 1, RUNNING, "no-mistake", "the file has only 1 name"),
+    "either service may be a monitor": ([NUMBERED], 0, RUNNING, "no-mistake", "the file has only 1 name"),
 }
 
 
@@ -219,6 +219,19 @@ def test_a_missing_name_prevents_a_pass_or_is_mentioned_in_it(verdicts, known, s
     found, sentence = decide(make_report(PASSED, *verdicts, sessions=1), state, chaos=chaos)
     assert found == outcome
     assert words in sentence
+
+
+@pytest.mark.parametrize(
+    ("remark", "outcome"),
+    [
+        pytest.param("", "not-tested", id="the messages have no numbers"),
+        pytest.param("client a repeats the number 1", "no-mistake", id="two clients count under one name"),
+    ],
+)
+def test_two_names_are_two_clients_unless_their_numbers_are_uneven(remark, outcome):
+    report = make_report(PASSED, Verdict("session-order", Status.NOT_CHECKED, "", remark=remark))
+    chaos = PAUSES._replace(clients=3, known_clients=3, written=6, written_by_client=(4, 2))
+    assert decide(report, RUNNING, chaos=chaos)[0] == outcome
 
 
 @pytest.mark.parametrize(("untested", "words"), [(2, "3 pauses, but not after the last 2."), (0, "3 pauses.")])
