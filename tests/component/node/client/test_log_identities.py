@@ -134,10 +134,11 @@ async def answer_as_a_users_node(requests, reader, writer):
 
 @pytest.mark.parametrize("place", [".", "compose.yml", "team.votesync"])
 async def test_a_new_log_neither_writes_nor_reads_at_a_node_that_does_not_tell_the_identity(tmp_path, place):
-    with Cluster(1, engine="local", directory=tmp_path / "lab") as own:
+    port = free_port()  # at one of the usual ports, the client of another test may still look for its cluster
+    with Cluster(1, engine="local", directory=tmp_path / "lab", publish=port) as own:
+        assert own.addresses[0] == f"127.0.0.1:{port}"
         access = votesync_in(own.directory, "access").stdout
         (own.directory / "team.votesync").write_text(access)
-        port = int(own.addresses[0].rpartition(":")[2])
         own.send("ours")
         own.kill("all")
         requests = []
