@@ -182,7 +182,7 @@ def _list_signs(facts: RunFacts) -> list[Finding]:
     signs = [*facts.state.problems, *facts.file.problems]
     finished = len(facts.state.finished_clients)
     chaos = facts.chaos
-    may_have_all = chaos and chaos.clients and (0 < chaos.known_clients <= facts.file.senders or facts.file.may_share_names)
+    may_have_all = chaos and chaos.clients and (chaos.known_clients <= facts.file.senders or facts.file.may_share_names)
     if 0 < facts.file.senders < finished and not (facts.file.is_lossless or may_have_all):
         signs.append(f"{finished} clients finished, but the file has messages of only {facts.file.senders}")
     return [Finding(Outcome.POSSIBLE_MISTAKE, sign) for sign in signs]

@@ -205,7 +205,7 @@ NUMBERED = Verdict("session-order", Status.PASS, "")
 ONE_NAME = {
     "a running client has no message": ([NUMBERED], 2, RUNNING, "not-tested", "only 1 of the 2 clients"),
     "a finished client has no message": ([NUMBERED], 2, FINISHED, "possible-mistake", "messages of only 1"),
-    "a finished service of any name has no message": ([NUMBERED], 0, FINISHED, "possible-mistake", "messages of only 1"),
+    "either finished service may be a job": ([NUMBERED], 0, FINISHED, "no-mistake", "the file has only 1 name"),
     "running clients may share the name": ([], 2, RUNNING, "no-mistake", "the file has only 1 name"),
     "finished clients may share the name": ([], 2, FINISHED, "no-mistake", "the file has only 1 name"),
     "a monitor runs beside the client": ([NUMBERED], 1, RUNNING, "no-mistake", "the file has only 1 name"),
