@@ -288,6 +288,10 @@ class Engine(Protocol):
         """
         return
 
+    def record_start(self, project: ComposeProject, *, are_nodes_ready: bool) -> None:
+        """Record for `check_discard` that `up` has succeeded in this directory, and that ready nodes may have new messages."""
+        return
+
     def release_remote_files(self, project: ComposeProject, *, needs_copy: bool) -> None:
         """Record for `check_discard` that the files of the removed nodes were copied here, or that the user wants no copy."""
         return

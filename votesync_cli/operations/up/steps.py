@@ -106,6 +106,7 @@ def start_cluster(
         with move_journals(engine, draft.project):
             run.plan_steps()
             nodes = run.start_services(draft.old_text)
+        engine.record_start(draft.project, are_nodes_ready=wait)
         engine.remove_replaced_images(draft.project)
         return _report_result(backend, nodes, run.file_watch, is_first=is_first)
 

@@ -41,8 +41,7 @@ class SwarmService:
     is_on_manager: bool = False
     has_lost_host: bool = False  # its host was drained or removed
     is_host_down: bool = False
-    has_run: bool = True  # False if the swarm is known to have started no container for it
-    cannot_start: bool = False  # as for a taken port. The swarm keeps only five tasks, so an earlier one may have run
+    has_run: bool = True  # False if none of its tasks has started a container. The swarm keeps only the last five
 
     @classmethod
     def from_api(cls, item: Mapping[str, Any], tasks: Sequence[Mapping[str, Any]], host: Host | None) -> SwarmService:
@@ -76,8 +75,7 @@ class SwarmService:
             is_on_manager=host is not None and host.is_manager,
             has_lost_host=host is None or host.availability != "active",
             is_host_down=host is not None and host.is_down,
-            has_run=host is None or any(task["Status"]["State"] not in _UNSTARTED_STATES for task in tasks),
-            cannot_start=_fails_to_start([task["Status"] for task in tasks]),
+            has_run=host is None or _has_started([task["Status"] for task in tasks]),
         )
 
     @property
@@ -86,10 +84,11 @@ class SwarmService:
         return f"{self.service} on {self.host}" if self.host else self.service
 
 
-def _fails_to_start(statuses: Sequence[Mapping[str, Any]]) -> bool:
-    """Return whether the start of a container has failed, and the other tasks are only further attempts."""
+def _has_started(statuses: Sequence[Mapping[str, Any]]) -> bool:
+    """Return whether a task has started a container. After a failure, as for a taken port, a new attempt does not count."""
     others = [status for status in statuses if not status.get("Err", "").startswith("starting container failed")]
-    return len(others) < len(statuses) and all(status["State"] in {*_UNSTARTED_STATES, "starting"} for status in others)
+    unstarted = {*_UNSTARTED_STATES, "starting"} if len(others) < len(statuses) else _UNSTARTED_STATES
+    return any(status["State"] not in unstarted for status in others)
 
 
 def _read_record(container: Mapping[str, Any]) -> dict[str, str]:

@@ -166,6 +166,12 @@ class SwarmEngine(Engine):
     def check_discard(self, project: ComposeProject, *, starts_over: bool = False) -> None:
         self._guard.check_discard(project, starts_over=starts_over)
 
+    def record_start(self, project: ComposeProject, *, are_nodes_ready: bool) -> None:
+        for generation in set(map(generation_of, project.nodes)):
+            preflight.locate_adoption_record(project, generation).unlink(missing_ok=True)
+        if are_nodes_ready:
+            self._guard.mark_running(project)
+
     def release_remote_files(self, project: ComposeProject, *, needs_copy: bool) -> None:
         self._guard.release_files(project, needs_copy=needs_copy)
 
@@ -307,8 +313,6 @@ class SwarmEngine(Engine):
     def remove(self, project: ComposeProject, name: str) -> None:
         """Remove a service. Its process ends first, so that the next one finds the journal unlocked."""
         if service := self.supervisors.list_services(project).get(name):
-            if service.cannot_start and name in self._created:  # this command has made it, so it has no earlier run
-                service = replace(service, has_run=False)
             with suppress_and_log(VotesyncError):  # its host may be permanently gone
                 self.supervisors.wait_for_start(project, service)
                 self._stop_and_fetch_histories(project, name)

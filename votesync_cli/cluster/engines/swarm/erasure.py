@@ -29,6 +29,7 @@ from votesync_cli.progress import print_warning
 
 _HASHED_BYTES = 64 * 1024
 _UNREAD = "unread"  # in place of the fingerprint of a node that did not answer
+_RUNNING = "running"  # the same for a node that `up` has seen running, until its service is removed
 _RELEASED = ".released"  # the suffix of the file with the fingerprints that need no further copy
 
 
@@ -57,15 +58,15 @@ class ErasureGuard:
         if starts_over and (has_keys or project.paths.members.exists()):
             return
         recorded = self._read_recorded(project)
-        started = {name for name, service in services.items() if service.has_run}
-        if has_keys and project.paths.runs.exists() and not started and not recorded:
-            print_warning("An older votesync has taken this cluster down, so the copy of its file here could not be checked.")
+        started = {name for name in nodes & services.keys() if services[name].has_run or recorded.get(name) == _RUNNING}
+        if has_keys and project.paths.runs.exists() and not started and set(recorded.values()) <= {_RUNNING}:
+            print_warning("Docker or an older votesync has removed the nodes, so the copy of the file here was not checked.")
             return
         released = _read_released(project, preflight.inspect_hosts(self._manager, project, services.values()))
-        read = {name: value for name, value in recorded.items() if name not in started and value != _UNREAD}
+        read = {name: value for name, value in recorded.items() if name not in started and value not in (_UNREAD, _RUNNING)}
         saved = {name: value in released or _has_file(project, value) for name, value in read.items()}
         if project.paths.tls.exists():  # a connection would create keys
-            query_in_parallel(nodes & started, lambda name: self._supervisors.wait_for_start(project, services[name]))
+            query_in_parallel(started, lambda name: self._supervisors.wait_for_start(project, services[name]))
             saved |= self.save_files(project, nodes & services.keys())
         if not (all(saved.values()) and is_majority(len(saved), len(nodes))):
             missing = ", ".join(sorted(name for name in nodes if not saved.get(name)))
@@ -86,24 +87,32 @@ class ErasureGuard:
         return {name: name not in errors and _has_file(project, value) for name, value in fingerprints.items()}
 
     def record_file(self, project: ComposeProject, node: SwarmService) -> None:
-        """Record the fingerprint of a stopped node's file, which nobody can read once its service is removed.
-
-        The marker has the project's label, so the `down` of an older release, which cannot update it, removes it.
-        """
+        """Record the fingerprint of a stopped node's file, which nobody can read once its service is removed."""
         fingerprint = _UNREAD
         with suppress_and_log(VotesyncError):
             fingerprint = self._read_fingerprint(project, node.service)
-        if node.has_run or fingerprint != _UNREAD:
-            record = {labels.FINGERPRINT: fingerprint, labels.PROJECT: project.name}
-            self._manager.remove_markers(project, [node.service], [labels.FILE])
-            self._manager.add_marker(project, node.service, labels.FILE, **record)
+        if node.has_run or fingerprint != _UNREAD or self._read_recorded(project).get(node.service) == _RUNNING:
+            self._replace_markers(project, [node.service], fingerprint)
+
+    def mark_running(self, project: ComposeProject) -> None:
+        """Record that the nodes run, which outdates their fingerprints. The swarm may forget the tasks that show it."""
+        recorded = self._read_recorded(project)
+        if names := [node.name for node in project.nodes if recorded.get(node.name) != _RUNNING]:
+            self._replace_markers(project, names, _RUNNING)
 
     def release_files(self, project: ComposeProject, *, needs_copy: bool) -> None:
         """See `Engine.release_remote_files`."""
-        fingerprints = set(self._read_recorded(project).values()) - {_UNREAD}
+        fingerprints = set(self._read_recorded(project).values()) - {_UNREAD, _RUNNING}
         if released := [each for each in fingerprints if not needs_copy or _has_file(project, each)]:
             with suppress_and_log(VotesyncError):  # `down` works on a full disk, and `down -v` then asks for a copy
                 write_file(local_directory(project).with_suffix(_RELEASED), "\n".join(released))
+
+    def _replace_markers(self, project: ComposeProject, names: Collection[str], fingerprint: str) -> None:
+        """Record a fingerprint. With the project's label, an older release's `down`, which cannot update it, removes it."""
+        record = {labels.FINGERPRINT: fingerprint, labels.PROJECT: project.name}
+        self._manager.remove_markers(project, names, [labels.FILE])
+        for name in names:
+            self._manager.add_marker(project, name, labels.FILE, **record)
 
     def _read_recorded(self, project: ComposeProject) -> dict[str, str]:
         markers = self._manager.read_markers(f"{labels.FILE}={project.name}")

@@ -77,7 +77,7 @@ def _find_other_directory(project: ComposeProject, labeled: Iterable[str]) -> Pa
 
 
 def locate_adoption_record(project: ComposeProject, generation: int) -> Path:
-    """Return a file that exists if the directory has read this generation from the swarm, and has created none of its nodes."""
+    """Return a file that exists if the directory has only read this generation from the swarm, and has not started it."""
     return local_directory(project).with_suffix(f".adopted-{generation}")
 
 

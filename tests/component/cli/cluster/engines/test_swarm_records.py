@@ -1,6 +1,5 @@
 """What the swarm engine reads from the swarm for a restored backup, and what it advises when a host fails."""
 
-import contextlib
 import hashlib
 import json
 import shutil
@@ -408,17 +407,42 @@ def test_a_fingerprint_holds_until_a_container_of_its_node_starts(swarm, engine,
         engine.check_discard(project)
 
 
-@pytest.mark.parametrize("is_rollback", [True, False], ids=["up rolls back", "a later down cannot know what has run"])
-def test_a_fingerprint_outlasts_a_start_whose_port_is_taken(swarm, engine, project, is_rollback):
-    """Moby's daemon/cluster/executor/container/controller.go wraps every error of a start in these words."""
+PORT_TAKEN = "failed", "starting container failed: address already in use"  # as Moby words every error of a start
+
+
+def test_a_fingerprint_outlasts_a_start_whose_port_is_taken(swarm, engine, project):
     record_files(engine, project, [b""] * 3)
-    swarm.task_state = "failed"
-    swarm.task_error = "starting container failed: address already in use"
-    if not is_rollback:
-        engine._created.clear()
+    engine.record_start(project, are_nodes_ready=False)
+    swarm.task_state, swarm.task_error = PORT_TAKEN
+    engine.check_discard(project)
     stop(engine, project)
-    with contextlib.nullcontext() if is_rollback else pytest.raises(CheckFailed, match="no confirmed copy"):
+    engine.check_discard(project)
+
+
+@pytest.mark.parametrize("task", [PORT_TAKEN, ("rejected", "No such image")], ids=["port taken", "image removed"])
+@pytest.mark.parametrize("is_first_start", [True, False])
+def test_failed_tasks_do_not_hide_that_the_nodes_have_run(swarm, engine, project, task, is_first_start):
+    project.paths.runs.mkdir()
+    if not is_first_start:
+        record_files(engine, project, [b""] * 3)
+    engine.record_start(project, are_nodes_ready=True)
+    swarm.task_state, swarm.task_error = task
+    with pytest.raises(CheckFailed, match="no confirmed copy"):
         engine.check_discard(project)
+    stop(engine, project)
+    with pytest.raises(CheckFailed, match="no confirmed copy"):
+        engine.check_discard(project)
+
+
+def test_the_owner_is_warned_if_docker_has_removed_the_nodes(swarm, engine, project, progress):
+    project.paths.runs.mkdir()
+    record_files(engine, project, [b""] * 3)
+    engine.record_start(project, are_nodes_ready=True)
+    swarm.task_state = "failed"
+    for node in project.nodes:
+        engine.manager.remove(project, node.name)
+    engine.check_discard(project)
+    assert "the copy of the file here was not checked" in progress[-1]
 
 
 def test_an_older_release_removes_the_fingerprints_that_it_cannot_update(swarm, engine, project):
@@ -470,16 +494,21 @@ def test_a_clean_checkout_may_start_over_but_not_erase(engine, project, tmp_path
         engine.check_discard(checkout)
 
 
-def test_a_generation_that_a_directory_has_read_from_the_swarm_is_its_own_once_it_starts_the_nodes(engine, tmp_path):
+@pytest.mark.parametrize("is_running", [True, False])
+def test_a_generation_that_a_directory_has_read_from_the_swarm_is_its_own_after_up(engine, tmp_path, is_running):
     restored = describe(tmp_path / "restored", generation=1)
     start(engine, restored)
-    stop(engine, restored)
+    if not is_running:
+        stop(engine, restored)
     abandoned = back_up(restored)
     engine.restore_records(abandoned)
     abandoned = describe(abandoned.directory, generation=1)  # as `up` updates the compose file
     with pytest.raises(CheckFailed, match="in another directory"):
         engine.check_discard(abandoned, starts_over=True)
-    start(engine, abandoned)
+    if is_running:
+        engine.record_start(abandoned, are_nodes_ready=True)
+    else:
+        start(engine, abandoned)
     engine.check_discard(abandoned, starts_over=True)
 
 
