@@ -56,6 +56,20 @@ def test_the_owner_erases_its_cluster(lab, steps):
     assert lab.directory.name not in lab.machines.docker(1, "config", "ls", "--format", "{{.Labels}}")
 
 
+def test_a_backup_from_before_a_recovery_erases_the_cluster_only_after_up(lab):
+    start(lab, 1)
+    older = lab.back_up()
+    lab.votesync("verify")  # copies the file, from which the cluster recovers
+    lab.lose_disk(0)
+    lab.votesync("recover", "--yes")
+    lab.votesync("up")
+    lab.votesync("send", "later")
+    assert "recovered in another directory" in older.fail("down", "-v", *ON_SWARM)
+    older.votesync("up")
+    older.votesync("down", "-v")
+    assert older.votesync("file", "--messages") == "saved\nlater\n"
+
+
 def test_a_majority_confirms_the_copy(lose_host, lab):
     start(lab, 3)
     lose_host(3)
