@@ -181,7 +181,7 @@ def _list_signs(facts: RunFacts) -> list[Finding]:
     """Return what is probably wrong, although no rule can prove it."""
     signs = [*facts.state.problems, *facts.file.problems]
     finished = len(facts.state.finished_clients)
-    chaos = facts.chaos
+    chaos = facts.chaos if facts.chaos and not facts.chaos.is_recalled else None  # a guess must not change its exit code
     may_have_all = chaos and chaos.clients and (chaos.known_clients <= facts.file.senders or facts.file.may_share_names)
     if 0 < facts.file.senders < finished and not (facts.file.is_lossless or may_have_all):
         signs.append(f"{finished} clients finished, but the file has messages of only {facts.file.senders}")

@@ -69,6 +69,7 @@ class ChaosFacts(NamedTuple):
     has_histories: bool = False
     has_repeated_clients: bool = False
     stops_clients: bool = False
+    is_recalled: bool = False  # by a later `verify` or `report`, whose exit code does not depend on the outcome
     calm_messages: int | None = None  # of the previous run without faults, if the file has stopped
     # The rest is about `--kinds slow`.
     required_delays: int = 0

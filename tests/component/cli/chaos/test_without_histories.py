@@ -83,7 +83,6 @@ RUNS = {
     "the clients finish": (b"", COMPLETE, FINISHED, "no-mistake", 0),
     "chaos stops the clients": (b"", COMPLETE, {}, "no-mistake", 0),
     "the clients share a name": (b"", ONE_NAME, {}, "no-mistake", 0),
-    "clients with one name finish": (b"", ONE_NAME, FINISHED, "no-mistake", 0),
     "one node writes for clients that share a name": (b"", ONE_WRITER, {}, "no-mistake", 0),
     "a round is not sorted": (b"", TEN_MESSAGES + UNSORTED_ROUND, {}, "mistake", 1),
     "a node crashes": (b"", COMPLETE, {"node0": 1}, "mistake", 1),
@@ -115,6 +114,25 @@ def test_chaos_verify_report_and_the_row_of_a_class_agree(tmp_path, monkeypatch,
         assert row["outcome"] == outcome
         assert judge_row(row, None).outcome == outcome
     assert verify["outcome_sentence"] in solution.run("report", "--no-color", is_terminal=True)
+
+
+@pytest.mark.parametrize(
+    ("text", "names"),
+    [
+        pytest.param(ONE_NAME, ["client0", "client1"], id="a shared name, or a dropped client"),
+        pytest.param(file_of(good_rounds(15, sessions=2)), ["alice", "bob", "carol"], id="a job, or a dropped client"),
+    ],
+)
+def test_a_finished_service_without_a_name_in_the_file_passes_chaos_but_verify_doubts_it(tmp_path, monkeypatch, text, names):
+    """The file does not tell which it is, so both commands keep the result of 0.16.0."""
+    nodes = [f"  node{node}: {{build: ., volumes: [./shared_data:/shared]}}\n" for node in range(2)]
+    clients = [f"  {name}: {{build: .}}\n" for name in names]
+    solution = start_solution(tmp_path, monkeypatch, "".join(["services:\n", *nodes, *clients]))
+    solution.text = text
+    solution.exits = dict.fromkeys(names, 0)
+    assert f"the file has only {len(names) - 1} name" in "".join(solution.judge(code=0)["explanation"])
+    verify = json.loads(votesync(tmp_path, "verify", "--json").stdout.splitlines()[-1])
+    assert verify["outcome_sentence"].startswith(f"Possible mistake: {len(names)} clients finished, but the file has")
 
 
 def test_what_chaos_saw_no_longer_counts_once_a_client_is_started_again(solution):
