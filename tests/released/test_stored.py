@@ -37,14 +37,17 @@ RUNS += ["f29388f/compacted-run", "f29388f/defaults-run", "f29388f/recovered-run
 RUNS += ["f29388f/hand-written-run", "f29388f/failed-client-run", "f29388f/text-logs-run", "f29388f/standalone-run"]
 RUNS += ["5e5c6ee/compacted-run", "5e5c6ee/defaults-run", "5e5c6ee/recovered-run", "5e5c6ee/foreign", "5e5c6ee/secured"]
 RUNS += ["bd30f9c/compacted-run", "bd30f9c/defaults-run", "bd30f9c/recovered-run", "bd30f9c/foreign", "bd30f9c/secured"]
+RUNS += ["689299e/compacted-run", "689299e/defaults-run", "689299e/recovered-run", "689299e/foreign", "689299e/secured"]
 RUNS += ["5e5c6ee/hand-written-run", "5e5c6ee/failed-client-run", "5e5c6ee/text-logs-run", "5e5c6ee/standalone-run"]
 RUNS += ["bd30f9c/hand-written-run", "bd30f9c/failed-client-run", "bd30f9c/text-logs-run", "bd30f9c/standalone-run"]
+RUNS += ["689299e/hand-written-run", "689299e/failed-client-run", "689299e/text-logs-run", "689299e/standalone-run"]
 NEED_HISTORIES = ("session-order", "no-loss", "no-duplicate", "real-time")
 KILLED = ["1274c96/killed", "549f58a/copies", "229abfe/compacted", "ee370d4/compacted", "c070be3/compacted"]  # all at once
 KILLED += ["1bf6994/compacted", "ea60145/compacted", "5b816d0/compacted", "b59a5d6/compacted", "adc70a9/compacted"]
 KILLED += ["4193494/compacted", "f3243ea/compacted", "f8e57ff/compacted", "edd60bc/compacted", "f29388f/compacted"]
 KILLED += ["5e5c6ee/compacted"]
 KILLED += ["bd30f9c/compacted"]
+KILLED += ["689299e/compacted"]
 REMOVED = ["1274c96/turns", "549f58a/members", "229abfe/defaults", "ee370d4/defaults", "c070be3/defaults"]  # with `down`
 REMOVED += ["ee370d4/recovered", "c070be3/recovered", "1bf6994/defaults", "ea60145/defaults", "ea60145/recovered"]
 REMOVED += ["5b816d0/defaults", "5b816d0/recovered", "5b816d0/text-logs"]
@@ -57,11 +60,13 @@ REMOVED += ["edd60bc/defaults", "edd60bc/recovered", "edd60bc/text-logs"]
 REMOVED += ["f29388f/defaults", "f29388f/recovered", "f29388f/text-logs"]
 REMOVED += ["5e5c6ee/defaults", "5e5c6ee/recovered", "5e5c6ee/text-logs"]
 REMOVED += ["bd30f9c/defaults", "bd30f9c/recovered", "bd30f9c/text-logs"]
+REMOVED += ["689299e/defaults", "689299e/recovered", "689299e/text-logs"]
 # These were removed too, and are tested for every change.
 QUICK = ["1bf6994/recovered", "ea60145/text-logs", "5b816d0/standalone", "b59a5d6/standalone", "adc70a9/standalone"]
 QUICK += ["4193494/standalone", "f3243ea/standalone", "f8e57ff/standalone", "edd60bc/standalone", "f29388f/standalone"]
 QUICK += ["5e5c6ee/standalone"]
 QUICK += ["bd30f9c/standalone"]
+QUICK += ["689299e/standalone"]
 
 
 def mark_first_and_last_as_smoke(names):

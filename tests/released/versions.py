@@ -35,6 +35,7 @@ COMMITS = {
     "0.14.0": "f29388f",
     "0.15.0": "5e5c6ee",
     "0.16.0": "bd30f9c",
+    "0.17.0": "689299e",
 }
 LAST_RELEASE = list(COMMITS)[-1]
 
