@@ -18,6 +18,7 @@ from votesync_cli.evidence.reading.missing_file import advise_on_missing_output,
 from votesync_cli.evidence.reading.stall import describe_run, is_running_client
 from votesync_cli.notes import FILE_HAS_STOPPED, Note
 from votesync_cli.verify.check import Evidence
+from votesync_cli.verify.next_step import NextStep
 from votesync_cli.verify.outcome import Outcome, decide_outcome
 from votesync_cli.verify.run_facts import RunFacts, RunState, summarize_file
 from votesync_cli.verify.unanswered import find_unanswered
@@ -87,7 +88,7 @@ def add_outcome(report: Report, run_evidence: RunEvidence, evidence: Evidence, *
     elif project and _is_ready_for_second_test(facts, Outcome(report.outcome_so_far)) and _was_calm(run_evidence):
         step = "If the clients are done, test" if state.stalled_seconds else "Test"
         command = format_fresh_chaos("--kinds slow")
-        advice = f"The run was calm, so a wrong vote can pass by luck. {step} with slow nodes:\n  {command}"
+        advice = NextStep(f"The run was calm, so a wrong vote can pass by luck. {step} with slow nodes:", command)
     if not report.failed_start and any(note.sentence.endswith(advice) for note in report.findings):
         advice = ""
     return replace(report, older_lines=older_lines, next_step=advice)

@@ -11,7 +11,8 @@ from typing import Any
 
 from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.notes import Note, Sentences, Weight, list_separate_lines
-from votesync_cli.result import FileContent, PagePart, Quote, plural
+from votesync_cli.result import PagePart, Quote, plural
+from votesync_cli.verify.next_step import show_next_step
 from votesync_cli.verify.summary import Summary, TerminalFacts, describe_report, summarize
 from votesync_cli.verify.wording import (
     NEEDS_ON_BLOCKS,
@@ -455,10 +456,7 @@ def _describe_outcome(report: Report, rows: Sequence[RuleRow]) -> Iterator[PageP
             yield report.sentence
         if report.outcome != "mistake" or not report.failed:
             yield report.outcome_sentence
-    advice, _, command = report.next_step.partition("\n  ")
-    yield from filter(None, (report.older_lines, advice))
-    if command:
-        yield FileContent(f"  {command}")  # a command that is wrapped cannot be pasted
+    yield from filter(None, (report.older_lines, *show_next_step(report.next_step)))
     if report.may_be_stale:
         yield _STALE_COPY
 
@@ -594,10 +592,7 @@ def _describe_causes(report: Report) -> Iterator[PagePart]:
             yield diagnosis.hint
     if len(causes) > MAX_SHOWN:
         yield f"\nNot shown: {plural(len(causes) - MAX_SHOWN, 'more cause')} (see --json)."
-    if report.advice:
-        sentence, *commands = report.advice.split("\n")
-        yield sentence
-        yield from map(FileContent, commands)  # a command that is wrapped cannot be pasted
+    yield from show_next_step(report.advice)
     yield ""
 
 

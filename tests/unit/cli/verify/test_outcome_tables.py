@@ -1,11 +1,13 @@
 """From the verdicts of the rules to the exit code, the outcome of a run, and what is shown of both."""
 
+import copy
 from dataclasses import replace
 
 import pytest
 
 from votesync_cli.notes import Note, ServiceTable, Weight
-from votesync_cli.result import Table
+from votesync_cli.result import FileContent, Table
+from votesync_cli.verify.next_step import NextStep
 from votesync_cli.verify.outcome import decide_outcome
 from votesync_cli.verify.run_facts import ChaosFacts, RunFacts, RunState, summarize_file
 from votesync_cli.verify.verdict import (
@@ -341,6 +343,20 @@ def test_a_failure_shows_three_causes_and_counts_the_others():
     page = make_report(FAILED, diagnoses=(Diagnosis("edit", "it is edited", file="copy"),) * 4).page
     assert page.count("\nIn copy, it is edited.") == 3
     assert "\nNot shown: 1 more cause (see --json)." in page
+
+
+@pytest.mark.parametrize(
+    "step",
+    [
+        pytest.param(NextStep("Test it:", "votesync chaos"), id="from votesync"),
+        pytest.param(copy.deepcopy(NextStep("Test it:", "votesync chaos")), id="in a copy of the report"),
+        pytest.param("Test it:\n  votesync chaos", id="as text from a program"),
+    ],
+)
+def test_the_command_of_the_next_step_is_never_wrapped(step):
+    report = make_report(outcome="no-mistake", is_brief=True, next_step=step)
+    assert report.next_step == "Test it:\n  votesync chaos"
+    assert report.page[-2:] == ("Test it:", FileContent("  votesync chaos"))
 
 
 REPAIRS = FileRepair(1e9, 0, 0, 5), FileRepair(1e9, 1, 0, 5, "kept.txt")
