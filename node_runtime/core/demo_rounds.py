@@ -1,11 +1,11 @@
 """With DEMO_ROUNDS, the leader holds back the demo clients' messages until each has sent one, so that they share a round.
 
-Other messages do not wait for them, as they would with a longer round window.
+Their sessions are in DEMO_SESSIONS. Other messages do not wait for them, as they would with a longer round window.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 
 from node_runtime.protocol.config import DEMO_MESSAGES
 from node_runtime.protocol.messages import RoundMessage
@@ -15,7 +15,7 @@ SILENCE = 2_500_000  # ticks after which a client is no longer expected: it has 
 
 
 class DemoRound:
-    """The demo clients' messages for one round. Such a client has a number as its name, and sends its sequence numbers."""
+    """The demo clients' messages for one round."""
 
     def __init__(self) -> None:
         self.held: dict[str, RoundMessage] = {}  # by session
@@ -24,20 +24,18 @@ class DemoRound:
         self._heard_at: dict[str, int] = {}
         self._last_seq_to_hold: dict[str, int] = {}
 
-    def hold_messages(self, messages: Iterable[RoundMessage], now: int) -> list[RoundMessage]:
+    def hold_messages(self, messages: Iterable[RoundMessage], demo_sessions: Container[str], now: int) -> list[RoundMessage]:
         """Keep at most one message of each demo client, and return the others."""
         others = []
         for message in messages:
             if message.session in self.held:  # a message must not overtake the one before it (invariant 36)
                 others += [self.held.pop(message.session), message]
-            elif len(message.session) > 2 or not self._hold_message(message, now):
+            elif message.session not in demo_sessions or not self._hold_message(message, now):
                 others.append(message)
         return others
 
     def _hold_message(self, message: RoundMessage, now: int) -> bool:
         session = message.session
-        if not session.isdigit() or not message.block.endswith(b"message: %d\n" % message.seq):
-            return False
         if not self.held:
             self.opened_at = now
             self._expected = {name for name, heard_at in self._heard_at.items() if now - heard_at < SILENCE}

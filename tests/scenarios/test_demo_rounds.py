@@ -12,7 +12,7 @@ from tests.support.node_builders import make_message
 def group():
     """Return three nodes whose demo clients have sent their first messages a second ago."""
     group = Group(3)
-    group.peers[0].state.timing = replace(TIMING, demo_window=200 * MILLISECOND)
+    group.peers[0].state.timing = replace(TIMING, demo_window=200 * MILLISECOND, demo_sessions=frozenset({"0", "1", "2"}))
     group.elect(0)
     send(group, 1, 0, 1)
     group.advance(150)
@@ -49,7 +49,15 @@ def test_the_round_after_a_split_one_is_whole(group, order):
     assert list_writers(group)[1:] == [[1, 0], [2], [2, 1, 0]]
 
 
-@pytest.mark.parametrize(("session", "text"), [("me", "1"), ("7", "paid")], ids=["a named session", "a numbered session"])
+@pytest.mark.parametrize(
+    ("session", "text"),
+    [
+        pytest.param("me", "1", id="a named session"),
+        pytest.param("7", "paid", id="a numbered session"),
+        pytest.param("7", "my message: 1", id="a text that ends like a demo client's"),
+        pytest.param("7", "1", id="the very text of a demo client"),
+    ],
+)
 def test_another_message_neither_waits_for_the_demo_clients_nor_splits_their_round(group, session, text):
     send(group, 2, 0, 1)
     group.submit(1, make_message(session, 1, 5, 1, text))
