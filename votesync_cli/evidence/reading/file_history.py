@@ -157,27 +157,30 @@ class FileHistory:
 
     def _locate_run(self, run: Run, previous: Run | None, last: FilePart | None) -> FilePart | None:
         """Return the part of a run, if the file has it. `last` is the last part that was found before."""
-        copy = run.path / OUTPUT_FILE
         has_copy = run is not self.own_run and _has_final_copy(run)
-        recorded_start = self._find_beginning(run, copy if has_copy else self.file, previous, last)
+        recorded_start = self._find_beginning(run, run.path / OUTPUT_FILE if has_copy else self.file, previous, last)
         follows = last is not None and last.run is not None and _has_final_copy(last.run) and last.run.size == recorded_start
         start = last.end if last and follows else min(recorded_start, self.size)  # an edit above may have moved it
         has_logs = run is self.own_run or (run.generation == self.generation and not run.gathering and bool(list_own_logs(run)))
-        is_checked = run.name in self._checked_names
         if not has_copy:  # then only the next run shows where it has ended
-            is_lost = run is not self.own_run and not is_checked
+            is_lost = run is not self.own_run and run.name not in self._checked_names
             end = self.size if run is self.own_run or not run.final else min(self.size, run.size or 0)
             return FilePart(start, max(start, end), run, has_logs and not is_lost)
         length = max(0, (run.size or 0) - recorded_start)
         part = FilePart(start, min(self.size, start + length), run, has_logs)
         if not length:
             return part if follows or not start or (run.starts and run.starts[0].is_in(self.file)) else None
-        if have_same_bytes(copy, self.file, recorded_start, recorded_start + length, start - recorded_start):
+        return self._compare_with_copy(part, run, range(recorded_start, recorded_start + length))
+
+    def _compare_with_copy(self, part: FilePart, run: Run, written: range) -> FilePart | None:
+        """Return the part as it is, as it was edited, or None if it is gone. The run has `written` these bytes of its copy."""
+        copy = run.path / OUTPUT_FILE
+        if have_same_bytes(copy, self.file, written.start, written.stop, part.start - written.start):
             return part
-        recorded_lines = _read_lines(copy, recorded_start, recorded_start + length)
-        if edited_length := measure_edited_part(recorded_lines, _read_lines(self.file, start, self.size)):
-            return replace(part, end=start + edited_length, is_edited=True)
-        return replace(part, is_edited=True) if is_checked and self.node_kind.is_built_in else None
+        recorded_lines = _read_lines(copy, written.start, written.stop)
+        if edited_length := measure_edited_part(recorded_lines, _read_lines(self.file, part.start, self.size)):
+            return replace(part, end=part.start + edited_length, is_edited=True)
+        return replace(part, is_edited=True) if run.name in self._checked_names and self.node_kind.is_built_in else None
 
     def _find_beginning(self, run: Run, own_file: Path, previous: Run | None, last: FilePart | None) -> int:
         """Return the offset from which a run wrote `own_file`, which is the file as that run has left it."""

@@ -82,8 +82,12 @@ def find_evidence_source(
         return StandaloneFile(project.name, usual_file, (f"No node's output was read. {problem.message}",))
     if (rollback := describe_rollback(project)) and not _has_nodes(global_options, project):
         print_note(rollback)
-    find_run = _find_covering_run if gives_verdict else _find_last_run
-    last = find_run(project) if needs_votes else None
+    return _prefer_last_run(global_options, project, gives_verdict=gives_verdict) if needs_votes else project
+
+
+def _prefer_last_run(global_options: GlobalOptions, project: ComposeProject, *, gives_verdict: bool) -> EvidenceSource:
+    """Return the last run if it can stand for a cluster that is gone, and say so. Otherwise return the project."""
+    last = _find_covering_run(project) if gives_verdict else _find_last_run(project)
     if last is None or _has_nodes(global_options, project) or (gives_verdict and not _has_same_files(last, project)):
         return project
     remark = "" if store.has_recorded(last, project.output) else f", whose {OUTPUT_FILE} differs from the current one"

@@ -323,15 +323,18 @@ def _advise_without_obstacle(pause: Pause, networks: Sequence[ServiceNetwork], l
             yield "Each running client holds a connection open and sends nothing, as when it waits for an answer."
     if do_clients_wait or not _has_written(pause):  # otherwise, the clients may just be done
         yield "If the nodes wait for each other (a deadlock), what they print last shows where."
-    silent = [each.service for each in running if each.service.service not in last_lines]
-    if pause.has_waiting_messages:  # the histories already show what the clients do
-        silent = [each for each in silent if each.role == "node"]
-    buffered = [each.service for each in silent if advise_on_buffering([each])]
-    if buffered:
-        yield f"There is no output from {', '.join(buffered)}. {advise_on_buffering(silent)}"
+    yield from _advise_on_silence(pause, [each.service for each in running if each.service.service not in last_lines])
     # A write that misses the file keeps no client waiting.
     if pause.project and not do_clients_wait and has_no_messages(pause.project):
         yield f"If the nodes say that they have written, {advise_on_writing(pause.project)}"
+
+
+def _advise_on_silence(pause: Pause, silent: Sequence[ServiceState]) -> Iterator[str]:
+    """Yield how to get the output of services that have printed nothing, if Python may be holding it back."""
+    if pause.has_waiting_messages:  # the histories already show what the clients do
+        silent = [each for each in silent if each.role == "node"]
+    if buffered := [each.service for each in silent if advise_on_buffering([each])]:
+        yield f"There is no output from {', '.join(buffered)}. {_BUFFERING_HINT}"
 
 
 def advise_on_buffering(silent: Iterable[ServiceState]) -> str:

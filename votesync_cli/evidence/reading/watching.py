@@ -63,14 +63,7 @@ class RunWatch:
         """Return what has changed since the last call. `now` is in Unix seconds. With `is_last`, nothing is put off."""
         names = {service.name for service in self._project.services}
         services = [each for each in observed if each.service in names]
-        quiet_seconds = self._measure_quiet_seconds(services, now)
-        is_quiet = quiet_seconds >= self._patience
-        if self._stall and not is_quiet:  # the nodes were only slow, so a pause like that one is no news
-            self._patience = min(2 * self._quiet_seconds, _MAX_PATIENCE)
-        self._quiet_seconds = quiet_seconds
-        is_due = is_quiet and not self._stall and now >= self._read_at + STALL_SECONDS and self._may_send(services)
-        if not is_quiet:
-            self._stall = ()
+        is_due = self._track_pause(services, now)
         is_unwritten = has_finished_unwritten(self._project, services) and (is_last or not self.may_write_late(services, now))
         is_due |= is_unwritten and not self._is_unwritten
         self._is_unwritten = is_unwritten
@@ -99,6 +92,17 @@ class RunWatch:
         """Return the sentences about the failures that were reported, and the first one about a stall."""
         stall = self._describe_stall(services, now, reads_networks=False)[:1] if self._stall else []
         return [note.sentence for note in (*describe_failures(self._failures, self._names), *stall)]
+
+    def _track_pause(self, services: Sequence[ServiceState], now: float) -> bool:
+        """Note how long the file has not grown, and return whether it is time to look for the cause of a pause."""
+        earlier_seconds = self._quiet_seconds
+        self._quiet_seconds = self._measure_quiet_seconds(services, now)
+        if self._quiet_seconds >= self._patience:
+            return not self._stall and now >= self._read_at + STALL_SECONDS and self._may_send(services)
+        if self._stall:  # the nodes were only slow, so a pause like that one is no news
+            self._patience = min(2 * earlier_seconds, _MAX_PATIENCE)
+        self._stall = ()
+        return False
 
     def _has_changed(self, ended: Mapping[_Identity, ServiceState]) -> bool:
         """Return whether a service runs again, or has ended in another way than a client that finishes without an error."""

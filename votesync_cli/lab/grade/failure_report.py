@@ -88,9 +88,7 @@ def describe_violation(
         end = min((change for change in changes if change > end), default=end)
     end = max(end, moment or 0)
     nodes = [node for message in messages for _, node in message.attempts]
-    moment = moment or max(
-        (max(message.answered or 0, message.sent[-1][0]) for message in messages if message.sent), default=None
-    )
+    moment = moment or _find_last_exchange(messages)
     failure, output = _describe_output(trial, nodes or list(trial.outputs), moment, is_waiting=stall is not None)
     lines = (
         *format_steps([*steps, *_fault_steps(trial, start, end)], trial.origin),
@@ -100,9 +98,19 @@ def describe_violation(
         ("expected", expected),
         *output,
     )
+    return FailureReport(what + failure, lines, "", moment, _choose_subject(trial, messages, shown))
+
+
+def _find_last_exchange(messages: Sequence[TrialMessage]) -> int | None:
+    """Return when one of the messages was last sent or answered, or None if none was sent."""
+    return max((max(message.answered or 0, message.sent[-1][0]) for message in messages if message.sent), default=None)
+
+
+def _choose_subject(trial: Trial, messages: Sequence[TrialMessage], shown: Sequence[Place]) -> str:
+    """Return what `explain` can be asked about: the first message that was sent, or else the first block that is shown."""
     subjects = [f"{message.session}:{message.seq}" for message in messages if message.sent]
     subjects += [str(place.line) for place in shown if place in trial.blocks]
-    return FailureReport(what + failure, lines, "", moment, next(iter(subjects), ""))
+    return next(iter(subjects), "")
 
 
 def describe_change(before: bytes, after: bytes, moment: int) -> ReaderViolation:

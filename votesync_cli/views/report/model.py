@@ -202,8 +202,7 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
     verdict = evidence.verdict
     actions = evidence.manual_actions
     base = recording.base or 0
-    first_times = [*(event.t for event in recording.events[:1]), *(action.time_on_axis(base) for action in actions)]
-    first_times += [evidence.custom_start] if evidence.custom_start and first_times else []
+    first_times = _list_first_times(evidence)
     busy = _find_busy_time(stats, client_stats) or (min(first_times, default=0),) * 2
     incidents, run_end = find_incidents(recording, actions, busy[1], evidence.names)
     member_lists = list_members(recording.events)
@@ -219,8 +218,6 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
     curves, plotted = _compute_all_curves(facts, start, end)
     highlights = find_highlights(stats.rounds, recording.events, evidence.scan.failures, evidence.violations)
     highlights = draw_highlights(highlights, evidence.votes, evidence.violations)
-    downtimes = [downtime for incident in incidents for downtime in incident.downtimes]
-    rows = [*manual_action_rows(actions, base, downtimes, evidence.names), *event_rows(recording.events)]
     waits = sorted(client_stats.waits)
     sources = {"file": verdict, "histories": evidence.clients, "votes": recording.events or not evidence.logs_votes}
     return RunReport(
@@ -242,7 +239,7 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
         fairness_index=jain_index([row.mean for row in client_stats.rows if row.mean is not None]),
         order=evidence.order,
         order_source=_name_order_source(evidence),
-        events=[row._replace(t=row.t - origin) for row in sorted(rows, key=lambda row: row.t)],
+        events=_list_event_rows(evidence, incidents, origin),
         fault_spans=[span._replace(start=span.start - origin, end=span.end - origin) for span, *_ in incidents],
         additions=[Addition(node, since - origin, until - origin) for node, since, until in additions],
         outages=[describe_outage(outage, origin) for outage in outages],
@@ -253,6 +250,22 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
         names=evidence.names,
         votes=_shift_to_origin(stats, origin),
     )
+
+
+def _list_first_times(evidence: ReportEvidence) -> list[int]:
+    """Return the times at which the run may have begun. `custom_start` counts only beside a logged event or an action."""
+    base = evidence.outline.base or 0
+    times = [event.t for event in evidence.outline.events[:1]]
+    times += [action.time_on_axis(base) for action in evidence.manual_actions]
+    return [*times, evidence.custom_start] if evidence.custom_start and times else times
+
+
+def _list_event_rows(evidence: ReportEvidence, incidents: Sequence[Incident], origin: int) -> list[EventRow]:
+    """Return the user's actions and the logged events in the order of time, which counts from the start of the run."""
+    downtimes = [downtime for incident in incidents for downtime in incident.downtimes]
+    actions = manual_action_rows(evidence.manual_actions, evidence.outline.base or 0, downtimes, evidence.names)
+    rows = sorted([*actions, *event_rows(evidence.outline.events)], key=lambda row: row.t)
+    return [row._replace(t=row.t - origin) for row in rows]
 
 
 def _name_order_source(evidence: ReportEvidence) -> str:

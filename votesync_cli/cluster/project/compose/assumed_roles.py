@@ -44,15 +44,9 @@ def assume_roles(
     services = {name: read_as_client(source, name, directory, environment, unread[name]) for name in names}
     undeclared = [services[name] for name in names if roles[name] is None and count_containers(source, name) <= 1]
     writers = _find_writers(undeclared, directory / SHARED_DIR_NAME)
-    nodes = [services[name] for name in names if roles[name] == "node" or name in writers]
-    if len(nodes) < 2 and "node" not in roles.values():
+    nodes = _choose_nodes([services[name] for name in names if roles[name] == "node" or name in writers], writers, graph)
+    if not nodes:
         return {}
-    while jobs := _find_first_jobs([node.name for node in nodes], graph).intersection(writers):
-        remaining = [node for node in nodes if node.name not in jobs]
-        # If fewer services wait than are awaited, the latter are the nodes, and the others check their file.
-        if len(remaining) < max(2, len(jobs)) and "node" not in roles.values():
-            break
-        nodes = remaining
     assumed = {
         node.name: replace(node, role="node", id=number, has_declared_role=node.name not in writers)
         for node, number in zip(nodes, _number(nodes), strict=True)
@@ -77,6 +71,19 @@ def _find_writers(services: Sequence[Service], shared_dir: Path) -> list[str]:
     direct = {name: mount for name, mount in mounts.items() if mount.is_of(shared_dir)}
     candidates = mounts if not direct and shared_dir.is_dir() else direct
     return [name for name, mount in candidates.items() if not mount.read_only]
+
+
+def _choose_nodes(candidates: Sequence[Service], writers: Sequence[str], graph: DependencyGraph) -> Sequence[Service]:
+    """Return the declared nodes, and the `writers` that are no jobs. Without a declared node, it takes at least two."""
+    has_declared_node = any(service.name not in writers for service in candidates)
+    nodes = candidates
+    while jobs := _find_first_jobs([node.name for node in nodes], graph).intersection(writers):
+        remaining = [node for node in nodes if node.name not in jobs]
+        # If fewer services wait than are awaited, the latter are the nodes, and the others check their file.
+        if len(remaining) < max(2, len(jobs)) and not has_declared_node:
+            break
+        nodes = remaining
+    return nodes if has_declared_node or len(nodes) >= 2 else ()
 
 
 def _find_first_jobs(nodes: Sequence[str], graph: DependencyGraph) -> set[str]:
