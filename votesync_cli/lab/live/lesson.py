@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import secrets
@@ -31,6 +32,7 @@ from votesync_cli.lab.live.hub import EventHub
 from votesync_cli.lab.live.page_actions import run_action
 from votesync_cli.lab.live.watch import LOG_DELAY, ClusterWatcher
 from votesync_cli.operations.faults import start_fault
+from votesync_cli.operations.sending.lines import describe_replies
 from votesync_cli.progress import print_progress, print_warning
 
 LESSONS = {**SCENARIOS, "split-vote": SPLIT_VOTE, "short-log": SHORT_LOG, "figure-8": FIGURE_8}
@@ -39,7 +41,6 @@ MAX_OUTPUT = 1500  # characters
 MAX_EVIDENCE_LINES = 3
 STEP_TIMEOUT = 30.0  # seconds within which the result of a step has to appear
 BREAKING_COMMANDS = ("votesync fault ", "votesync kill ")
-_ACKNOWLEDGED_ROUND = re.compile(r"#\d+: round (\d+), byte")  # as `send` prints it
 
 
 def plan_lesson(name: str, state: ClusterState, file: str, tag: str, *, has_clients: bool) -> list[Step]:
@@ -70,6 +71,7 @@ class LessonRunner:
         self._lesson: dict[str, str] = {}  # its title and its tag
         self._shown_steps: dict[int, dict[str, Any]] = {}  # each as it was published last, so that the viewer can go back
         self._marked_round = 0  # the one that `Focus.cells` is about
+        self._sent_round = 0  # the last one that has a message of the current step
         self._is_round_fixed = False
         self._has_faults = False  # the lesson may have left faults or dead nodes
         self._command_lock = threading.Lock()  # so that faults are undone after the command that is running, not before it
@@ -124,15 +126,14 @@ class LessonRunner:
         steps = self._steps
         step = steps[self._number]
         self._show("running")
+        self._sent_round = 0
         self._is_round_fixed |= bool(step.focus.cells)
-        last_written = 0
         for command in step.commands:
             has_succeeded, output = self._run(command, steps)
-            last_written = max([last_written, *map(int, _ACKNOWLEDGED_ROUND.findall(output))])
             if not has_succeeded or self._steps is not steps:
                 break
         time.sleep(LOG_DELAY)
-        wait_until(lambda: self._watcher.last_published_round >= last_written, STEP_TIMEOUT)  # a busy machine takes longer
+        wait_until(lambda: self._watcher.last_published_round >= self._sent_round, STEP_TIMEOUT)  # on a busy machine
         if self._steps is not steps:
             return  # the lesson was ended meanwhile
         if has_succeeded:
@@ -154,7 +155,8 @@ class LessonRunner:
                 if self._steps is not steps:
                     return False, ""
                 self._has_faults |= command.line.startswith(BREAKING_COMMANDS)
-                code, output = run_command(self._global_options, command.line)
+                code, output, rounds = run_command(self._global_options, command.line)
+                self._sent_round = max([self._sent_round, *rounds])
             is_matched = re.search(command.pattern, " ".join(output.split())) is not None
             has_succeeded = is_matched and code == command.exit_code
             if is_matched:
@@ -207,14 +209,19 @@ def select_evidence(command: Command, output: str) -> str:
     return lines[-1] if command.is_read_only and lines else ""
 
 
-def run_command(global_options: GlobalOptions, line: str) -> tuple[int | None, str]:
-    """Run `votesync` or `grep`. Return the exit code, which is None after a timeout, and the output."""
+def run_command(global_options: GlobalOptions, line: str) -> tuple[int | None, str, list[int]]:
+    """Run `votesync` or `grep`. Return the exit code (None after a timeout), the output, and the rounds of what was sent."""
     program, *arguments = shlex.split(line)
     try:
         if arguments[0] == "fault" and arguments[1] in FAULT_KINDS:
             # A fault may have to hit a message in flight, and starting a process takes seconds on a busy machine.
             done = start_fault(global_options, arguments[1:])
-            return done.exit_code, "\n".join(done.page)
+            return done.exit_code, "\n".join(done.page), []
+        if arguments[0] == "send":
+            result = runner.run_votesync(global_options, ["--json", *arguments])
+            acks = [ack for ack in map(json.loads, result.stdout.splitlines()) if ack.get("ok")]
+            output = "\n".join([*map(str, describe_replies(acks).page), result.stderr]).strip()
+            return result.returncode, output, [ack.get("round") or 0 for ack in acks]
         if program == "votesync":
             result = runner.run_votesync(global_options, arguments)
         elif shutil.which(program):
@@ -222,7 +229,7 @@ def run_command(global_options: GlobalOptions, line: str) -> tuple[int | None, s
         else:
             result = runner.run_program(global_options, [*runner.PYTHON_MODULE, "votesync_cli.lab.demo.grep", *arguments])
     except subprocess.TimeoutExpired as error:
-        return None, f"The command took more than {error.timeout:g} seconds."
+        return None, f"The command took more than {error.timeout:g} seconds.", []
     except VotesyncError as error:
-        return error.exit_code, f"{error.message} {error.hint}"
-    return result.returncode, (result.stdout + result.stderr).strip()
+        return error.exit_code, f"{error.message} {error.hint}", []
+    return result.returncode, (result.stdout + result.stderr).strip(), []
