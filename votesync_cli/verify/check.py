@@ -30,7 +30,14 @@ from votesync_cli.verify.mistakes import MAX_BLOCKS, MAY_BE_MISSING, ClientTally
 from votesync_cli.verify.promises import JOURNALS, RULES
 from votesync_cli.verify.reader import NO_TRAILING_SPACE, BlockBatch, FileEnd, Malformed, read_blocks
 from votesync_cli.verify.rules_copies import check_copies
-from votesync_cli.verify.rules_file import RESTART_HINT, STOP_HINT, FramingChecker, RoundOrderChecker, SessionOrderChecker
+from votesync_cli.verify.rules_file import (
+    RESTART_HINT,
+    STOP_HINT,
+    Author,
+    FramingChecker,
+    RoundOrderChecker,
+    SessionOrderChecker,
+)
 from votesync_cli.verify.rules_history import HistoryChecker
 from votesync_cli.verify.rules_journal import FileFacts, JournalChecker
 from votesync_cli.verify.rules_sections import (
@@ -65,6 +72,7 @@ class Evidence:
     sections: PrintedSections | None = None  # what custom nodes have printed about their critical sections
     unfinished_hint: str = ""  # why they would have left the last round unfinished, if that is known
     is_bare: bool = False  # no project, run, vote log or journal says whose nodes have written the file
+    has_assumed_kind: bool = False  # a vote log or a directory is given, but nothing in it shows the built-in node
     session_noun: str = "session"  # the user's word for it
     client_starts: ClientStarts = field(default_factory=ClientStarts)
 
@@ -72,6 +80,13 @@ class Evidence:
     def may_be_custom(self) -> bool:
         """Whether a program of the user's may have written the file, so that nothing can be promised about it."""
         return self.is_bare or not self.node_kind.is_built_in
+
+    @property
+    def author(self) -> Author:
+        """Whose nodes have written the file."""
+        if not self.node_kind.is_built_in:
+            return Author.USER
+        return Author.UNKNOWN if self.is_bare or self.has_assumed_kind else Author.BUILT_IN
 
     @property
     def allows_any_node(self) -> bool:
@@ -109,7 +124,7 @@ class _Checker:
         self._file = file
         self._evidence = evidence
         self._framing = FramingChecker()
-        self._order = RoundOrderChecker()
+        self._order = RoundOrderChecker(evidence.author)
         self._sessions = SessionOrderChecker(evidence.session_noun, evidence.client_starts)
         self._histories = None
         if evidence.histories:
@@ -221,7 +236,9 @@ class _Checker:
     def _finish_rules(self, end: FileEnd, *, is_growing: bool) -> list[RuleResult]:
         """Return the results of all rules for which there is evidence."""
         evidence = self._evidence
-        results = [self._framing.finish(), self._order.finish()]
+        order, note = self._order.finish(self._framing)
+        self._notes += [note] if note else []
+        results = [self._framing.finish(), order]
         recorded_size = evidence.recorded_size or 0
         hint = (evidence.unfinished_hint or STOP_HINT) if evidence.may_be_custom else RESTART_HINT
         results.append(self._framing.check_end(end, is_growing=is_growing, recorded_size=recorded_size, hint=hint))

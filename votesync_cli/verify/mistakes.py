@@ -16,10 +16,8 @@ from votesync_cli.notes import Note, Weight
 from votesync_cli.result import plural
 from votesync_cli.verify.client_starts import ClientStarts
 from votesync_cli.verify.findings import join_names, locate_block, parse_number, printable_text
-from votesync_cli.verify.reader import CHUNK_SIZE, BlockBatch, Malformed, read_blocks
+from votesync_cli.verify.reader import CHUNK_SIZE, BlockBatch, IndexedBlock, Malformed, read_blocks
 from votesync_cli.verify.verdict import MAX_SHOWN, Counterexample, Place
-
-_Block = tuple[BlockBatch, int]  # with its index there
 
 MAX_BLOCKS = 100_000  # the messages of a larger file are not kept in memory
 MAY_BE_MISSING = "messages may be missing"
@@ -77,9 +75,9 @@ def find_mixed_blocks(file: BinaryIO, lone_headers: Iterable[Malformed]) -> Coun
     return None
 
 
-def _split_at_starts(file: BinaryIO, size: int, starts: ClientStarts) -> dict[int, dict[bytes, list[_Block]]]:
+def _split_at_starts(file: BinaryIO, size: int, starts: ClientStarts) -> dict[int, dict[bytes, list[IndexedBlock]]]:
     """Return the blocks of each client, by the line of the start from which it counts; 0 for the beginning of the file."""
-    by_start = defaultdict[int, dict[bytes, list[_Block]]](dict)
+    by_start = defaultdict[int, dict[bytes, list[IndexedBlock]]](dict)
     counts: dict[bytes, tuple[int, bytes]] = {}  # by client: that line, and its first text since
     last_lines: dict[bytes, int] = {}
     file.seek(0)
@@ -106,7 +104,7 @@ class _Counts:
     """
 
     def __init__(
-        self, all_blocks: Mapping[bytes, Sequence[_Block]], names: Collection[bytes], counting: Collection[bytes]
+        self, all_blocks: Mapping[bytes, Sequence[IndexedBlock]], names: Collection[bytes], counting: Collection[bytes]
     ) -> None:
         owners = defaultdict[int | None, set[bytes]](set)  # the clients that have each number
         for name, blocks in all_blocks.items():
@@ -179,9 +177,9 @@ class SentMessages:
 
     def _find_repetitions(self, name: bytes) -> Iterator[tuple[bytes, Place, Place]]:
         """Yield both places of each repetition. Only a count or a time in microseconds tells one message from the next."""
-        seen_exactly: dict[tuple[bytes, bytes], _Block] = {}
+        seen_exactly: dict[tuple[bytes, bytes], IndexedBlock] = {}
         for counts in self._counts.values():
-            seen: dict[tuple[bytes, bytes], _Block] = {}
+            seen: dict[tuple[bytes, bytes], IndexedBlock] = {}
             blocks = counts.blocks.get(name, ())
             texts = [batch.texts[index] for batch, index in blocks]
             for block, text, previous_text in zip(blocks, texts, [*texts[:1], *texts], strict=False):

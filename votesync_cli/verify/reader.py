@@ -20,7 +20,8 @@ from node_runtime.protocol.messages import MAX_MESSAGE, MAX_NODES
 
 CHUNK_SIZE = 64 * 1024
 MAX_LINE = 64 * 1024
-MAX_DIGITS = 18  # of a time, before the decimal point
+MAX_DIGITS = 19  # of a time, before the decimal point; so many has a Unix time in nanoseconds
+OTHER_SEPARATOR = b"?"  # in `gaps`, for a line that only resembles a separator
 LONE_HEADER = "a `Container` line without its `Mensagem` line"
 NO_TRAILING_SPACE = "the `Container` line lacks its trailing space"
 _QUOTED_BYTES = 200  # of a malformed line
@@ -30,7 +31,7 @@ _HEADER = re.compile(rb"Container (\d{1,9}) ?\Z")
 _TORN_HEADER = re.compile(rb"C(o(n(t(a(i(n(e(r( (\d{1,2} ?)?)?)?)?)?)?)?)?)?)?")
 _BODY_PREFIX = b"Mensagem: "
 _SEPARATOR_LINE = SEPARATOR[:-1]
-_WRONG_SEPARATOR = re.compile(rb"#+\Z|\s*([#=*_-])\1\1")  # such as `-----` or `### round 1 ###`
+_WRONG_SEPARATOR = re.compile(rb"#+\Z|\s*([^0-9A-Za-z\0- ]{1,3} ?)\1\1")  # such as `-----`, `-=-=-=` or `### round 1 ###`
 _NODE_IDS = frozenset(b"%d" % node for node in range(MAX_NODES))
 _VALID_GAPS = frozenset((b"", SEPARATOR))
 
@@ -99,6 +100,9 @@ class BlockBatch:
     def last_line(self) -> int:
         """The number of the last line of the batch."""
         return self.line + 2 * len(self) + len(self.round_starts) - 1
+
+
+IndexedBlock = tuple[BlockBatch, int]  # a batch, and the index of a block in it
 
 
 @dataclass(frozen=True, slots=True)
@@ -286,10 +290,10 @@ class _Scanner:
                 reason = f"a separator has 56 #, but this line has {len(line)}"
             yield Malformed(self.line, line[:_QUOTED_BYTES], reason)
             if self.round_line and _WRONG_SEPARATOR.match(line):  # otherwise, `order` and `complete` would fail too
-                self._close_round(self.offset + len(line) + 1)
+                self._close_round(self.offset + len(line) + 1, OTHER_SEPARATOR)
 
-    def _close_round(self, end: int) -> None:
-        self._batch.gaps[-1] = SEPARATOR
+    def _close_round(self, end: int, gap: bytes = SEPARATOR) -> None:
+        self._batch.gaps[-1] = gap
         self._batch.ends.append((self.line, end))
         self.round_line = 0
 

@@ -6,11 +6,15 @@ For speed, each rule first checks a whole batch with builtins. Only if that fail
 from __future__ import annotations
 
 from collections.abc import Collection
+from dataclasses import replace
 from decimal import Decimal
-from itertools import compress, count, islice
-from operator import eq, lt, not_
+from enum import Enum, auto
+from itertools import compress, count, islice, pairwise, starmap
+from operator import eq, le, lt, ne, not_
 from typing import Any
 
+from node_runtime.protocol.blocks import SEPARATOR
+from votesync_cli.notes import Note
 from votesync_cli.result import plural
 from votesync_cli.verify.client_starts import ClientStarts
 from votesync_cli.verify.findings import (
@@ -21,8 +25,8 @@ from votesync_cli.verify.findings import (
     parse_number,
     printable_text,
 )
-from votesync_cli.verify.reader import LONE_HEADER, BlockBatch, FileEnd, Malformed
-from votesync_cli.verify.verdict import Coverage, Place
+from votesync_cli.verify.reader import LONE_HEADER, OTHER_SEPARATOR, BlockBatch, FileEnd, IndexedBlock, Malformed
+from votesync_cli.verify.verdict import Counterexample, Coverage, Place
 from votesync_cli.verify.wording import NEEDS_ALL_TIMES, NEEDS_BLOCK, NEEDS_ONE_TIME, capitalize, rename_blocks
 
 EXPECTED_FORM = """Each message is two lines, the first with a space at its end, and a line of 56 # ends each round:
@@ -33,6 +37,12 @@ FREE_FORM = "line {line} lacks `client <name> time: <microseconds> - message: <t
 RESTART_HINT = "If the nodes were stopped while they wrote it, starting them completes the file."
 STOP_HINT = "Either the nodes were stopped within that round, or their program never ends it with 56 # and a newline."
 _MAY_BE_RESTARTED = "The client may have been started again there, as in a second run"
+_ONLY_WHOLE_PARTS = "only the whole parts of the times are sorted"
+_WHOLE_PARTS_HINT = "That is a mistake unless votesync's own nodes wrote the file, because they ignore decimals."
+_MIXED_SEPARATORS = "the times were not compared across the lines that only resemble a separator"
+_NEEDS_ROUND = "a separator, without which there are no rounds"
+_NEEDS_AUTHOR = "the project or the run that wrote the file"
+_NEEDS_KNOWN_SEPARATORS = "separators of one form"
 _MAX_LONE_HEADERS = 20
 
 
@@ -43,6 +53,8 @@ class FramingChecker:
         self.findings = Violations()
         self.blocks = 0
         self.rounds = 0
+        self.other_separators = 0  # how many of the rounds end with a line that only resembles a separator
+        self.has_known_separator = False
         self.free_form_blocks = 0
         self.first_free_form: Place | None = None
         self.first_message: tuple[bytes, bytes, bytes] | None = None  # its session, time and text
@@ -56,7 +68,9 @@ class FramingChecker:
         self._last = batch or self._last
         self.blocks += len(batch)
         self.rounds += len(batch.round_starts)
+        self.has_known_separator |= SEPARATOR in batch.gaps
         if not batch.is_uniform:
+            self.other_separators += batch.gaps.count(OTHER_SEPARATOR)
             self.free_form_blocks += batch.times.count(b"")
             if self.first_free_form is None and b"" in batch.times:
                 self.first_free_form = locate_block(batch, batch.times.index(b""))
@@ -72,6 +86,7 @@ class FramingChecker:
     def add_malformed(self, malformed: Malformed) -> None:
         """Record malformed lines as violations."""
         self.has_zeros |= b"\0" in malformed.text
+        self.has_known_separator |= malformed.text == SEPARATOR.rstrip()
         self.has_unread_messages |= b"Mensagem" in malformed.text
         if malformed.reason == LONE_HEADER and len(self.lone_headers) < _MAX_LONE_HEADERS:
             self.lone_headers.append(malformed)
@@ -121,19 +136,28 @@ class FramingChecker:
         return RuleResult("complete", detail, findings, Coverage(self.rounds, self.rounds, "round"), NEEDS_BLOCK)
 
 
+class Author(Enum):
+    """Whose nodes have written the file, according to the evidence."""
+
+    BUILT_IN = auto()
+    USER = auto()
+    UNKNOWN = auto()
+
+
 class RoundOrderChecker:
-    """`order`: within a round, the blocks are sorted by (time, node id). Blocks without a valid time are skipped.
+    """`order`: within a round, the blocks are sorted by time. Blocks without a valid time are skipped.
 
-    The nodes also sort by session and sequence number, but that cannot be checked: the file has no sequence numbers, and a
-    client of the text protocol can show any session name.
-
-    Times of the legacy text protocol may have decimals. Nodes truncate them to whole microseconds, but the original
-    implementation did not. Two neighbours count as sorted if they are sorted either way.
+    The user's nodes have to sort by the exact value, and may put equal times in any order. The built-in node sorts by the
+    whole part and then by node id, so its neighbours pass if they are in that order, or if their exact values ascend.
+    If the `author` is unknown, a pair fails only if it is wrong for both.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, author: Author) -> None:
         self.findings = Violations()
-        self._last: tuple[BlockBatch, int] | None = None  # the previous block, if it is in the same round
+        self._author = author
+        self._is_in_order = lt if author is Author.BUILT_IN else le  # by the exact times alone
+        self._doubt: Counterexample | None = None  # the first pair that is right only for the built-in node
+        self._last: IndexedBlock | None = None  # the previous block, if it is in the same round
         self._compared = 0
         self._skipped = 0
         self._has_compared_times = False  # some round has two different times
@@ -149,15 +173,15 @@ class RoundOrderChecker:
         times: list[Any] = batch.times
         if not batch.time_width:
             times = list(map(int, times))
-        # One byte per pair of neighbours, so that `find` can jump to the few pairs whose time does not increase.
-        increases = bytes(map(lt, times, islice(times, 1, None)))
         if not self._has_compared_times:
-            self._has_compared_times = any(compress(increases, map(not_, islice(batch.gaps, 1, None))))
-        index = increases.find(0)
+            self._has_compared_times = any(starmap(ne, compress(pairwise(times), map(not_, islice(batch.gaps, 1, None)))))
+        # One byte per pair of neighbours, so that `find` can jump to the few pairs that need a closer look.
+        in_order = bytes(map(self._is_in_order, times, islice(times, 1, None)))
+        index = in_order.find(0)
         while index >= 0:
             if not batch.gaps[index + 1]:
                 self._compare((batch, index), (batch, index + 1))
-            index = increases.find(0, index + 1)
+            index = in_order.find(0, index + 1)
         self._last = None if batch.gaps[-1] else (batch, len(batch) - 1)
 
     def _feed_each_block(self, batch: BlockBatch) -> None:
@@ -174,39 +198,55 @@ class RoundOrderChecker:
         if batch.gaps[-1]:
             self._last = None
 
-    def _compare(self, first: tuple[BlockBatch, int], second: tuple[BlockBatch, int]) -> None:
-        """Record a violation if two neighbouring blocks, each given as (batch, index), are out of order."""
-        first_time, first_key = _sort_key(*first)
-        second_time, second_key = _sort_key(*second)
+    def _compare(self, first: IndexedBlock, second: IndexedBlock) -> None:
+        """Record a violation if two neighbouring blocks are out of order."""
+        first_time = _read_time(*first)
+        second_time = _read_time(*second)
         self._has_compared_times |= first_time != second_time
-        if first_key <= second_key or first_time < second_time:
+        if self._is_in_order(first_time, second_time):
             return
-        field = "node id" if int(first_time) == int(second_time) else "time"
-        above = locate_block(*first)
-        below = locate_block(*second)
-        what = f"line {below.line} comes after line {above.line} in the same round, but has a smaller {field}"
-        self.findings.add(what, above, below)
+        is_tie = self._author is not Author.USER and int(first_time) == int(second_time)  # for the built-in node
+        first_node, second_node = (int(batch.nodes[index]) for batch, index in (first, second))
+        if not is_tie or first_node > second_node:
+            violation = _describe_pair(first, second, "node id" if is_tie and self._author is Author.BUILT_IN else "time")
+            self.findings.add(violation.what, *violation.places)
+        elif self._author is Author.UNKNOWN and not self._doubt:
+            self._doubt = _describe_pair(first, second, "time")
 
-    def finish(self) -> RuleResult:
-        """Return the result of `order`."""
+    def finish(self, file: FramingChecker) -> tuple[RuleResult, Note | None]:
+        """Return the result of `order`, and a note if it depends on the author."""
+        unchecked = Coverage(0, self._compared + self._skipped, "block")
+        may_be_custom = self._compared and self._author is not Author.BUILT_IN
+        if may_be_custom and not file.rounds:
+            return RuleResult("order", "no round ends with a separator", Violations(), unchecked, _NEEDS_ROUND), None
+        if self._doubt and not self.findings.count:
+            note = Note(f"{capitalize(self._doubt.what)}. {_WHOLE_PARTS_HINT}", quote=self._doubt.quote.lines)
+            return RuleResult("order", _ONLY_WHOLE_PARTS, self.findings, unchecked, _NEEDS_AUTHOR), note
+        if may_be_custom and file.has_known_separator and file.other_separators and not self.findings.count:
+            return RuleResult("order", _MIXED_SEPARATORS, self.findings, unchecked, _NEEDS_KNOWN_SEPARATORS), None
         parts = []
         if self.findings.count:
             parts.append(f"{plural(self._compared, 'block')} checked")
         elif self._compared:
-            parts.append(f"{plural(self._compared, 'block')} sorted by time and node id within their rounds")
+            key = "time and node id" if self._author is Author.BUILT_IN else "time"
+            parts.append(f"{plural(self._compared, 'block')} sorted by {key} within their rounds")
         if self._skipped:
             parts.append(f"{plural(self._skipped, 'block')} without a valid time")
-        coverage = Coverage(self._compared, self._compared + self._skipped, "block")
         needs = NEEDS_ALL_TIMES if self._compared else NEEDS_ONE_TIME
-        detail = "; ".join(parts)
-        return RuleResult("order", detail, self.findings, coverage, needs, has_compared_nothing=not self._has_compared_times)
+        result = RuleResult("order", "; ".join(parts), self.findings, replace(unchecked, checked=self._compared), needs)
+        return result._replace(has_compared_nothing=not self._has_compared_times), None
 
 
-def _sort_key(batch: BlockBatch, index: int) -> tuple[Decimal | int, tuple[int, int]]:
-    """Return the exact time of a block, and the key by which nodes sort it: (whole microseconds, node id)."""
+def _read_time(batch: BlockBatch, index: int) -> Decimal | int:
     time = batch.times[index]
-    exact = Decimal(time.decode()) if b"." in time else int(time)
-    return exact, (int(exact), int(batch.nodes[index]))
+    return Decimal(time.decode()) if b"." in time else int(time)
+
+
+def _describe_pair(first: IndexedBlock, second: IndexedBlock, field: str) -> Counterexample:
+    above = locate_block(*first)
+    below = locate_block(*second)
+    what = f"line {below.line} comes after line {above.line} in the same round, but has a smaller {field}"
+    return Counterexample(what, (above, below))
 
 
 class SessionOrderChecker:

@@ -7,6 +7,7 @@ from typing import Any, Literal, NamedTuple
 
 from votesync_cli.verify.promises import RULES
 from votesync_cli.verify.verdict import Report, Status, Verdict
+from votesync_cli.verify.wording import NEEDS_ON_BLOCKS
 
 # What the nodes and their clients did after the last fault.
 Ending = Literal["writing", "writing without rounds", "finished", "stalled", "crashed"]
@@ -134,6 +135,8 @@ def _explain_untested_order(report: Report) -> str:
     order = next((verdict for verdict in report.verdicts if verdict.rule == "order"), None)
     if order is None or not report.blocks:
         return ""
+    if order.status is Status.NOT_CHECKED and order.needs not in NEEDS_ON_BLOCKS and order.detail:
+        return order.detail
     if order.status is Status.NOT_CHECKED:
         subject = "not every message" if order.is_partly_checked else "no message"
         return f"{subject} has the form `client <name> time: <number> - message: <text>`"

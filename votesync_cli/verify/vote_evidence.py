@@ -106,6 +106,7 @@ class VoteIndex:
         self._repair_parts: set[FileRepair] = set()  # one for each `kept`, and for each `repaired` of the file
         self.written_size = 0  # bytes of the file that were reported as written
         self.order = LogOrderChecker()
+        self.has_built_in_node = False  # a node has logged the state of its journal
         self.event_count = 0
         self.unusable: Counter[str] = Counter()  # the events that were left out, by the field that is missing or invalid
         self._turns = array("q")  # the fields of each `WrittenTurns`, one after the other
@@ -124,6 +125,7 @@ class VoteIndex:
                 self.unusable[f"`{error}` of `{event['event']}`"] += 1
 
     def _on_start(self, event: Event) -> None:
+        self.has_built_in_node |= "version" in event and "synced" in event
         size = _read(event, "nodes")
         last = _read(event, "last") if event.get("last") else 0
         if not 0 < size <= MAX_NODES or event.get("joins"):

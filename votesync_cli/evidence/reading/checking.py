@@ -154,10 +154,12 @@ def read_for_checker(run_evidence: RunEvidence, *, keep_logs: bool = False) -> E
         count = plural(votes.unusable.total(), "event")
         notes.append(Note(f"Left out: {count} of the vote logs with a missing or invalid field: {', '.join(votes.unusable)}."))
     recorded = run_evidence.run if run_evidence.directory is not None else None
+    journals = _find_journals(run_evidence)
+    has_known_nodes = run_evidence.project.nodes if run_evidence.project else run_evidence.run
     return Evidence(
         read_run_histories(run_evidence),
         votes if votes.event_count else None,
-        _find_journals(run_evidence),
+        journals,
         tuple(notes),
         run_evidence.copies,
         run_evidence.copy_sizes,
@@ -165,6 +167,7 @@ def read_for_checker(run_evidence: RunEvidence, *, keep_logs: bool = False) -> E
         is_running=recorded is not None or run_evidence.is_growing,
         unfinished_hint=_explain_unfinished_round(run_evidence),
         is_bare=run_evidence.is_bare,
+        has_assumed_kind=not (has_known_nodes or journals or votes.has_built_in_node),
         session_noun=run_evidence.node_names.session_noun,
         client_starts=_find_client_starts(run_evidence),
         is_original=run_evidence.is_original,

@@ -93,13 +93,13 @@ def _parse_blocks(data: bytes, start: int, first_line: int, session_counts: Coun
     return tuple(blocks)
 
 
-def list_misplaced_blocks(blocks: Iterable[Block]) -> list[Block]:
-    """Return the blocks of a round that belong before the previous one, by time and then by node. Decimals may be ignored."""
+def list_misplaced_blocks(blocks: Iterable[Block], *, may_be_built_in: bool = False) -> list[Block]:
+    """Return the blocks of a round that have a smaller time than the previous one. The built-in node ignores decimals."""
     timed = [(Decimal(block.time), block) for block in blocks if block.time]
     return [
         below
         for (time, above), (next_time, below) in pairwise(timed)
-        if time >= next_time and (int(time), above.node) > (int(next_time), below.node)
+        if time > next_time and (not may_be_built_in or (int(time), above.node) > (int(next_time), below.node))
     ]
 
 

@@ -198,7 +198,7 @@ def _find_send_time(
     histories: Histories | None, sends: _SendTimes, session: bytes, number: int, time: bytes, text: bytes
 ) -> int | None:
     if histories is None:
-        return int(time) if session and time.isdigit() else None
+        return int(time) if session and time.isdigit() and int(time) < 2**63 else None
     history = histories.sessions.get(session)
     if history is None or not time.isdigit():
         return None

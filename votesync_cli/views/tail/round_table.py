@@ -135,7 +135,7 @@ class MessageTable:
             columns["In section"] += [Text(row.section), *blank_lines]
             columns["Client"] += [Text(row.client), *blank_lines]
             columns["Message"] += message_lines
-        if list_misplaced_blocks(blocks or ()):
+        if list_misplaced_blocks(blocks or (), may_be_built_in=not isinstance(view, WrittenRound)):
             columns["Timestamp"].append(Text("not sorted", "bad"))
         message_cells = [Text("\n").join(lines) for title, lines in columns.items() if title in widths]
         table.add_row(*round_cells, *message_cells)

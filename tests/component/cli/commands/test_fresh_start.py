@@ -155,8 +155,8 @@ def write_round(lab, *blocks):
     [
         pytest.param((1, 99), (0, 100), 0, 0, id="timestamps rise as numbers"),
         pytest.param((0, 100), (1, 99), 1, 1, id="timestamps were sorted as text"),
-        pytest.param((1, 5), (0, 5), 1, 1, id="the higher node has won a tie"),
-        pytest.param((0, 5.7), (1, 5.2), 0, 0, id="the nodes ignore decimals and the lower node wins the tie"),
+        pytest.param((1, 5), (0, 5), 0, 0, id="the higher node has won a tie"),
+        pytest.param((0, 5.7), (1, 5.2), 1, 1, id="the nodes ignore decimals and the lower node wins the tie"),
     ],
 )
 def test_tail_marks_the_rounds_that_verify_calls_unsorted(lab, first, second, verify_code, marks):

@@ -131,12 +131,13 @@ def test_json_keeps_the_unit_of_the_coverage(verify):
     assert '"unit": "session"' in verify(text, "--json")
 
 
-def test_a_missing_separator_comes_first_and_nobody_is_told_to_wait(lab):
+def test_a_file_without_a_separator_is_not_called_unsorted_and_nobody_is_told_to_wait(lab):
     lab.project.output.write_bytes(rounds(1, 0, 2).replace(END, "").encode())
     said = lab.run("verify", code=1)
     assert "The clients have finished, so your program never ends that round with 56 #" in said
     assert "not finished" not in said
-    assert said.index("but no separator") < said.index("has a smaller time")
+    assert "but no separator" in said
+    assert "has a smaller time" not in said
     lab.services["cli"] = replace(lab.services["cli"], state="running", exit_code=None)
     assert "The nodes are still running, and have not finished that round." in lab.run("verify", code=1)
 
