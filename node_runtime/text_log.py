@@ -91,7 +91,7 @@ class Narrator:
         ballot = round_.ballot
         if not self._has_explained_votes:
             self._has_explained_votes = True
-            yield sentences.VOTE_EXPLANATION
+            yield from sentences.ROUND_EXPLANATION
         if ballot.offset == 0:
             yield from sentences.describe_empty_rounds(range(1, ballot.round))
         shares = {int(node): share for node, share in ballot.messages.items()}

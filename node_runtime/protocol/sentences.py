@@ -6,7 +6,10 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from node_runtime.protocol.formatting import format_duration, format_nodes, plural
 
-VOTE_EXPLANATION = 'Nodes vote on each round: "yes" accepts its messages, sorted by timestamp.'
+ROUND_EXPLANATION = (
+    'Nodes vote on each round: "yes" accepts its messages, sorted by timestamp.',
+    "Then one writer at a time holds the permission to write, and passes it on.",
+)
 
 # Why a follower votes no, by the `reason` in its log.
 REJECTION_REASONS = {

@@ -7,10 +7,11 @@ from typing import Annotated
 
 import typer
 
+from node_runtime.protocol.events import EVENT_TYPES
 from votesync_cli.advice import format_command_line
 from votesync_cli.commands import completions
 from votesync_cli.commands.options import RunOption, parse_point_in_time
-from votesync_cli.errors import UsageError
+from votesync_cli.errors import UsageError, nearest
 from votesync_cli.evidence.reading.locate import open_vote_source
 from votesync_cli.evidence.votelog.events import CLUSTER_EVENT_KINDS
 from votesync_cli.evidence.votelog.rounds import ROUND
@@ -20,6 +21,8 @@ from votesync_cli.views.tail.options import DisplayOptions
 from votesync_cli.views.tail.show import show_votes
 
 DEFAULT_LAST_ROUNDS = 20  # earlier rounds that are shown before following
+ROUND_NAMES = (ROUND, "vote", "permission")  # a round is shown with its votes and its permission
+EVENT_NAMES = (*ROUND_NAMES, *sorted(CLUSTER_EVENT_KINDS))
 
 FollowOption = Annotated[bool, typer.Option("--follow/--no-follow", "-f", help="Wait for new votes.")]
 LastOption = Annotated[
@@ -40,8 +43,8 @@ EventOption = Annotated[
     typer.Option(
         "--event",
         metavar="EVENT",
-        help="Only events of this kind: round, leader, timeout, …; repeatable.",
-        autocompletion=completions.from_choices(ROUND, *sorted(CLUSTER_EVENT_KINDS)),
+        help="Only events of this kind: round (or vote, permission), leader, timeout, …; repeatable.",
+        autocompletion=completions.from_choices(*EVENT_NAMES),
     ),
 ]
 SinceOption = Annotated[
@@ -90,10 +93,13 @@ def _parse_events(names: Iterable[str]) -> frozenset[str]:
     Raises: UsageError for an unknown event.
     """
     parts = ",".join(names).replace("-", "_").split(",")
-    wanted = frozenset(part for part in parts if part)
-    unknown = sorted(wanted - CLUSTER_EVENT_KINDS - {ROUND})
-    if unknown:
-        raise UsageError(f"Unknown event {unknown[0]!r}.", f"Use {', '.join(sorted(CLUSTER_EVENT_KINDS | {ROUND}))}.")
+    wanted = frozenset(ROUND if part in ROUND_NAMES else part for part in parts if part)
+    if unknown := min(wanted.difference(EVENT_NAMES), default=""):
+        similar = nearest(unknown, [*EVENT_NAMES, *EVENT_TYPES])
+        name = similar if similar in EVENT_NAMES else ROUND  # the other events of the vote log are steps of a round
+        raise UsageError(
+            f"Unknown event {unknown!r}.", f"Did you mean {name}?" if similar else f"Use {', '.join(EVENT_NAMES)}."
+        )
     return wanted
 
 

@@ -49,6 +49,7 @@ LAYOUTS = (
 MESSAGE_CELL_WIDTHS = {"exact": 20, "since": 9, "count": 3, "total": 0}  # terminal columns per node
 FULL_VOTE_WIDTH = 9  # for a vote with its time or reason
 MIN_WRITERS_WIDTH = 9
+WRITERS_SUBTITLE = "(permission)"
 
 
 class RoundColumn(NamedTuple):
@@ -125,8 +126,10 @@ class DenseTable:
     def header(self) -> list[str]:
         """Return the column headings, with the nodes' ids above their cells."""
         titles = "".join(f"{column.title:<{column.width}}  " for column in self._columns) + "writers"
-        subtitles = "".join(f"{column.subtitle:<{column.width}}  " for column in self._columns).rstrip()
-        return [titles, subtitles] if subtitles else [titles]
+        subtitles = "".join(f"{column.subtitle:<{column.width}}  " for column in self._columns)
+        if len(subtitles + WRITERS_SUBTITLE) <= self.width:
+            subtitles += WRITERS_SUBTITLE
+        return [titles, subtitles.rstrip()] if subtitles.strip() else [titles]
 
     def row(self, view: RoundView) -> list[StyledLine]:
         """Return the line of a round, followed by its notes if they do not fit on that line."""

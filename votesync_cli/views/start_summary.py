@@ -27,6 +27,7 @@ from votesync_cli.result import CommandResult, Said, Table, plural
 NEXT_STEPS = (
     ("tail", "watch the votes; Ctrl-C ends only the view"),
     ("live", "watch them in the browser"),
+    ("explain 1", "follow one message: vote, permission, write"),
     ("kill {node}", "break something, in another terminal"),
     ("verify", "check {file}"),
     ("wait", "wait until all clients have finished{duration}"),
@@ -133,7 +134,8 @@ def _format_next_steps(project: ComposeProject) -> list[str]:
     node = "leader" if project.node_kind.is_built_in else project.nodes[-1].id
     values = {"node": node, "file": f"{project.shared_dir.name}/{output_name}", "duration": _describe_duration(project)}
     steps = [(command.format(**values), description.format(**values)) for command, description in NEXT_STEPS]
-    steps = [step for step in steps if step[0] != "wait" or project.clients]
+    applies = {"wait": project.clients, "explain 1": project.clients and project.node_kind.is_built_in}
+    steps = [step for step in steps if applies.get(step[0], True)]
     if not project.node_kind.is_built_in:
         steps[0] = "tail", "watch what the nodes print; Ctrl-C ends only the view"
         steps[1] = "live", "watch the nodes in the browser"

@@ -60,6 +60,7 @@ _DROPPED = re.compile(r"(Waiting for |note: )")
 FORMS = (
     (re.compile(r"^(✓ node .*ready|✓ \d+ clients).*"), r"\1"),  # who happens to lead, and whom `up` had to start
     (re.compile(r"^│ (term |leader | ).*"), ""),  # the further lines of a round in `tail`: who voted, how many messages
+    (re.compile("↓"), " "),  # whether another node wrote after the first
     (re.compile(r"([━─])\1{2,}"), r"\1"),  # the borders of a table, which is as wide as the terminal
     (re.compile(r"send-[0-9a-f]{12}"), "SESSION"),
     (re.compile(r"\d\d:\d\d:\d\d(\.\d+)?"), "CLOCK"),

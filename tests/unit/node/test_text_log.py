@@ -5,7 +5,7 @@ from datetime import UTC
 
 import pytest
 
-from node_runtime.protocol.sentences import VOTE_EXPLANATION
+from node_runtime.protocol.sentences import ROUND_EXPLANATION
 from node_runtime.text_log import Narrator
 from tests.support.event_samples import SAMPLES, sample_fields
 from votesync_cli.evidence.votelog.events import CLUSTER_EVENT_KINDS, LogReader
@@ -50,8 +50,9 @@ def test_the_leader_says_the_sentence_of_tail_about_a_round():
         grant(1, [[1, 2, 30, 90]], absent=[1]),
         event("written", round=7, position=90, late={"1": 900}, took_us=2000),
     ]
-    explanation, empty_rounds, sentence = narrate(*events)
-    assert (explanation, empty_rounds) == (VOTE_EXPLANATION, "Rounds 1 to 6 have no messages, so they are not in the file.")
+    *explanation, empty_rounds, sentence = narrate(*events)
+    assert tuple(explanation) == ROUND_EXPLANATION
+    assert empty_rounds == ("Rounds 1 to 6 have no messages, so they are not in the file.")
     assert "(1 from node 2 with time 4, 2 from node 1 starting with time 5)" in sentence
     assert "written by node 2 then node 0 in place of node 1" in sentence
     stream = VoteStream(range(3))

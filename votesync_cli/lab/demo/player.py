@@ -35,7 +35,7 @@ _COLOR = r"(?:\x1b\[[\d;]*m)*"
 # Lines that are hidden in a demo: suggestions for what to run next, the progress of `up` and `down`, and notes of `tail`.
 HIDDEN_LINES = re.compile(
     rf"(?m)^{_COLOR}(Next:|  votesync |✓|Moved \S*\.votesync|The run was recorded"
-    r"|All \d+ clients have finished|Nodes vote on each).*\n"
+    r"|All \d+ clients have finished|Nodes vote on each|Then one writer).*\n"
 )
 # A row of `verify` for a rule that has passed, with its further lines. Those of four rules are always shown.
 MINOR_PASSES = re.compile(rf"(?m)(^(?!{_COLOR}(no-loss|no-duplicate|one-writer|majority))\S+ +{_COLOR}PASS.*\n(^ {{8}}.*\n)*)+")

@@ -10,7 +10,7 @@ from itertools import groupby
 
 from rich.console import Console
 
-from node_runtime.protocol.sentences import VOTE_EXPLANATION, describe_empty_rounds
+from node_runtime.protocol.sentences import ROUND_EXPLANATION, describe_empty_rounds
 from votesync_cli.evidence.votelog.events import ClusterEvent
 from votesync_cli.evidence.votelog.rounds import RoundView, StreamItem
 from votesync_cli.evidence.votelog.sampling import Sampler
@@ -118,11 +118,11 @@ class TailPrinter:
         return [*self._close_table(), *self._paint(lines)]
 
     def _render_explanations(self, view: RoundView) -> list[str]:
-        """Return what a vote means before the first round, and why a round's number does not follow from the one before."""
+        """Return how rounds work before the first one, and why a round's number does not follow from the one before."""
         previous = self._previous_round
         if view.state != "replaced" or previous is None:
             self._previous_round = view
-        notes = [VOTE_EXPLANATION] if previous is None else []
+        notes = [*ROUND_EXPLANATION] if previous is None else []
         notes += describe_empty_rounds(find_empty_rounds(previous, view))
         return self._render_between_rounds([(note, "") for note in notes]) if notes else []
 

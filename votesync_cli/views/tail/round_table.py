@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime, tzinfo
+from itertools import pairwise
 from typing import NamedTuple
 
 from rich import box
@@ -34,6 +35,8 @@ MAX_LISTED_BYTES = 2 * 1024 * 1024  # more than the largest round has
 MAX_MESSAGE_LINES = 3
 UNIX_MICROSECONDS = range(10**15, 5 * 10**15)  # timestamps from 2001 to 2128; others are shown as numbers
 MIN_SHORTENED_NAME = 6  # characters of a long client name that are worth showing
+PIPED_WIDTH_STEP = 40  # columns by which a piped table grows at least, so that few long messages need a new one
+PERMISSION_LABEL = " the permission, one node at a time "  # in the top border, since the column has no room for it
 
 MessageReader = Callable[[RoundView], Sequence[Block] | None]  # None: their lines have another form
 
@@ -66,30 +69,32 @@ class MessageTable:
         self._read_messages = read_messages
         self._zone = zone
         self._bottom_border: str | None = None  # set while a table is open
-        self._width = 0
+        self._widths: dict[str, int] = {}  # of the last round's columns, by title
         self._lines_since_header = 0
         self._filled_columns: set[str] = set()  # by the rounds of the file so far
 
     def add_round(self, view: RoundView | WrittenRound, width: int) -> list[str]:
-        """Return the lines for a round. A new width, or a full screen, closes the table and begins a new one."""
+        """Return the lines for a round. Other column widths, or a full screen, close the table and begin a new one."""
         lines = []
         is_screen_full = self._console.is_terminal and self._lines_since_header >= max(20, self._console.height - 4)
         is_from_file = isinstance(view, WrittenRound)
-        filled = _find_filled_columns(view) if isinstance(view, WrittenRound) else set()
-        has_new_layout = width != self._width or not filled <= self._filled_columns
-        self._filled_columns |= filled
+        old_widths = self._widths
+        table = self._build_table(view, width)
+        has_new_layout = self._widths != old_widths
         if has_new_layout or (is_screen_full and not is_from_file):
             lines += self.close()
-        self._width = width
         is_new = self._bottom_border is None
-        table = self._build_table(view, show_header=has_new_layout if is_from_file else is_new)
+        table.show_header = has_new_layout if is_from_file else is_new
         with self._console.capture() as capture:
             self._console.print(table, crop=False)
         top_border, *body, self._bottom_border = capture.get().removesuffix("\n").split("\n")
+        widths = [column_width + 2 for column_width in self._widths.values()]
         if is_new:
             self._lines_since_header = 0
+            if not is_from_file:
+                start = widths[0] + widths[1] + 3  # of the column "Writer", after three borders
+                top_border = top_border[:start] + PERMISSION_LABEL + top_border[start + len(PERMISSION_LABEL) :]
         else:
-            widths = [(column.width or 0) + 2 for column in table.columns]
             top_border = box.HEAVY_HEAD.substitute(self._console.options).get_row(widths, "row")
         self._lines_since_header += 1 + len(body)
         return [*lines, top_border, *body]
@@ -100,8 +105,9 @@ class MessageTable:
         self._bottom_border = None
         return [] if border is None else [border]
 
-    def _build_table(self, view: RoundView | WrittenRound, *, show_header: bool) -> Table:
+    def _build_table(self, view: RoundView | WrittenRound, total_width: int) -> Table:
         if isinstance(view, WrittenRound):
+            self._filled_columns |= _find_filled_columns(view)
             widths = {"Round": 6, "Writer": 7, "Timestamp": 15, "In section": 10}
             round_cells = [Text(str(view.number), "bold")]
             blocks: Sequence[Block] | None = [message.block for message in view.messages]
@@ -111,16 +117,16 @@ class MessageTable:
             round_cells = [describe_round(view), describe_votes(view, self._voters.voters_of(view.round))]
             blocks = self._read_messages(view)
             rows = list_messages(view, blocks, self._zone, MAX_PIPED_MESSAGES if self._is_piped else MAX_MESSAGES)
-        has_client_column = self._width >= CLIENT_COLUMN_FROM
+            if not self._is_piped:  # a program gets only the writer's name
+                rows = _mark_handovers(rows)
+                widths |= {"Round": 8, "Writer": 7}  # the arrow takes no room from the message
+        has_client_column = total_width >= CLIENT_COLUMN_FROM
         if has_client_column:
             widths["Client"] = 17
         if isinstance(view, WrittenRound):
             widths = {title: width for title, width in widths.items() if title in self._filled_columns}
-        borders_and_padding = 3 * (len(widths) + 1) + 1
-        widths["Message"] = min(self._width, MAX_WIDTH) - sum(widths.values()) - borders_and_padding
-        if self._is_piped:  # each message stays on one line, for `grep`
-            widths["Message"] = max(widths["Message"], *(cell_len(row.text) for row in rows))
-        table = Table(box=box.HEAVY_HEAD, show_header=show_header)
+        self._widths = widths = self._fit_widths(widths, round_cells[0], rows, total_width)
+        table = Table(box=box.HEAVY_HEAD)
         for title, width in widths.items():
             table.add_column(title, width=width, no_wrap=title != "Votes", overflow="ellipsis")
         columns: dict[str, list[Text]] = {"Writer": [], "Timestamp": [], "In section": [], "Client": [], "Message": []}
@@ -141,6 +147,22 @@ class MessageTable:
         table.add_row(*round_cells, *message_cells)
         return table
 
+    def _fit_widths(self, minimum: dict[str, int], round_cell: Text, rows: Sequence[MessageRow], total: int) -> dict[str, int]:
+        """Return the widths of a round's columns. Where they suffice, they are those of the last round."""
+        widths = dict(minimum)
+        for title, texts in ("Round", round_cell.plain.splitlines()), ("Writer", [row.writer for row in rows]):
+            widths[title] = max(minimum[title], self._widths.get(title, 0), *map(len, texts))
+        borders_and_padding = 3 * (len(widths) + 1) + 1
+        room = min(total, MAX_WIDTH) - sum(widths.values()) - borders_and_padding
+        if self._is_piped:  # each message stays on one line, for `grep`
+            needed = max(cell_len(row.text) for row in rows)
+            last_room = self._widths.get("Message", 0)
+            if needed <= last_room <= needed + MAX_WIDTH:
+                room = last_room
+            elif needed > room:
+                room = needed + PIPED_WIDTH_STEP
+        return widths | {"Message": room}
+
     def _wrap(self, message: Text, width: int) -> list[Text]:
         """Break a message into at most `MAX_MESSAGE_LINES` lines; the last one ends with "…" if there is more."""
         lines = list(message.wrap(self._console, width, overflow="fold"))
@@ -149,6 +171,15 @@ class MessageTable:
             lines[-1].truncate(width - 1, overflow="crop")
             lines[-1].append("…")
         return lines
+
+
+def _mark_handovers(rows: Sequence[MessageRow]) -> list[MessageRow]:
+    """Add an arrow to each writer after whom another node got the permission."""
+    marked = []
+    for row, following in pairwise([*rows, MessageRow()]):
+        is_passed_on = following.writer not in ("", "?", row.writer) and row.writer != "?"
+        marked.append(row._replace(writer=f"{row.writer}↓") if is_passed_on else row)
+    return marked
 
 
 def _find_filled_columns(view: WrittenRound) -> set[str]:

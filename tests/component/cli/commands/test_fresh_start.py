@@ -102,6 +102,11 @@ def test_a_terminal_names_assumed_roles_again_only_if_they_have_changed(lab, tmp
     assert "Taken as the nodes" in lab.run("up", "--fresh", "--no-wait"), "a pipe always has the note"
 
 
+def test_the_menu_does_not_offer_to_explain_the_votes_of_nodes_that_log_none(lab):
+    lab.services.clear()
+    assert "explain" not in lab.run("up", "--no-wait")
+
+
 def test_only_the_first_start_has_the_menu(lab):
     lab.services.clear()
     assert "Next:" in lab.run("up", "--no-wait")

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from node_runtime.protocol.sentences import VOTE_EXPLANATION
+from node_runtime.protocol.sentences import ROUND_EXPLANATION
 from tests.support.run_builders import EPOCH, FakeCluster
 from tests.support.tail_pipeline import Kept
 from tests.support.vote_logs import make_cluster_event, make_round_view, read_stream
@@ -80,8 +80,8 @@ def printed(nodes: int, *batches: list[StreamItem], asked: frozenset[str] = froz
 
 def test_a_table_starts_with_its_legend_and_header():
     text = printed(3, [replace(make_round_view(7), start=70)], [replace(make_round_view(8), start=80)])
-    explanation, legend, _, _, *rows = text.splitlines()
-    assert explanation == VOTE_EXPLANATION
+    votes, permission, legend, _, _, *rows = text.splitlines()
+    assert (votes, permission) == ROUND_EXPLANATION
     assert legend.startswith("✓ yes")
     assert text.count("round  term  lead") == 1
     assert [line.split()[1] for line in rows] == ["7", "8"]

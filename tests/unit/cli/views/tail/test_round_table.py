@@ -52,7 +52,7 @@ def test_messages_are_listed_in_the_order_of_the_file_with_writer_and_timestamp(
     maker.kill(4)
     maker.run_overlapping_rounds(1, [(3, "ana", 368186, "first"), (4, "bo", EPOCH * 10**6 + 42, "second")])
     text = render(maker)
-    assert cells(text, 2) == ["node 3", "node 0"], "the leader writes for a dead node"
+    assert cells(text, 2) == ["node 3↓", "node 0"], "the leader writes for a dead node"
     assert cells(text, 3) == ["368186", "22:13:20.000042"]
     assert cells(text, 4) == ["ana", "bo"]
     assert cells(text, 5) == ["first", "second"]
@@ -102,6 +102,7 @@ def test_a_gap_in_the_numbers_is_explained_only_if_the_file_has_no_gap():
     make_output(maker, 80, stream).print_items([first, second, fourth])
     assert [line for line in stream.getvalue().splitlines() if line[0].isalpha()] == [
         'Nodes vote on each round: "yes" accepts its messages, sorted by timestamp.',
+        "Then one writer at a time holds the permission to write, and passes it on.",
         "Round 1 has no messages, so it is not in the file.",
         "Round 3 has no messages, so it is not in the file.",
     ]
@@ -119,6 +120,23 @@ def test_the_messages_of_another_file_are_not_shown_as_those_of_a_round():
     other.run_overlapping_rounds(1, [(0, "s", time, "other") for time in range(20)])
     for file in b"", bytes(other.file):
         assert cells(render(maker, file=file), 5) == ["2 messages, not found in the file"]
+
+
+@pytest.mark.parametrize(
+    ("owners", "dead", "writers"),
+    [
+        pytest.param([1, 2, 1], [], ["node 1↓", "node 2↓", "node 1"], id="a node has two turns"),
+        pytest.param([1, 1, 2], [], ["node 1", "node 1↓", "node 2"], id="a turn has two messages"),
+        pytest.param([3, 0, 4], [3, 4], ["node 0", "node 0", "node 0"], id="the leader writes the whole round"),
+        pytest.param([10, 11], [], ["node 10↓", "node 11"], id="ids of two digits"),
+    ],
+)
+def test_an_arrow_shows_where_the_permission_passes_to_another_node(owners, dead, writers):
+    maker = FakeCluster(12)
+    for node in dead:
+        maker.kill(node)
+    maker.run_overlapping_rounds(1, [(owner, "s", time, "hi") for time, owner in enumerate(owners)])
+    assert cells(render(maker, 80), 2) == writers
 
 
 def test_a_round_that_was_not_decided_has_no_majority():
@@ -187,6 +205,54 @@ def test_a_pipe_gets_each_message_on_one_line(tmp_path, nodes, options):
     maker.run_overlapping_rounds(1, [(0, "ana", time, text) for time, text in enumerate(texts)])
     printed = votesync(tmp_path, "tail", "--run", str(maker.write_run(tmp_path / "run")), *options, COLUMNS="").stdout
     assert [text for text in texts if text not in printed] == []
+
+
+def tail_in_pipe(directory, *texts):
+    """Return what a pipe gets for a round with each of these messages."""
+    maker = FakeCluster(3)
+    for number, text in enumerate(texts):
+        maker.run_overlapping_rounds(1, [(0, f"a{number}", 1, text), (1, f"b{number}", 2, "hi")])
+    return votesync(directory, "tail", "--run", str(maker.write_run(directory / "run")), COLUMNS="").stdout
+
+
+@pytest.mark.parametrize(
+    ("texts", "table_count"),
+    [
+        pytest.param(["short", "x" * 70, "short", "x" * 90], 2, id="ordinary log lines"),
+        pytest.param(["日本語🙂" * 9, "short", "e\u0301" * 90], 1, id="wide and combining characters"),
+        pytest.param(["short", "x" * 16_000, "short"], 3, id="a huge message does not widen later rounds"),
+    ],
+)
+def test_in_a_pipe_the_borders_of_each_table_line_up(tmp_path, texts, table_count):
+    printed = tail_in_pipe(tmp_path, *texts)
+    tables = re.findall("(?s)┏.*?┘", printed)
+    assert [len(set(map(cell_len, table.splitlines()))) for table in tables] == [1] * table_count
+    assert cells(printed, -1)[::2] == texts
+
+
+def test_a_pipe_gets_the_writers_without_arrows(tmp_path):
+    assert cells(tail_in_pipe(tmp_path, "hi"), 2) == ["node 0", "node 1"]
+
+
+@pytest.mark.parametrize("word", ["vote", "permission"])
+def test_votes_and_the_permission_are_shown_with_their_rounds(tmp_path, word):
+    tail = partial(votesync, tmp_path, "tail", "--run", str(sample_run().write_run(tmp_path / "run")), "--event")
+    assert tail(word).stdout == tail("round").stdout
+
+
+@pytest.mark.parametrize(
+    ("word", "advice"),
+    [
+        ("votes", "Did you mean vote?"),
+        ("Leader", "Did you mean leader?"),
+        ("elections", "Did you mean election?"),
+        ("grant", "Did you mean round?"),
+        ("xyz", "Use round, vote, permission, checkpoint,"),
+    ],
+)
+def test_an_unknown_event_gets_the_nearest_name(tmp_path, word, advice):
+    run = sample_run().write_run(tmp_path / "run")
+    assert advice in votesync(tmp_path, "tail", "--run", str(run), "--event", word, code=2).stderr
 
 
 @pytest.mark.parametrize(("old", "new"), [(b"Mensagem", b"Messages"), (b"Container", b"Contenitr"), (b"#", b"-")])
