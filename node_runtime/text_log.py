@@ -1,6 +1,7 @@
 """With LOGS=text, a node appends its vote log to a file in its data directory, and prints sentences instead.
 
-The sentences are those of `votesync tail --plain`. A node knows only its own events, so the leader tells of the rounds.
+The sentences are those of `votesync tail --plain`, but shorter for a round. A node knows only its own events, so the
+leader tells of the rounds.
 """
 
 from __future__ import annotations
@@ -18,7 +19,9 @@ from node_runtime.protocol import sentences, votelog
 from node_runtime.protocol.events import EVENT_TYPES, ClusterEvent
 from node_runtime.protocol.fault_tracker import FaultTracker
 from node_runtime.protocol.faults import FaultRule
+from node_runtime.protocol.formatting import plural
 
+MAX_ROUND_SENTENCE = 130  # two lines of 80 columns, less Compose's prefix, such as "votesync-cluster_sync_1-1  | "
 _UNSPOKEN = (b'"ok":true,"reason":"yes"', b'"event":"turn"')  # the most frequent lines, which need no decoding
 
 
@@ -73,7 +76,7 @@ class Narrator:
             case "grant" if event.round in self._rounds:
                 self._add_grant(self._rounds[event.round], event)
             case "written" if event.round in self._rounds:
-                yield from self._describe_round(self._rounds.pop(event.round), event)
+                yield from self._describe_round(self._rounds.pop(event.round))
             case "state" if event.role != "leader":
                 self._rounds.clear()
             case _ if isinstance(event, ClusterEvent) and event.is_news:
@@ -87,23 +90,33 @@ class Narrator:
             round_.turns[grant.turn :] = granted
             round_.unlisted = grant.more
 
-    def _describe_round(self, round_: _OpenRound, written: Any) -> Iterator[str]:
+    def _describe_round(self, round_: _OpenRound) -> Iterator[str]:
         ballot = round_.ballot
         if not self._has_explained_votes:
             self._has_explained_votes = True
             yield from sentences.ROUND_EXPLANATION
         if ballot.offset == 0:
             yield from sentences.describe_empty_rounds(range(1, ballot.round))
-        shares = {int(node): share for node, share in ballot.messages.items()}
-        phrases = [sentences.describe_proposal(ballot.node, ballot.count, shares)]
+        phrases = [sentences.describe_proposal(ballot.node, ballot.count, {})]
         if round_.decided is not None:
-            timely = set(map(int, round_.decided.votes))
-            # A vote that has not arrived yet is no news: the majority does not wait for it.
-            phrases += sentences.describe_voters("yes", timely)
-            phrases += sentences.describe_voters("late", set(map(int, written.late)) - timely)
-            phrases += sentences.describe_majority(round_.decided.quorum_us)
-        phrases += sentences.describe_writes(round_.turns, round_.unlisted, ballot.offset, ballot.offset + ballot.size)
-        yield sentences.build_round_sentence(ballot.round, ballot.term, phrases)
+            phrases.append(f"majority with {plural(len(round_.decided.votes), 'vote')}")
+        sentence = sentences.build_round_sentence(ballot.round, ballot.term, phrases)
+        yield sentence + _describe_permission(round_, MAX_ROUND_SENTENCE - len(sentence))
+
+
+def _describe_permission(round_: _OpenRound, room: int) -> str:
+    """Return the end of a round's sentence: as many of the nodes that held the permission as fit into `room` characters."""
+    text = ""
+    names = []
+    for owner, stand_in in round_.turns:
+        names.append(str(owner) if stand_in is None else f"{stand_in} (for {owner})")
+        hidden = len(round_.turns) + round_.unlisted - len(names)
+        longer = f"; permission: node {' -> '.join(names)}" + (f" and {hidden} more" if hidden else "")
+        if len(longer) <= room:
+            text = longer
+        elif hidden > 2:  # the last names may still fit, since they replace the count
+            break
+    return text
 
 
 class TextLog:

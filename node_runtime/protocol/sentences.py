@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 
-from node_runtime.protocol.formatting import format_duration, format_nodes, plural
+from node_runtime.protocol.formatting import plural
 
 ROUND_EXPLANATION = (
     'Nodes vote on each round: "yes" accepts its messages, sorted by timestamp.',
@@ -34,11 +34,9 @@ VOTE_REFUSALS = {
     "joining": "it is not a member yet",
 }
 
-_VOTE_PHRASES = {"yes": "voted yes", "late": "voted yes after the decision", "silent": "did not answer"}
-
 
 def build_round_sentence(index: int, term: int | None, phrases: Iterable[str]) -> str:
-    """Return the sentence about a round, from the phrases of the functions below."""
+    """Return the sentence about a round, from phrases about its steps."""
     in_term = "" if term is None else f", term {term}"
     return f"round {index}{in_term}: {'; '.join(phrases)}"
 
@@ -61,29 +59,7 @@ def describe_proposal(leader: int | None, count: int | None, shares: Mapping[int
     return f"{proposal} ({', '.join(parts)})" if parts else proposal
 
 
-def describe_voters(kind: str, nodes: Collection[int]) -> list[str]:
-    """Return a phrase about the nodes whose vote is `yes`, `late` or `silent`, if there are any."""
-    return [f"{format_nodes(sorted(nodes))} {_VOTE_PHRASES[kind]}"] if nodes else []
-
-
 def describe_vote_against(node: int, index: int, reason: str) -> str:
     """Return a sentence about a follower that rejects a round."""
     why = REJECTION_REASONS.get(reason, reason)
     return f"node {node} votes no on round {index}: {why}. It accepts no later round, and the leader keeps sending this one."
-
-
-def describe_majority(quorum_us: int | None) -> list[str]:
-    """Return a phrase about how long the majority took, if that is known."""
-    return [] if quorum_us is None else [f"majority after {format_duration(quorum_us)}"]
-
-
-def describe_writes(turns: Sequence[tuple[int, int | None]], unlisted: int, start: int | None, end: int | None) -> list[str]:
-    """Return phrases about who wrote a round, and where. A turn is its owner, and the node that wrote in its place, if any."""
-    phrases = []
-    if turns:
-        names = [f"node {owner}" if other is None else f"node {other} in place of node {owner}" for owner, other in turns]
-        more = f" and {unlisted} more" if unlisted else ""
-        phrases.append(f"written by {' then '.join(names)}{more}")
-    if start is not None and end is not None:
-        phrases.append(f"bytes {start:,} to {end:,}")
-    return phrases

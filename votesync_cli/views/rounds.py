@@ -14,7 +14,13 @@ from typing import Literal, NamedTuple
 from node_runtime.protocol import sentences
 from votesync_cli.evidence.votelog.events import ClusterEvent
 from votesync_cli.evidence.votelog.rounds import VOTE_KINDS, RoundView, VoteView
-from votesync_cli.evidence.votelog.text import format_count, format_duration, format_time_of_day, spell_out_symbols
+from votesync_cli.evidence.votelog.text import (
+    format_count,
+    format_duration,
+    format_nodes,
+    format_time_of_day,
+    spell_out_symbols,
+)
 from votesync_cli.evidence.votelog.wording import (
     describe_rejection,
     merge_reports,
@@ -22,6 +28,7 @@ from votesync_cli.evidence.votelog.wording import (
 from votesync_cli.views.terminal import UNLIMITED_WIDTH
 
 VOTE_SYMBOLS = {"yes": "✓", "late": "~", "no": "✗", "silent": "·"}
+VOTE_PHRASES = {"yes": "voted yes", "late": "voted yes after the decision", "silent": "did not answer"}
 SILENT = VoteView("silent")
 LEGEND = "✓ yes  ~ late yes  ✗ no  · no answer  2(0) node 0 wrote for node 2"
 DELAY_LEGEND = "  2+9ms two messages, 9ms after the first of the round"
@@ -273,12 +280,25 @@ def _describe_vote(view: RoundView) -> list[str]:
     """Return phrases about the proposal of a round and the votes on it."""
     phrases = [sentences.describe_proposal(view.leader, view.count, view.messages)]
     for kind in VOTE_KINDS:
-        nodes = [node for node, vote in view.votes.items() if vote.kind == kind]
-        phrases += _describe_no_votes(view) if kind == "no" else sentences.describe_voters(kind, nodes)
-    return phrases + sentences.describe_majority(view.quorum_us)
+        if kind == "no":
+            phrases += _describe_no_votes(view)
+        elif nodes := sorted(node for node, vote in view.votes.items() if vote.kind == kind):
+            phrases.append(f"{format_nodes(nodes)} {VOTE_PHRASES[kind]}")
+    if view.quorum_us is not None:
+        phrases.append(f"majority after {format_duration(view.quorum_us)}")
+    return phrases
 
 
 def _describe_writes(view: RoundView) -> list[str]:
     """Return phrases about who wrote a round, and where."""
-    turns = [(turn.owner, turn.stand_in) for turn in view.turns]
-    return sentences.describe_writes(turns, view.unlisted, view.start, view.end) + _describe_attempts(view)
+    phrases = []
+    if view.turns:
+        names = [
+            f"node {turn.owner}" if turn.stand_in is None else f"node {turn.stand_in} in place of node {turn.owner}"
+            for turn in view.turns
+        ]
+        more = f" and {view.unlisted} more" if view.unlisted else ""
+        phrases.append(f"written by {' then '.join(names)}{more}")
+    if view.start is not None and view.end is not None:
+        phrases.append(f"bytes {view.start:,} to {view.end:,}")
+    return phrases + _describe_attempts(view)

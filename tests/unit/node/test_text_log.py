@@ -1,7 +1,6 @@
 """A node with LOGS=text says what `tail --plain` says about its events."""
 
 import json
-from datetime import UTC
 
 import pytest
 
@@ -9,10 +8,7 @@ from node_runtime.protocol.sentences import ROUND_EXPLANATION
 from node_runtime.text_log import Narrator
 from tests.support.event_samples import SAMPLES, sample_fields
 from votesync_cli.evidence.votelog.events import CLUSTER_EVENT_KINDS, LogReader
-from votesync_cli.evidence.votelog.stream import VoteStream
-from votesync_cli.evidence.votelog.text import spell_out_symbols
 from votesync_cli.evidence.votelog.wording import merge_reports
-from votesync_cli.views.rounds import SentenceRenderer
 
 
 def event(kind, **more):
@@ -42,7 +38,7 @@ def test_a_second_outage_is_told():
     assert narrate(lost, event("peer_up", peer=1), lost) == ["node 0 lost node 1"] * 2
 
 
-def test_the_leader_says_the_sentence_of_tail_about_a_round():
+def test_the_leader_says_who_proposed_a_round_and_who_held_the_permission():
     events = [
         event("ballot", round=7, digest="a", count=3, offset=0, size=90, messages={"1": [2, 5], "2": [1, 4]}),
         event("decided", round=7, digest="a", votes={"2": 300, "0": 100}, quorum_us=300),
@@ -53,13 +49,26 @@ def test_the_leader_says_the_sentence_of_tail_about_a_round():
     *explanation, empty_rounds, sentence = narrate(*events)
     assert tuple(explanation) == ROUND_EXPLANATION
     assert empty_rounds == ("Rounds 1 to 6 have no messages, so they are not in the file.")
-    assert "(1 from node 2 with time 4, 2 from node 1 starting with time 5)" in sentence
-    assert "written by node 2 then node 0 in place of node 1" in sentence
-    stream = VoteStream(range(3))
-    for each in events:
-        stream.add_line(json.dumps(each))
-    (view,) = stream.close()
-    assert SentenceRenderer(UTC).row(view) == [(f"00:00:01 {spell_out_symbols(sentence)}; 2 attempts to write", "")]
+    assert sentence == "round 7, term 1: node 0 proposed 3 messages; majority with 2 votes; permission: node 2 -> 0 (for 1)"
+
+
+@pytest.mark.parametrize(
+    ("node_count", "turn_count", "ending"),
+    [
+        pytest.param(5, 5, "node 4 -> 3 -> 2 -> 1 -> 0", id="the assignment"),
+        pytest.param(64, 500, "node 63 -> 62 -> 61 -> 60 -> 59 and 495 more", id="the largest cluster"),
+    ],
+)
+def test_the_sentence_of_a_round_fits_on_two_lines_after_the_prefix_of_compose(node_count, turn_count, ending):
+    turns = [[(-1 - turn) % node_count, 1, turn, turn + 1] for turn in range(turn_count)]
+    *_, sentence = narrate(
+        event("ballot", round=7, digest="a", count=turn_count, offset=90, size=90, messages={}),
+        event("decided", round=7, digest="a", votes=dict.fromkeys(map(str, range(node_count)), 1), quorum_us=300),
+        grant(0, turns),
+        event("written", round=7, position=180, late={}, took_us=2000),
+    )
+    assert sentence.endswith(ending)
+    assert len(f"votesync-cluster_sync_1-1  | {sentence}") <= 2 * 80
 
 
 def test_a_follower_says_once_why_it_votes_no():
