@@ -1,7 +1,6 @@
 """With LOGS=text, a node appends its vote log to a file in its data directory, and prints sentences instead.
 
-The sentences are those of `votesync tail --plain`, but shorter for a round. A node knows only its own events, so the
-leader tells of the rounds.
+They are those of `votesync tail --plain`, but shorter for a round. Only the leader knows enough to tell of the rounds.
 """
 
 from __future__ import annotations
@@ -22,6 +21,7 @@ from node_runtime.protocol.faults import FaultRule
 from node_runtime.protocol.formatting import plural
 
 MAX_ROUND_SENTENCE = 130  # two lines of 80 columns, less Compose's prefix, such as "votesync-cluster_sync_1-1  | "
+_MAX_NAMED_TURNS = 12  # more never fit
 _UNSPOKEN = (b'"ok":true,"reason":"yes"', b'"event":"turn"')  # the most frequent lines, which need no decoding
 
 
@@ -106,17 +106,13 @@ class Narrator:
 
 def _describe_permission(round_: _OpenRound, room: int) -> str:
     """Return the end of a round's sentence: as many of the nodes that held the permission as fit into `room` characters."""
-    text = ""
-    names = []
-    for owner, stand_in in round_.turns:
-        names.append(str(owner) if stand_in is None else f"{stand_in} (for {owner})")
-        hidden = len(round_.turns) + round_.unlisted - len(names)
-        longer = f"; permission: node {' -> '.join(names)}" + (f" and {hidden} more" if hidden else "")
-        if len(longer) <= room:
-            text = longer
-        elif hidden > 2:  # the last names may still fit, since they replace the count
-            break
-    return text
+    names = [str(owner) if other is None else f"{other} (for {owner})" for owner, other in round_.turns[:_MAX_NAMED_TURNS]]
+    for count in range(len(names), 0, -1):
+        hidden = len(round_.turns) + round_.unlisted - count
+        text = f"; permission: node {' -> '.join(names[:count])}" + (f" and {hidden} more" if hidden else "")
+        if len(text) <= room:
+            return text
+    return ""
 
 
 class TextLog:

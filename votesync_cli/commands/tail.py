@@ -97,9 +97,8 @@ def _parse_events(names: Iterable[str]) -> frozenset[str]:
     if unknown := min(wanted.difference(EVENT_NAMES), default=""):
         similar = nearest(unknown, [*EVENT_NAMES, *EVENT_TYPES])
         name = similar if similar in EVENT_NAMES else ROUND  # the other events of the vote log are steps of a round
-        raise UsageError(
-            f"Unknown event {unknown!r}.", f"Did you mean {name}?" if similar else f"Use {', '.join(EVENT_NAMES)}."
-        )
+        hint = f"Did you mean {name}?" if similar else f"Use {', '.join(EVENT_NAMES)}."
+        raise UsageError(f"Unknown event {unknown!r}.", hint)
     return wanted
 
 

@@ -12,19 +12,11 @@ from datetime import tzinfo
 from typing import Literal, NamedTuple
 
 from node_runtime.protocol import sentences
+from node_runtime.protocol.formatting import format_nodes
 from votesync_cli.evidence.votelog.events import ClusterEvent
 from votesync_cli.evidence.votelog.rounds import VOTE_KINDS, RoundView, VoteView
-from votesync_cli.evidence.votelog.text import (
-    format_count,
-    format_duration,
-    format_nodes,
-    format_time_of_day,
-    spell_out_symbols,
-)
-from votesync_cli.evidence.votelog.wording import (
-    describe_rejection,
-    merge_reports,
-)
+from votesync_cli.evidence.votelog.text import format_count, format_duration, format_time_of_day, spell_out_symbols
+from votesync_cli.evidence.votelog.wording import describe_rejection, merge_reports
 from votesync_cli.views.terminal import UNLIMITED_WIDTH
 
 VOTE_SYMBOLS = {"yes": "✓", "late": "~", "no": "✗", "silent": "·"}

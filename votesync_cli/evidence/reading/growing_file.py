@@ -38,10 +38,12 @@ class FileFollower:
 
     `unreadable_line` has the number and the text of the first line that belongs to no block, and is no separator.
     `was_overwritten` is True once the file has existed without the lines that were read last.
+    With `lists_messages`, each message of a file that has no separator so far is returned at once, with the number 0.
     """
 
-    def __init__(self, path: Path) -> None:
-        self._path = path
+    def __init__(self, path: Path, *, lists_messages: bool = False) -> None:
+        self.path = path
+        self._lists_messages = lists_messages
         self.was_overwritten = False
         self._start_over()
 
@@ -49,11 +51,12 @@ class FileFollower:
         self._offset = 0
         self._last_bytes = b""  # those before the offset
         self._count = 0  # of the rounds that were returned
+        self._has_returned_any = False
         self._open_round: list[bytes] = []
         self._line_count = 0
         self._is_in_block = False  # the last line was the first of a block
         self.unreadable_line: tuple[int, bytes] | None = None
-        self._histories = _Histories(self._path.with_name(HISTORY_DIR))
+        self._histories = _Histories(self.path.with_name(HISTORY_DIR))
 
     def read_rounds(self, *, is_complete: bool) -> list[tuple[int, list[WrittenMessage]]]:
         """Return the number and the messages of each new round. It needs its separator, unless the file `is_complete`.
@@ -61,25 +64,34 @@ class FileFollower:
         Raises: OSError.
         """
         ended = []
-        for line in self._read_new_lines(is_complete=is_complete):
+        new_lines = self._read_new_lines(is_complete=is_complete)
+        for line in new_lines:
             self._open_round.append(line)
             if self.unreadable_line is None and line.endswith(b"\n"):
                 self._check_form(line)
-            if is_complete or line == SEPARATOR:
+            if line == SEPARATOR:
                 ended += self._open_round
                 self._open_round = []
-        rounds = [[WrittenMessage(block) for block in each.blocks] for each in parse_file_rounds(ended)]
-        first_number = self._count + 1
-        self._count += len(rounds)
-        if any(rounds):
+        if self._lists_messages and not (self._count or ended):
+            lines = self._open_round[-len(new_lines) - 1 :]  # a block may have begun with the last line of the previous read
+            rounds = [(0, [WrittenMessage(block)]) for each in parse_file_rounds(lines) for block in each.blocks]
+        else:
+            if is_complete:
+                ended += self._open_round
+                self._open_round = []
+            numbered = enumerate(parse_file_rounds(ended), self._count + 1)
+            rounds = [(number, [WrittenMessage(block) for block in each.blocks]) for number, each in numbered]
+            self._count += len(rounds)
+        self._has_returned_any |= bool(rounds)
+        if messages := [message for _, each in rounds for message in each]:
             self._histories.read_new_lines(is_complete=is_complete)
-            self._histories.date_messages([message for messages in rounds for message in messages])
-        return list(enumerate(rounds, first_number))
+            self._histories.date_messages(messages)
+        return rounds
 
     def _read_new_lines(self, *, is_complete: bool) -> list[bytes]:
         """Return the lines that were added, or all lines of a file that has not only grown. Raises: OSError."""
         try:
-            with self._path.open("rb") as file:
+            with self.path.open("rb") as file:
                 file.seek(self._offset - len(self._last_bytes))
                 if file.read(len(self._last_bytes)) != self._last_bytes:
                     self.was_overwritten = True
@@ -97,8 +109,8 @@ class FileFollower:
 
     @property
     def lacks_rounds(self) -> bool:
-        """Whether the file has content, but no round could be read from it so far."""
-        return not self._count and file_size(self._path) > 0
+        """Whether the file has content, but nothing could be read from it so far."""
+        return not self._has_returned_any and file_size(self.path) > 0
 
     def _check_form(self, line: bytes) -> None:
         """Remember the next line if it is unreadable. An empty line between two blocks hides nothing."""

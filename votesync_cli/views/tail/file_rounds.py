@@ -13,7 +13,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import accumulate, chain
 from operator import attrgetter
-from pathlib import Path
 
 from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.cluster.project.node_names import NUMBERED, NodeNames
@@ -34,12 +33,16 @@ _EXPECTED_FORM = "A message is a line `Container <id>` and a line `Mensagem: <te
 
 @dataclass(slots=True)
 class WrittenRound:
-    """A round of the file. It stands after the lines that were printed until `ts`, and was complete at `written_by`."""
+    """A round of the file. It stands after the lines that were printed until `ts`, and was complete at `written_by`.
+
+    `number` is 0 for a message of a file without separators. `is_single` if no round so far has more than one message.
+    """
 
     number: int
     messages: Sequence[WrittenMessage]
     ts: float
     written_by: float = 0.0
+    is_single: bool = False
 
     def to_json(self) -> dict[str, object]:
         """Return the row as `tail --json` prints it."""
@@ -52,17 +55,18 @@ class RoundReader:
     """Reads the selected rounds of a file: the last `keep` (None: all) that it has now and, with `follow`, all later ones."""
 
     def __init__(
-        self, file: Path, selection: Selection, keep: int | None, *, follow: bool, names: NodeNames = NUMBERED
+        self, file: FileFollower, selection: Selection, keep: int | None, *, follow: bool, names: NodeNames = NUMBERED
     ) -> None:
         self._names = names
         self._writers: set[int] = set()  # the numbers in the `Container` lines so far
-        self._file = FileFollower(file)
+        self._file = file
+        self._has_single_messages = True  # in all rounds so far, as with a lock
         self._selection = selection
         self._follow = follow
         self._follower = SectionFollower()
         self._sections = defaultdict[int, deque[tuple[CriticalSection, float]]](deque)  # with the time of the LEAVE's line
         self._has_failed = False
-        self._name = file.name
+        self._name = file.path.name
         self._has_explained_form = False
         self._has_explained_overwriting = False
         self._lacks_rounds_since = math.inf
@@ -144,6 +148,7 @@ class RoundReader:
         """Yield the new rounds. If the file is followed, a round that has not ended is left for later."""
         rounds = self._file.read_rounds(is_complete=not self._follow)
         self._writers.update(each.block.node for _, messages in rounds for each in messages)
+        self._has_single_messages &= all(len(messages) <= 1 for _, messages in rounds)
         selected = {node + (self._names.find_writer_offset(self._writers) or 0) for node in self._selection.nodes}
         # A round was complete once its last message was written, or the last message of any later round.
         limits = [*accumulate((_find_latest_write(messages) for _, messages in reversed(rounds)), min)]
@@ -151,7 +156,7 @@ class RoundReader:
             ts = max((message.answered_at or message.sent_at for message in messages), default=0) / 1e6 or time.time()
             has_writer = not selected or any(each.block.node in selected for each in messages)
             if has_writer and ts >= (self._selection.since or 0):
-                yield WrittenRound(number, messages, ts, written_by)
+                yield WrittenRound(number, messages, ts, written_by, self._has_single_messages)
 
 
 def _find_latest_write(messages: Sequence[WrittenMessage]) -> float:

@@ -22,6 +22,7 @@ from votesync_cli.cluster.project.node_names import NodeNames
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.reading.following import ClusterFollower
+from votesync_cli.evidence.reading.growing_file import FileFollower
 from votesync_cli.evidence.reading.line_order import LineOrder
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.votelog.blocks import list_misplaced_blocks
@@ -37,7 +38,7 @@ from votesync_cli.views.tail.file_rounds import LATE_SECONDS, RoundReader, Writt
 from votesync_cli.views.tail.follow import take_batches
 from votesync_cli.views.tail.options import DisplayOptions
 from votesync_cli.views.tail.repeats import Item, count_repeats
-from votesync_cli.views.tail.round_table import MIN_WIDTH, MessageTable, describe_in_words
+from votesync_cli.views.tail.round_table import MIN_WIDTH, MessageTable, describe_in_words, describe_single_message
 
 START_SECONDS = 5.0  # after which nodes whose first line has not arrived are taken to print nothing
 MERGE_SECONDS = 0.3  # for which a new line waits for earlier ones from logs that are read a moment later
@@ -141,7 +142,8 @@ def print_output(
     sources: list[NewsSource] = [lambda is_last: take_news(is_last, False)]
     is_on_terminal = sys.stdout.isatty() and not as_json
     if hides_lines or is_on_terminal:
-        rounds = RoundReader(file, selection, display.keep, follow=display.follow, names=names)
+        follower = FileFollower(file, lists_messages=is_on_terminal)
+        rounds = RoundReader(follower, selection, display.keep, follow=display.follow, names=names)
         items = _add_rounds(batches, nodes, rounds, has_caught_up)
         sources = [
             lambda _: filter(None, [rounds.explain_overwriting()]),
@@ -197,6 +199,8 @@ def _print_items(items: Iterable[Item | str], display: DisplayOptions) -> None:
                 lines = [*table.close(), *describe_in_words(item)]
                 if list_misplaced_blocks(message.block for message in item.messages):
                     print_note(f"Round {item.number} is not sorted.")
+            elif item.is_single and console.is_terminal:
+                lines = [*table.close(), terminal.colorize(console, describe_single_message(item), "bold")]
             else:
                 lines = table.add_round(item, terminal.measure_table_width(console))
             terminal.print_lines(console, lines)

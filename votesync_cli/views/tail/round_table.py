@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime, tzinfo
-from itertools import pairwise
 from typing import NamedTuple
 
 from rich import box
@@ -118,7 +117,7 @@ class MessageTable:
             blocks = self._read_messages(view)
             rows = list_messages(view, blocks, self._zone, MAX_PIPED_MESSAGES if self._is_piped else MAX_MESSAGES)
             if not self._is_piped:  # a program gets only the writer's name
-                rows = _mark_handovers(rows)
+                rows = [*map(_mark_handover, rows, rows[1:]), rows[-1]]
                 widths |= {"Round": 8, "Writer": 7}  # the arrow takes no room from the message
         has_client_column = total_width >= CLIENT_COLUMN_FROM
         if has_client_column:
@@ -147,11 +146,10 @@ class MessageTable:
         table.add_row(*round_cells, *message_cells)
         return table
 
-    def _fit_widths(self, minimum: dict[str, int], round_cell: Text, rows: Sequence[MessageRow], total: int) -> dict[str, int]:
+    def _fit_widths(self, least: dict[str, int], round_cell: Text, rows: Sequence[MessageRow], total: int) -> dict[str, int]:
         """Return the widths of a round's columns. Where they suffice, they are those of the last round."""
-        widths = dict(minimum)
-        for title, texts in ("Round", round_cell.plain.splitlines()), ("Writer", [row.writer for row in rows]):
-            widths[title] = max(minimum[title], self._widths.get(title, 0), *map(len, texts))
+        texts = {"Round": round_cell.plain.splitlines(), "Writer": [row.writer for row in rows]}
+        widths = least | {title: max(least[title], self._widths.get(title, 0), *map(len, texts[title])) for title in texts}
         borders_and_padding = 3 * (len(widths) + 1) + 1
         room = min(total, MAX_WIDTH) - sum(widths.values()) - borders_and_padding
         if self._is_piped:  # each message stays on one line, for `grep`
@@ -173,13 +171,10 @@ class MessageTable:
         return lines
 
 
-def _mark_handovers(rows: Sequence[MessageRow]) -> list[MessageRow]:
-    """Add an arrow to each writer after whom another node got the permission."""
-    marked = []
-    for row, following in pairwise([*rows, MessageRow()]):
-        is_passed_on = following.writer not in ("", "?", row.writer) and row.writer != "?"
-        marked.append(row._replace(writer=f"{row.writer}↓") if is_passed_on else row)
-    return marked
+def _mark_handover(row: MessageRow, following: MessageRow) -> MessageRow:
+    """Add an arrow to the writer of a row if another node is known to have got the permission after it."""
+    is_passed_on = len({row.writer, following.writer} - {"", "?"}) == 2
+    return row._replace(writer=f"{row.writer}↓") if is_passed_on else row
 
 
 def _find_filled_columns(view: WrittenRound) -> set[str]:
@@ -264,8 +259,20 @@ def list_written_messages(view: WrittenRound, zone: tzinfo | None) -> list[Messa
 def describe_in_words(view: WrittenRound) -> Iterator[str]:
     """Yield a line for each row that the table would have for a round."""
     for row in list_written_messages(view, None):
-        cells = str(view.number), row.writer, row.timestamp, row.section, row.client
+        cells = str(view.number or ""), row.writer, row.timestamp, row.section, row.client
         yield f"{row_in_words(('round', 'writer', 'timestamp', 'in section', 'client'), cells)} | {row.text}"
+
+
+def describe_single_message(view: WrittenRound) -> str:
+    """Return the line that replaces the table for a round with at most one message."""
+    (row,) = list_written_messages(view, None)
+    prefix = f"── round {view.number}: " if view.number else "── "
+    if row.is_note:
+        return prefix + row.text
+    text = row.text if len(row.text) <= MAX_WIDTH else f"{row.text[:MAX_WIDTH]}…"
+    facts = {"client": row.client, "time": row.timestamp, "in section": row.section}
+    known = ", ".join(f"{name} {value}" for name, value in facts.items() if value not in ("", "-"))
+    return f'{prefix}{row.writer} wrote "{text}"' + (f" ({known})" if known else "")
 
 
 def describe_messages(read_file: ByteReader, view: RoundView, *, lists_all: bool) -> Iterator[str]:

@@ -15,6 +15,7 @@ from tests.support.cli import votesync
 from tests.support.tables import cells
 from tests.support.terminal import Terminal
 from votesync_cli.cluster.engines.base import LogLine
+from votesync_cli.evidence.reading.growing_file import FileFollower
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.votelog.stream import Selection
 from votesync_cli.views.tail.file_rounds import RoundReader
@@ -165,6 +166,45 @@ def test_a_client_that_has_finished_early_does_not_move_later_rounds_to_the_end(
     assert " ".join(shown) == "voted voted first second voted third"
 
 
+@pytest.mark.parametrize(
+    ("has_separators", "prefixes"),
+    [pytest.param(True, ["round 1: ", "round 2: "], id="a round for each"), pytest.param(False, ["", ""], id="no separators")],
+)
+def test_each_message_of_a_lock_gets_a_line_after_its_section(run, has_separators, prefixes):
+    for node, time_of_message in (1, 900), (0, 100):
+        run.write(node, 10 - 5 * node, 13 - 5 * node, time=time_of_message)
+        run.print_section(node, 11 - 5 * node, 310)
+        if has_separators:
+            run.end_round()
+    shown = re.sub(r"\x1b\[\d+m", "", run.tail_on_terminal())
+    assert re.findall("ENTER|LEAVE|──.*|note.*", shown) == [
+        *("ENTER", "LEAVE", f'── {prefixes[0]}node 1 wrote "hi" (client 1, time 901, in section 310µs)'),
+        *("ENTER", "LEAVE", f'── {prefixes[1]}node 0 wrote "hi" (client 0, time 102, in section 310µs)'),
+    ]
+
+
+def test_a_program_still_gets_a_file_without_separators_as_one_round(run):
+    run.write(0, 1, 2)
+    run.write(1, 3, 4)
+    run.print(0, 1, "got the lock")
+    assert [(row["round"], len(row["blocks"])) for row in run.list_rounds()] == [(1, 2)]
+
+
+def test_a_followed_file_without_separators_gives_each_message_once_until_a_round_ends(run):
+    run.write(0, None, text="first")
+    run.write(1, None, text="second")
+    run.end_round()
+    content = run.file.read_bytes()
+    run.file.write_bytes(b"")
+    reader = RoundReader(FileFollower(run.file, lists_messages=True), Selection(), None, follow=True)
+    taken = []
+    for byte in content:
+        run.append("output.txt", chr(byte))
+        taken += [(each.number, each.is_single, len(each.messages)) for each in reader.take_rounds(math.inf)]
+        assert list(reader.take_rounds(math.inf)) == []
+    assert taken == [(0, True, 1), (0, True, 1), (1, False, 2)]
+
+
 def test_the_header_is_not_repeated_after_the_nodes_lines(two_rounds):
     assert two_rounds.tail_on_terminal().count("Writer") == 1
 
@@ -291,7 +331,7 @@ def test_a_writer_that_may_be_either_service_gets_no_section(run):
 
 
 def test_a_followed_round_waits_for_its_end_and_for_its_sections_but_not_for_ever(run):
-    reader = RoundReader(run.file, Selection(), 20, follow=True)
+    reader = RoundReader(FileFollower(run.file), Selection(), 20, follow=True)
     run.write(0, 1, 4)
     run.print_section(0, 2, 5)
     assert run.take(reader, math.inf) == []
@@ -310,13 +350,13 @@ def test_a_round_does_not_wait_for_a_timestamp_in_the_future(run):
     for ahead in 600, 1200:
         run.write(0, None, time=int(time.time() + ahead) * 10**6)
         run.end_round()
-    reader = RoundReader(run.file, Selection(), 20, follow=True)
+    reader = RoundReader(FileFollower(run.file), Selection(), 20, follow=True)
     assert run.take(reader, time.time() + 1 - START) == [(1, [None]), (2, [None])]
     assert not reader.has_waiting_rounds
 
 
 def test_a_followed_file_that_is_deleted_begins_with_round_1(two_rounds):
-    reader = RoundReader(two_rounds.file, Selection(), 1, follow=True)
+    reader = RoundReader(FileFollower(two_rounds.file), Selection(), 1, follow=True)
     assert two_rounds.take(reader, 13) == [(2, [7])]
     two_rounds.file.unlink()
     assert two_rounds.take(reader, 20) == []
@@ -332,7 +372,7 @@ def test_a_new_round_is_read_without_the_earlier_rounds_and_histories(run):
     for at in range(300):
         run.write(0, at, at + 1)
         run.end_round()
-    reader = RoundReader(run.file, Selection(), 0, follow=True)
+    reader = RoundReader(FileFollower(run.file), Selection(), 0, follow=True)
     run.write(0, 400, 402)
     run.end_round()
     run.print_section(0, 401, 5)
@@ -347,7 +387,7 @@ def test_a_file_and_a_history_may_be_read_in_the_middle_of_any_line(two_rounds):
     for length in range(two_rounds.file.stat().st_size):
         for path, content in contents.items():
             path.write_bytes(content[:length])
-        reader = RoundReader(two_rounds.file, Selection(), None, follow=True)
+        reader = RoundReader(FileFollower(two_rounds.file), Selection(), None, follow=True)
         for path, content in contents.items():
             path.write_bytes(content)
         two_rounds.lines = lines
@@ -359,7 +399,7 @@ def test_a_line_after_a_section_keeps_its_recorded_time(run):
     run.print(0, 1.6, "I pass the permission")
     run.print(1, 1.7, f"ENTER {START + 1}.1")
     run.print(1, 1.8, f"LEAVE {START + 1}.2")
-    reader = RoundReader(run.file, Selection(), None, follow=True)
+    reader = RoundReader(FileFollower(run.file), Selection(), None, follow=True)
     assert reader.add_lines(run.lines, {"cluster_sync_1": 0, "cluster_sync_2": 1}) == run.lines
 
 
@@ -371,7 +411,7 @@ def test_a_new_line_waits_for_its_cause_in_a_log_that_is_read_later():
 
 def test_a_file_without_a_separator_is_explained_once_after_a_while(tmp_path):
     run = Run(tmp_path)
-    reader = RoundReader(run.file, Selection(), None, follow=True)
+    reader = RoundReader(FileFollower(run.file), Selection(), None, follow=True)
     assert reader.explain_form(0, is_last=False) == ""
     run.write(0, None)
     assert list(reader.take_rounds(math.inf)) == []
@@ -384,7 +424,7 @@ def test_a_file_without_a_separator_is_explained_once_after_a_while(tmp_path):
 def test_an_overwritten_file_is_read_again_and_explained_once(run, text):
     run.write(0, None, text="old")
     run.end_round()
-    reader = RoundReader(run.file, Selection(), 0, follow=True)
+    reader = RoundReader(FileFollower(run.file), Selection(), 0, follow=True)
     assert reader.explain_overwriting() == ""
     run.file.write_bytes(b"")
     run.write(0, None, text=text)
