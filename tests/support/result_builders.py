@@ -8,7 +8,7 @@ from typing import Any
 
 from votesync_cli.chaos.inject import FaultDone, fault_table
 from votesync_cli.chaos.plan import draw_chaos_plan, schedule_table
-from votesync_cli.chaos.results import ChaosResult, Counts, Outcome, TimelineRow, timeline_table
+from votesync_cli.chaos.results import ChaosResult, Counts, FaultRecord, TimelineRow, timeline_table
 from votesync_cli.cluster.deploy.plan import Operation
 from votesync_cli.cluster.engines.base import NodeStatus, ServiceState
 from votesync_cli.commands import doctor, ps, status, wait
@@ -165,7 +165,7 @@ def sample_results() -> dict[str, Result]:
     nodes = tuple(_service("node", number) for number in range(3))
     clients = (_service("client", 0), _service("client", 1, "exited", 1))
     rule = {"kind": "delay", "from": [2], "to": [0, 1], "amount": 80, "jitter": 20, "left_ms": 12_000}
-    outcome = Outcome(1, "delay 2 80 ± 20 ms", (2,), 10.0, 12.0, (1, 2))
+    outcome = FaultRecord(1, "delay 2 80 ± 20 ms", (2,), 10.0, 12.0, (1, 2))
     up_text = f"lab: 5 nodes and 5 clients on the local engine, led by node 0.\nNext:\n{NEXT}"
     steps = [
         Operation("create", "cluster_sync_1", "node", "not created yet"),

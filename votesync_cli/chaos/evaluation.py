@@ -14,7 +14,7 @@ from typing import Any
 
 from node_runtime.client.history import boot_id, now_mono, read_events
 from node_runtime.protocol.fault_tracker import FaultNews
-from votesync_cli.chaos.results import Counts, Outcome, TimelineRow
+from votesync_cli.chaos.results import Counts, FaultRecord, TimelineRow
 from votesync_cli.cluster.deploy.readiness import unmet_conditions
 from votesync_cli.cluster.engines.base import Engine, NodeStatus
 from votesync_cli.cluster.engines.node_status import query_node_statuses
@@ -27,6 +27,7 @@ from votesync_cli.evidence.votelog.recording import clock_offset
 from votesync_cli.evidence.votelog.wording import describe_event
 from votesync_cli.verify.verdict import Report, Status
 
+STOP_GRACE_S = 10.0  # for a client to exit before it is killed
 _COMMON_FIELDS = frozenset({"ts", "mono", "node", "event"})
 
 
@@ -143,9 +144,8 @@ def wait_for_recovery(
     return failures
 
 
-def stop_clients(engine: Engine, project: ComposeProject, *, is_quick: bool = False) -> list[str]:
+def stop_clients(engine: Engine, project: ComposeProject, grace: float = STOP_GRACE_S) -> list[str]:
     """Stop the clients that run, and return a sentence for each one that cannot be stopped."""
-    grace = 1.0 if is_quick else 10.0  # seconds; most clients of students ignore SIGTERM
     _, errors = query_in_parallel(_list_running_clients(engine, project), lambda name: engine.stop(project, name, grace))
     still_running = _list_running_clients(engine, project)  # `up` may have removed some meanwhile
     return [f"{name} could not be stopped: {errors[name].message}" for name in still_running if name in errors]
@@ -168,7 +168,7 @@ def _describe_position(node: NodeStatus) -> str:
     return ", ".join(f"{name} {'unknown' if figure is None else figure}" for name, figure in figures.items())
 
 
-def count_activity(traffic: ClientTraffic, outcomes: Sequence[Outcome], logs: Sequence[Event]) -> Counts:
+def count_activity(traffic: ClientTraffic, outcomes: Sequence[FaultRecord], logs: Sequence[Event]) -> Counts:
     """Count the messages, the faults under load, the elections, the turns that timed out and the restarts."""
     acked = 0
     sent = []
@@ -213,7 +213,7 @@ def vote_events(lines: Iterable[bytes], since: float, local_zero: int) -> list[t
 
 
 def timeline_rows(
-    outcomes: Sequence[Outcome], logs: Sequence[Event], votes: Sequence[Mapping[str, Any]]
+    outcomes: Sequence[FaultRecord], logs: Sequence[Event], votes: Sequence[Mapping[str, Any]]
 ) -> Iterator[TimelineRow]:
     """Yield rows for the faults, the notable events of the vote logs, and the votes behind the counterexamples."""
     for outcome in outcomes:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from node_runtime.protocol.blocks import SEPARATOR
@@ -26,10 +26,7 @@ def show_violation(run: ChaosRun, report: Report, evidence: Evidence, facts: Cha
     """Yield the first violation of a rule, its lines, and the two writers or the fault before it. Raises: OSError."""
     # What follows from a crash or a hang would be a false lead.
     if not report.causes or run.unexpected_exits or report.outcome == Outcome.NOT_FINISHED:
-        notes = [note for note in report.findings if note.problem and not note.stalled_seconds]
-        yield from [note.sentence for note in notes if report.outcome != Outcome.NO_MISTAKE][:1]
-        if facts.required_delays and not facts.two_writers and (notes or report.outcome == Outcome.NOT_FINISHED):
-            yield from _name_delay(run, is_last=not notes)
+        yield from _show_sign(run, report, facts)
         return
     cause = report.causes[0]
     verdict = next((each for each in report.failed if each.rule == cause.cause), report.failed[0])
@@ -43,24 +40,35 @@ def show_violation(run: ChaosRun, report: Report, evidence: Evidence, facts: Cha
     moment = run.growth.find_write_time(line) if line else None
     if cause.cause == "one-writer" and evidence.sections and (overlaps := find_overlaps(evidence.sections.sections)):
         moment = overlaps[-verdict.violations :][0].intruder.start / 1e6
-    if moment is None:
-        return
-    headers = [place.text.split()[:2] for place in places if place.line == line]
-    writers = [node.id for node in run.project.nodes if ["Container", node.environment.get("ID")] in headers]
-    # A slow node catches up right after its pause. Faults overlap, so a recent one that hit the line's writer comes first.
-    earlier = [each for each in run.outcomes if not each.skipped and each.begun < moment]
-    own = [each for each in earlier if set(writers) & set(each.nodes) and each.ended > moment - _RECENT_S]
-    if earlier:
-        fault = min(own or earlier, key=lambda each: abs(each.ended - moment))
-        yield f"Just before, at {fault.begun - run.started_at:.2f} s: {fault.title}, for {fault.ended - fault.begun:.1f} s."
-    else:
-        yield f"That happened before the first {run.noun}."
+    if moment is not None:
+        yield _name_fault_before(run, moment, [place.text for place in places if place.line == line])
+
+
+def _show_sign(run: ChaosRun, report: Report, facts: ChaosFacts) -> Iterator[str]:
+    """Yield the first sign of a mistake that no rule proves, and the delay that may have led to it or to a hang."""
+    notes = [note for note in report.findings if note.problem and not note.stalled_seconds]
+    if notes and report.outcome != Outcome.NO_MISTAKE:
+        yield notes[0].sentence
+    if facts.delays_writes and not facts.two_writers and (notes or report.outcome == Outcome.NOT_FINISHED):
+        yield from _name_delay(run, is_last=not notes)
+
+
+def _name_fault_before(run: ChaosRun, moment: float, blocks: Sequence[str]) -> str:
+    """Return a sentence on the fault that most likely led to these blocks of the file, which were written at this time."""
+    earlier = [each for each in run.injected if each.begun < moment]
+    if not earlier:
+        return f"That happened before the first {run.noun}."
+    headers = [block.split()[:2] for block in blocks]
+    writers = {node.id for node in run.project.nodes if ["Container", node.environment.get("ID")] in headers}
+    # A slow node catches up right after its pause. Faults overlap, so a recent one that hit a writer comes first.
+    own = [each for each in earlier if writers & set(each.nodes) and each.ended > moment - _RECENT_S]
+    fault = min(own or earlier, key=lambda each: abs(each.ended - moment))
+    return f"Just before, at {fault.begun - run.started_at:.2f} s: {fault.title}, for {fault.ended - fault.begun:.1f} s."
 
 
 def _name_delay(run: ChaosRun, *, is_last: bool) -> Iterator[str]:
     """Yield the last two delays, since a hang may begin before the last, or else the longest, which may exceed a timeout."""
-    delays = [each for each in run.outcomes if not each.skipped]
-    chosen = delays[-2:] if is_last else sorted(delays, key=lambda each: round(each.begun - each.ended))[:1]
+    chosen = run.injected[-2:] if is_last else sorted(run.injected, key=lambda each: round(each.begun - each.ended))[:1]
     if text := "; then ".join(f"{each.title}, for {each.ended - each.begun:.1f} s" for each in chosen):
         yield f"{'At the end' if is_last else 'The longest delay'}: {text}."
 
@@ -89,7 +97,7 @@ def advise_next_step(run: ChaosRun, facts: ChaosFacts, outcome: Outcome, options
         return
     if outcome is not Outcome.MISTAKE and (facts.ending == "stalled" or facts.lagging_clients):
         yield f"{format_command('tail --no-follow' if facts.stops_clients else 'verify')} shows where the nodes have stopped."
-    if any(run.plan[each.number - 1].kind in ("kill", "stop") for each in run.outcomes if not each.skipped):
+    if any(run.plan[each.number - 1].kind in ("kill", "stop") for each in run.injected):
         yield "The assignment may not require surviving a node's death. To test only slow nodes, use --kinds slow."
     elif outcome is Outcome.MISTAKE and run.only_pauses and not facts.two_writers:
         yield "Any node may be slow at any time, and a correct program then only takes longer."

@@ -15,17 +15,22 @@ _ANSWER_TIMEOUT_S = 30.0
 
 
 class Lease:
-    """A lease on the file. Once it has a `problem`, which is a sentence, it holds nobody any more."""
+    """A lease on the file, whose holder starts with the first request. Once it has a `problem`, it holds nobody any more."""
 
     def __init__(self, engine: Engine, project: ComposeProject) -> None:
-        self.problem = ""
+        self.problem = ""  # a sentence
         self.waiting: list[list[int]] = []  # the ID of each process that waits, with those of its ancestors
         self.is_ineffective = False  # so the writes that it has delayed were not tested either
         self.size: int | None = None  # of the file, while the lease is held
         self._cleanup = contextlib.ExitStack()
+        self._engine = engine
+        self._project = project
+        self._connection: Any = None
+
+    def _start_holder(self) -> None:
         program = files("votesync_cli.chaos").joinpath("lease_holder.py").read_text("utf-8")
         try:
-            self._connection = self._cleanup.enter_context(engine.run_lease_holder(project, program))
+            self._connection = self._cleanup.enter_context(self._engine.run_lease_holder(self._project, program))
         except VotesyncError as error:
             self.problem = f"{error.message} {error.hint}".strip()
             return
@@ -38,6 +43,8 @@ class Lease:
 
     def send_request(self, request: Literal["take", "free", "look"]) -> None:
         """Send a request to the holder, and note who is `waiting` afterwards."""
+        if not (self._connection or self.problem):
+            self._start_holder()
         if self.problem:
             return
         try:

@@ -13,8 +13,8 @@ MIN_MESSAGES = 10  # of each client, for a verdict
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
-    """The outcome of a planned fault: the `nodes` that it hit, or why it was `skipped`.
+class FaultRecord:
+    """What became of a planned fault: the `nodes` that it hit, or why it was `skipped`.
 
     `begun` and `ended` are Unix seconds; `mono` are the same moments in microseconds of the monotonic clock, as in histories.
     """
@@ -70,7 +70,7 @@ class ChaosResult:
 
     seed: int
     seconds: float
-    outcomes: tuple[Outcome, ...]
+    outcomes: tuple[FaultRecord, ...]
     counts: Counts
     violations: tuple[str, ...]
     inconclusive_reasons: tuple[str, ...]
@@ -147,7 +147,7 @@ class ChaosResult:
 
 
 def find_inconclusive_reasons(
-    outcomes: Sequence[Outcome],
+    outcomes: Sequence[FaultRecord],
     counts: Counts,
     clients: int,
     unchecked: Sequence[str],

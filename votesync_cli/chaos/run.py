@@ -4,37 +4,40 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import asdict, dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, ClassVar, NamedTuple
 
 from node_runtime.client.history import now_mono
 from node_runtime.protocol.fault_kinds import FAULT_KINDS
 from node_runtime.protocol.faults import FaultRule
 from votesync_cli.advice import format_command
-from votesync_cli.chaos.evaluation import has_histories
+from votesync_cli.chaos.evaluation import STOP_GRACE_S, has_histories
 from votesync_cli.chaos.inject import add_identity, nodes_with_role, send_to_all_nodes
 from votesync_cli.chaos.news import ChaosNews
-from votesync_cli.chaos.plan import TARGET_ROLES, PlannedFault, fault_requests, select_targets, starts_and_ends
-from votesync_cli.chaos.results import MIN_MESSAGES, Outcome
+from votesync_cli.chaos.plan import TARGET_ROLES, PlannedFault, fault_requests, schedule_table, select_targets, starts_and_ends
+from votesync_cli.chaos.results import MIN_MESSAGES, FaultRecord
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.engines.polling import poll_for, query_in_parallel
-from votesync_cli.cluster.project.project_files import chown_to_invoking_user
+from votesync_cli.cluster.project.project_files import chown_to_invoking_user, write_file
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import Interrupted, VotesyncError
 from votesync_cli.evidence.reading.file_growth import FileGrowth
 from votesync_cli.evidence.reading.stall import IDLE_SECONDS, STALL_SECONDS
-from votesync_cli.evidence.runs import store
+from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.evidence.votelog.clocks import measure_zero
 from votesync_cli.evidence.votelog.stream import HOLD_BACK_SECONDS
 from votesync_cli.progress import print_progress, print_warning, show_status_line
+from votesync_cli.result import PagePart
 from votesync_cli.system import treat_termination_as_interrupt
+from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.run_facts import ChaosFacts, Ending, FileFacts
+from votesync_cli.verify.verdict import Report
 
 _CHECK_INTERVAL_S = 3.0  # between two checks for services that have ended
 _POLL_S = 0.1  # between two looks at the effects of the faults
@@ -60,6 +63,11 @@ def list_lagging_clients(before: Mapping[str, int], since: Mapping[str, int], ru
     return sorted(name for name, count in before.items() if name and name not in since and count < max(before.values()))
 
 
+def write_json_lines(path: Path, rows: Sequence[dict[str, Any]]) -> None:
+    """Write a file of a run's record."""
+    write_file(path, "".join(json.dumps(row, ensure_ascii=False) + "\n" for row in rows))
+
+
 class ActiveFault(NamedTuple):
     """The targets of a fault, and when it began: in Unix seconds and in microseconds of the monotonic clock."""
 
@@ -71,23 +79,28 @@ class ActiveFault(NamedTuple):
 
 @dataclass(slots=True)
 class ChaosRun:
-    """One run. `outcomes` grows as faults end.
+    """A run that follows its `plan` for so many `seconds`. `outcomes` grows as faults end.
 
+    Its steps are `describe_plan`, `record_schedule` around `execute`, `wait_for_round`, `find_failures` and `gather_facts`.
     `unexpected_exits` has the nodes that exited although this run had not stopped them. `start_errors` has the services that it
     stopped and the engine could not start again, which is not the cluster's fault.
     """
 
+    stop_grace: ClassVar[float] = STOP_GRACE_S
+    may_repeat_clients: ClassVar[bool] = True  # if all have finished before the first fault
     engine: Engine
     project: ComposeProject
     plan: Sequence[PlannedFault]
-    outcome_log: Path
-    news: ChaosNews | None = None  # for a terminal
+    record: Path  # the directory for its schedule, its faults and its verdict
+    seconds: float = 0.0
     is_brief: bool = False  # a terminal shows only the latest fault
+    news: ChaosNews | None = None  # for a terminal
+    has_saved_schedule: bool = False  # otherwise the cluster's run still counts as calm
     started_at: float = 0.0  # the Unix time from which the schedule counts
     have_clients_ended: bool = False
     has_repeated_clients: bool = False  # it has started clients without histories again, since all had finished before it
     growth: FileGrowth = field(init=False)
-    outcomes: list[Outcome] = field(default_factory=list)
+    outcomes: list[FaultRecord] = field(default_factory=list)
     unexpected_exits: dict[str, str] = field(default_factory=dict)
     start_errors: dict[str, str] = field(default_factory=dict)
     _running_clients: set[str] = field(default_factory=set)
@@ -104,6 +117,11 @@ class ChaosRun:
     def only_pauses(self) -> bool:
         """Whether every planned fault is a pause."""
         return all(fault.kind == "pause" for fault in self.plan)
+
+    @property
+    def injected(self) -> list[FaultRecord]:
+        """The faults that have ended, without those that were skipped."""
+        return [outcome for outcome in self.outcomes if not outcome.skipped]
 
     @property
     def noun(self) -> str:
@@ -129,6 +147,26 @@ class ChaosRun:
         """Return the Unix time as if nobody had set the clock since this run was created."""
         return (self.clock_zero + now_mono()) / 1e6
 
+    def repeat_clients(self, names: Sequence[str]) -> None:
+        """Start clients again that had finished before this run."""
+        self.has_repeated_clients = True
+        query_in_parallel(names, partial(self._restore, action="start"))
+
+    def describe_plan(self, seed: int) -> Iterator[PagePart]:
+        """Yield what is printed before the first fault."""
+        if self.is_brief:
+            yield self._summarize_plan(seed)
+            return
+        yield f"Seed {seed}: {len(self.plan)} faults in {self.seconds:g} s, recorded in {self.record}."
+        if self.news is None:
+            yield schedule_table(self.plan)
+
+    @contextmanager
+    def record_schedule(self) -> Iterator[None]:
+        """Record the schedule of the faults that are injected inside the `with` block."""
+        self._save_schedule()
+        yield
+
     def execute(self) -> None:
         """Inject all faults at their times. All are undone even after Ctrl-C, a `timeout` or a closed terminal.
 
@@ -146,11 +184,6 @@ class ChaosRun:
         state = f"{', '.join(self._down)} could not be resumed" if self._down else "the faults are healed"
         hint = f"Run {format_command('verify')} to check what it wrote."
         raise Interrupted(f"Interrupted: {state}, and the cluster keeps running.", hint)
-
-    def repeat_clients(self, names: Sequence[str]) -> None:
-        """Start clients again that had finished before this run."""
-        self.has_repeated_clients = True
-        query_in_parallel(names, partial(self._restore, action="start"))
 
     def wait_for_round(self, limit: float) -> Ending:
         """After the faults, wait up to `limit` seconds until each client is served and a round ends, or the run is over."""
@@ -179,19 +212,22 @@ class ChaosRun:
         is_growing = self.growth.times[-1] > max(healed_at + STALL_SECONDS, self.read_time() - STALL_SECONDS)
         return "writing without rounds" if is_growing else "stalled"
 
-    def gather_facts(self, file: FileFacts, ending: Ending) -> ChaosFacts:
-        """Return what this run has done, and its load unless histories show that."""
+    def find_failures(self, report: Report, evidence: Evidence) -> Sequence[str]:
+        """Return the failures that only this kind of run can find in the checked evidence."""
+        return ()
+
+    def gather_facts(self, file: FileFacts, ending: Ending, under_load: int) -> ChaosFacts:
+        """Return what this run has done. Histories show that so many faults were `under_load`; otherwise the file does."""
         facts = ChaosFacts(ending, self.noun, ended_at=time.time(), stops_clients=self.stops_clients(ending))
-        written_at = self.growth.times[-1]
-        are_tested = [outcome.ended < written_at for outcome in self.outcomes if not outcome.skipped]
-        facts = facts._replace(tested=are_tested.count(True))
         if has_histories(self.project):
-            return facts._replace(has_histories=True)
+            return facts._replace(tested=under_load, has_histories=True)
+        tested = self._count_tested_faults()
         earlier = self.growth.count_by_client(0, self.growth.sizes[0])
         return facts._replace(
-            untested=are_tested.count(False),
+            tested=tested,
+            untested=len(self.injected) - tested,
             minimum=MIN_MESSAGES,
-            last_write=max(0, written_at - self.started_at),
+            last_write=max(0, self.growth.times[-1] - self.started_at),
             clients=len(self.project.repeatable_clients),
             known_clients=len(list_known_clients(self.project.repeatable_clients)),
             written=max(0, file.messages - earlier.total()),
@@ -200,6 +236,18 @@ class ChaosRun:
             has_repeated_clients=self.has_repeated_clients,
             calm_messages=self._count_calm_messages() if ending == "stalled" else None,
         )
+
+    def _summarize_plan(self, seed: int) -> str:
+        return f"Testing the nodes with {self.noun}s for up to {self.seconds:g} s (seed {seed})."
+
+    def _save_schedule(self) -> None:
+        write_json_lines(self.record / "schedule.jsonl", list(map(asdict, self.plan)))
+        recorder.record_chaos(self.project, self.record)
+        self.has_saved_schedule = True
+
+    def _count_tested_faults(self) -> int:
+        """Return after how many faults the file has grown."""
+        return sum(fault.ended < self.growth.times[-1] for fault in self.injected)
 
     def _count_calm_messages(self) -> int | None:
         """Return how many messages the last run without faults wrote, if both it and this run began with an empty file."""
@@ -362,19 +410,20 @@ class ChaosRun:
         targets, begun, mono, title = self._active.pop(number)
         nodes = tuple(service.id for service in targets)
         text = self.plan[number - 1].text
-        self._record(Outcome(number, text, nodes, begun, self.read_time(), (mono, now_mono()), title=title))
+        self._record(FaultRecord(number, text, nodes, begun, self.read_time(), (mono, now_mono()), title=title))
 
     def _skip(self, fault: PlannedFault, reason: str) -> None:
         now = self.read_time()
         mono = now_mono()
         self._print_fault(now, f"{fault.label} skipped: {reason}")
-        self._record(Outcome(fault.number, fault.text, (), now, now, (mono, mono), reason))
+        self._record(FaultRecord(fault.number, fault.text, (), now, now, (mono, mono), reason))
 
-    def _record(self, outcome: Outcome) -> None:
+    def _record(self, outcome: FaultRecord) -> None:
         self.outcomes.append(outcome)
-        with self.outcome_log.open("a", encoding="utf-8") as stream:
+        log = self.record / "deeds.jsonl"
+        with log.open("a", encoding="utf-8") as stream:
             stream.write(json.dumps(outcome.to_json(), ensure_ascii=False) + "\n")
-        chown_to_invoking_user(self.outcome_log)
+        chown_to_invoking_user(log)
 
     def _check_services(self) -> None:
         """Restart clients that have finished or died; record nodes that exited unexpectedly."""

@@ -16,8 +16,9 @@ from votesync_cli.chaos.plan import PlannedFault
 from votesync_cli.chaos.run import ActiveFault, ChaosRun
 from votesync_cli.chaos.slow_plan import SLOW_KIND, SlowPlan, Write
 from votesync_cli.cluster.engines.polling import poll_for
+from votesync_cli.cluster.project.project_files import make_directory
 from votesync_cli.evidence.reading.stall import IDLE_SECONDS, STALL_SECONDS
-from votesync_cli.result import plural
+from votesync_cli.result import PagePart, plural
 from votesync_cli.sections.reader import CriticalSection
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.findings import join_names
@@ -44,11 +45,12 @@ class TwoWriters(NamedTuple):
 class SlowRun(ChaosRun):
     """A run of at most `seconds`, whose `plan` grows with each delay. `check_run` checks the file with all the evidence."""
 
+    stop_grace = 1.0  # most clients of students ignore SIGTERM
+    may_repeat_clients = False
     delays: SlowPlan
-    seconds: float
+    lease: Lease
     check_run: Callable[[], Report]
     two_writers: TwoWriters | None = None
-    _lease: Lease = field(init=False)
     _has_finding: bool = False
     _checked_at: float = 0.0
     _checked_signs: set[str] = field(default_factory=set)
@@ -63,29 +65,20 @@ class SlowRun(ChaosRun):
         """The word for one of its faults."""
         return "delay"
 
-    def gather_facts(self, file: FileFacts, ending: Ending) -> ChaosFacts:
-        """Add the writes that were tested, and what was left out."""
-        writes = [] if self._lease.is_ineffective else self.delays.writes
-        writers = {write.node for write in writes}
-        gaps = []
-        if self._lease.problem or not writes:
-            reason = self._lease.problem or "No node was seen opening the file, which may stay open."
-            gaps.append(f"{'Later writes' if writes else 'Writes'} were not tested, only pauses. {reason}")
-        elif others := [node.display_name for index, node in enumerate(self.project.nodes) if index not in writers]:
-            gaps.append(f"No write of {join_names(others)} was tested.")
-        if reasons := [outcome.skipped for outcome in self.outcomes if outcome.skipped]:
-            gaps.append(f"{plural(len(reasons), 'pause')} failed: {reasons[0]}")
-        if count := self.delays.count_long_delays():
-            remedy = "raise --for" if ending == "writing" else "let the clients send more"
-            gaps.append(f"The test ended before {count} of its longer delays. To get those too, {remedy}.")
-        facts = super().gather_facts(file, ending)
-        return facts._replace(
-            minimum=1,
-            required_delays=len(self.project.nodes),
-            tested_writes=len(writes),
-            gaps=gaps,
-            two_writers=self.two_writers.text if self.two_writers else "",
-        )
+    def describe_plan(self, seed: int) -> Iterator[PagePart]:
+        """Yield one sentence, since the times of the delays are not known yet."""
+        yield self._summarize_plan(seed)
+
+    @contextlib.contextmanager
+    def record_schedule(self) -> Iterator[None]:
+        """Record the delays afterwards, if there were any, and how long they took."""
+        make_directory(self.record)
+        try:
+            yield
+        finally:
+            if self.plan:
+                self._save_schedule()
+        self.seconds = round(self.read_time() - self.started_at, 1)  # it may end early
 
     def wait_for_round(self, limit: float) -> Ending:
         """After a finding, wait only until the delayed node has had time to write."""
@@ -95,17 +88,43 @@ class SlowRun(ChaosRun):
         self._lagging_clients = ()
         return "crashed" if ending == "crashed" else "writing"
 
-    def confirm_two_writers(self, report: Report, evidence: Evidence) -> Iterator[str]:
-        """Yield the two writers as a failure if the printed sections confirm them, and no rule has failed."""
+    def find_failures(self, report: Report, evidence: Evidence) -> Sequence[str]:
+        """Return the two writers as a failure if the printed sections confirm them, and no rule has failed."""
         sections = evidence.sections.sections if evidence.sections else ()
         if self.two_writers and self.two_writers.is_confirmed_by(sections) and not report.failed:
-            yield f"{self.two_writers.text}, and both had printed ENTER"
+            return [f"{self.two_writers.text}, and both had printed ENTER"]
+        return ()
+
+    def gather_facts(self, file: FileFacts, ending: Ending, under_load: int) -> ChaosFacts:
+        """Add the writes that were tested, and what was left out."""
+        writes = [] if self.lease.is_ineffective else self.delays.writes
+        writers = {write.node for write in writes}
+        gaps = []
+        if self.lease.problem or not writes:
+            reason = self.lease.problem or "No node was seen opening the file, which may stay open."
+            gaps.append(f"{'Later writes' if writes else 'Writes'} were not tested, only pauses. {reason}")
+        elif others := [node.display_name for index, node in enumerate(self.project.nodes) if index not in writers]:
+            gaps.append(f"No write of {join_names(others)} was tested.")
+        if reasons := [outcome.skipped for outcome in self.outcomes if outcome.skipped]:
+            gaps.append(f"{plural(len(reasons), 'pause')} failed: {reasons[0]}")
+        if count := self.delays.count_long_delays():
+            remedy = "raise --for" if ending == "writing" else "let the clients send more"
+            gaps.append(f"The test ended before {count} of its longer delays. To get those too, {remedy}.")
+        facts = super().gather_facts(file, ending, under_load)
+        return facts._replace(
+            tested=self._count_tested_faults(),
+            minimum=1,
+            delays_writes=True,
+            required_delays=len(self.project.nodes),
+            tested_writes=len(writes),
+            gaps=gaps,
+            two_writers=self.two_writers.text if self.two_writers else "",
+        )
 
     def _inject_all(self) -> None:
         self.started_at = self.read_time()
-        self._lease = Lease(self.engine, self.project)
-        with contextlib.closing(self._lease):
-            self._lease.send_request("take")
+        with contextlib.closing(self.lease):
+            self.lease.send_request("take")
             self._inject_delays()
         self._check_services()
 
@@ -138,15 +157,15 @@ class SlowRun(ChaosRun):
                     resumed_at = self._delay_write(waiting[0], seconds)
                 else:
                     resumed_at = self._pause(delay.node, seconds)
-            elif self._lease.waiting:
-                self._lease.send_request("take")
+            elif self.lease.waiting:
+                self.lease.send_request("take")
 
     def _list_waiting_nodes(self) -> Sequence[int]:
         """Return the indexes of the nodes that wait to open the file, the earliest first. Also measure the file."""
-        self._lease.send_request("look")
+        self.lease.send_request("look")
         self.print_news()
         indexes = {self._pids.get(node.name): index for index, node in enumerate(self.project.nodes)}
-        return list(dict.fromkeys(indexes[pid] for family in self._lease.waiting for pid in family if pid in indexes))
+        return list(dict.fromkeys(indexes[pid] for family in self.lease.waiting for pid in family if pid in indexes))
 
     def _has_file_stopped(self, quiet_seconds: float) -> bool:
         if self.have_clients_ended:  # the nodes may still have messages, if the clients wait for no answers
@@ -181,12 +200,12 @@ class SlowRun(ChaosRun):
         size = self.growth.sizes[-1]
         fault = self._add_fault("pause", node, seconds)
         self._begin(fault)
-        self._lease.send_request("free")
+        self.lease.send_request("free")
         for _ in poll_for(seconds, _POLL_S):
             self.print_news()
             if ends_at_write and self.growth.sizes[-1] != size:
                 break
-        self._lease.send_request("take")
+        self.lease.send_request("take")
         resumed_at = self.read_time()
         self._end(fault)
         return resumed_at
@@ -205,7 +224,7 @@ class SlowRun(ChaosRun):
         now = self.read_time()
         self._record_end(fault.number)
         if node not in waiting or not waiting[1:]:
-            self._lease.send_request("take")
+            self.lease.send_request("take")
             return now
         second = next(self.project.nodes[index] for index in waiting if index != node)
         size = self.growth.sizes[-1]

@@ -11,6 +11,7 @@ from votesync_cli.cluster.engines.base import NodeStatus, name_nodes
 from votesync_cli.cluster.project.kept_files import describe_kept_files
 from votesync_cli.cluster.project.state import ORDINARY_STATES, Intent, ProjectState
 from votesync_cli.commands.options import TimeoutOption
+from votesync_cli.evidence.cluster_advice import advise_on_cluster
 from votesync_cli.evidence.lag import count_lag
 from votesync_cli.evidence.votelog.text import describe_damaged_part, describe_role, format_nodes
 from votesync_cli.global_options import GlobalOptions
@@ -19,7 +20,6 @@ from votesync_cli.operations.inspection import STATUS_TIMEOUT, query_cluster
 from votesync_cli.operations.rows import build_status_row
 from votesync_cli.progress import print_warning
 from votesync_cli.result import CommandResult, Table
-from votesync_cli.views.cluster_advice import advise_on_cluster
 
 _NUMBERS = ("term", "leader", "decided", "written", "lag", "queue")
 _UNITS = "DECIDED and LAG count rounds, WRITTEN counts bytes, and QUEUE counts messages."

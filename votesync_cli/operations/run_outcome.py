@@ -121,7 +121,7 @@ def _recall_chaos(facts: RunFacts, run_evidence: RunEvidence) -> RunFacts:
         started_at = max((each.started_at or 0 for each in run_evidence.services if not each.restarts), default=0)
         if chaos and started_at <= chaos.ended_at and (chaos.stops_clients or file.size == facts.file.size):
             is_excused = chaos.has_repeated_clients and (facts.file.has_open_round or not facts.file.broken_rules)
-            minimum = chaos.minimum if chaos.required_delays or chaos.stops_clients else 0
+            minimum = chaos.minimum if chaos.delays_writes or chaos.stops_clients else 0
             chaos = chaos._replace(minimum=minimum, doubts=(), has_repeated_clients=is_excused, is_recalled=True)
             if not chaos.failures:  # a report on the whole run would repeat them as a broken rule
                 file = facts.file

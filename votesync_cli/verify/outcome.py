@@ -124,7 +124,7 @@ def _list_untested(file: FileFacts, chaos: ChaosFacts, *, has_stopped: bool) -> 
     if file.untested_order and not (file.has_compared or chaos.has_histories):
         if not file.is_of_lock:
             yield Finding(Outcome.ORDER_NOT_TESTED, file.untested_order)
-        elif not (chaos.required_delays and (shortage or has_stopped or chaos.tested_writes >= chaos.required_delays)):
+        elif not (chaos.delays_writes and (shortage or has_stopped or chaos.tested_writes >= chaos.required_delays)):
             yield Finding(Outcome.ORDER_NOT_TESTED, " ".join([f"{file.untested_order}.", *chaos.gaps, _LOCK_ADVICE]))
     if shortage:
         yield Finding(Outcome.NOT_TESTED, shortage)

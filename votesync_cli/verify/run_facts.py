@@ -73,10 +73,11 @@ class ChaosFacts(NamedTuple):
     is_recalled: bool = False  # by a later `verify` or `report`, whose exit code does not depend on the outcome
     calm_messages: int | None = None  # of the previous run without faults, if the file has stopped
     # The rest is about `--kinds slow`.
-    required_delays: int = 0
+    required_delays: int = 0  # that a verdict needs
     tested_writes: int = 0
     two_writers: str = ""  # a clause, if two nodes were seen opening the file at once
     gaps: Sequence[str] = ()  # a sentence for each thing that was not tested
+    delays_writes: bool = False  # it was a run of that kind
 
 
 class RunFacts(NamedTuple):
@@ -97,6 +98,8 @@ class RunFacts(NamedTuple):
     def from_json(cls, row: Mapping[str, Any]) -> RunFacts:
         """Read the result of `to_json`. Raises: KeyError or TypeError if it has other fields."""
         chaos = ChaosFacts(**row["chaos"]) if row["chaos"] else None
+        if chaos and "delays_writes" not in row["chaos"]:  # up to 0.17.0
+            chaos = chaos._replace(delays_writes=chaos.required_delays > 0)
         return cls(FileFacts(**row["file"]), RunState(**row["state"]), chaos, row["untested_code"], row["expected_messages"])
 
 

@@ -24,6 +24,7 @@ from votesync_cli.cluster.project.spec import parse_node_id, parse_node_service_
 from votesync_cli.cluster.project.typed_names import parse_display_name
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import Inconclusive, UsageError, VotesyncError
+from votesync_cli.evidence.cluster_advice import explain_missing_majority
 from votesync_cli.evidence.reading.display import RunReader, open_earlier_logs
 from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.reading.following import ClusterFollower, start_of_last_rounds
@@ -41,7 +42,6 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.inspection import STATUS_TIMEOUT
 from votesync_cli.operations.interruption import report_interruption
 from votesync_cli.progress import format_note, print_note, print_progress
-from votesync_cli.views.cluster_advice import explain_missing_majority
 from votesync_cli.views.tail.follow import (
     Backlog,
     JsonOutput,

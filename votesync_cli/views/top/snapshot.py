@@ -13,6 +13,7 @@ from node_runtime.protocol.faults import FaultRule
 from votesync_cli.cluster.engines.base import NodeStatus, State, name_nodes
 from votesync_cli.cluster.engines.node_report import CurrentTurn, NodeReport
 from votesync_cli.cluster.project.node_names import NUMBERED, NodeNames
+from votesync_cli.evidence.cluster_advice import advise_on_cluster, lacks_majority
 from votesync_cli.evidence.lag import count_lag, find_leader
 from votesync_cli.evidence.votelog.events import ClusterEvent
 from votesync_cli.evidence.votelog.rounds import RoundView, StreamItem, VoteView
@@ -20,7 +21,6 @@ from votesync_cli.evidence.votelog.voters import VoterHistory
 from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.majority import is_majority
 from votesync_cli.result import CommandResult
-from votesync_cli.views.cluster_advice import advise_on_cluster, lacks_majority
 from votesync_cli.views.stats import Distribution, compute_distribution
 
 RATE_WINDOW = 10.0  # seconds over which rates are measured

@@ -14,14 +14,14 @@ from votesync_cli.chaos.evaluation import ClientTraffic, describe_progress, time
 from votesync_cli.chaos.inject import add_identity, send_to_all_nodes
 from votesync_cli.chaos.news import ChaosNews
 from votesync_cli.chaos.plan import PlannedFault, fault_requests
-from votesync_cli.chaos.results import Counts, Outcome, find_inconclusive_reasons
+from votesync_cli.chaos.results import Counts, FaultRecord, find_inconclusive_reasons
 from votesync_cli.chaos.run import ChaosRun, list_known_clients
 from votesync_cli.cluster.engines.base import LogLine, NodeStatus
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.commands.chaos import note_earlier_problems, require_all_nodes_running
 from votesync_cli.errors import CommandFailed, Interrupted
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations.chaos import note_earlier_problems, require_all_nodes_running
 from votesync_cli.progress import redirect_progress
 
 
@@ -31,7 +31,7 @@ def step(number: int, kind: str, target: str, at: float = 0.0, lasts: float = 0.
 
 def run(project: ComposeProject, *steps: PlannedFault) -> tuple[ChaosRun, MemoryEngine]:
     engine = MemoryEngine(project, project.services, leader=1, holder={"writer": 2})
-    return ChaosRun(engine, project, steps, project.directory / "deeds.jsonl"), engine
+    return ChaosRun(engine, project, steps, project.directory), engine
 
 
 def all_run(engine: MemoryEngine) -> bool:
@@ -53,7 +53,7 @@ def test_each_fault_hits_its_targets_and_is_undone(project, kind, target, calls)
     assert engine.calls == calls
     assert all_run(engine)
     assert [outcome.skipped for outcome in chaos.outcomes] == [""]
-    assert [json.loads(line)["step"] for line in chaos.outcome_log.read_text().splitlines()] == [1]
+    assert [json.loads(line)["step"] for line in (chaos.record / "deeds.jsonl").read_text().splitlines()] == [1]
 
 
 @pytest.mark.parametrize(
@@ -74,7 +74,7 @@ def test_a_fault_is_printed_as_the_displays_name_it_and_recorded_as_it_was_plann
         chaos.execute()
     assert [line.strip() for line in lines] == [f"{chaos.outcomes[0].begun - chaos.started_at:.2f} s  {title}, for 0.01 s"]
     assert [row.what for row in timeline_rows(chaos.outcomes, [], [])] == [f"{title} starts", f"{title} ends"]
-    assert json.loads(chaos.outcome_log.read_text())["fault"] == in_json
+    assert json.loads((chaos.record / "deeds.jsonl").read_text())["fault"] == in_json
 
 
 def test_link_faults_are_sent_to_every_node_and_healed_at_the_end(project):
@@ -234,7 +234,7 @@ def test_an_earlier_fault_is_named_and_the_clients_are_not_blamed_for_it(project
     assert ("Heal the faults with `votesync fault heal`." in lines[-1]) is not is_healthy
 
     def list_doubts(under_load, acked):
-        outcomes = [Outcome(1, "delay", (0,), 0, 1, (0, 1))]
+        outcomes = [FaultRecord(1, "delay", (0,), 0, 1, (0, 1))]
         return " ".join(find_inconclusive_reasons(outcomes, Counts(under_load, acked, acked, 0, 0, 0), 1, (), obstacle))
 
     assert ("no client sent" in list_doubts(0, 0)) is is_healthy

@@ -10,7 +10,7 @@ from tests.support.memory_engine import MemoryEngine
 from tests.support.sketches import FILE, make_files, sketch_project
 from votesync_cli.chaos import evaluation
 from votesync_cli.chaos.evaluation import ClientTraffic
-from votesync_cli.chaos.results import Counts, Outcome
+from votesync_cli.chaos.results import Counts, FaultRecord
 from votesync_cli.cluster.project.node_kinds import LINKED
 from votesync_cli.cluster.project.services import BUILT_IN
 from votesync_cli.errors import CommandFailed
@@ -154,8 +154,8 @@ def read_logs(*events, since=0):
 START = {"event": "start", "nodes": 2, "last": 0, "pid": 1, "boot": "other"}
 LEADER = {"event": "leader", "votes": [0, 1], "last": 0}
 TIMEOUT = {"event": "timeout", "round": 1, "turn": 0, "writer": 1, "waited_us": 1}
-KILL = Outcome(1, "kill one", (0,), begun=1.0, ended=2.0, mono=(10, 20), title="kill 0")
-SKIPPED_KILL = Outcome(2, "kill leader", (), begun=3.0, ended=3.0, mono=(30, 30), skipped="there is no leader")
+KILL = FaultRecord(1, "kill one", (0,), begun=1.0, ended=2.0, mono=(10, 20), title="kill 0")
+SKIPPED_KILL = FaultRecord(2, "kill leader", (), begun=3.0, ended=3.0, mono=(30, 30), skipped="there is no leader")
 
 
 def test_a_node_on_this_machine_is_dated_by_the_monotonic_clock():

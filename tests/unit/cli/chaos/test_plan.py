@@ -20,12 +20,12 @@ from votesync_cli.chaos.plan import (
     select_targets,
     starts_and_ends,
 )
-from votesync_cli.chaos.results import ChaosResult, Counts, Outcome, TimelineRow, find_inconclusive_reasons, timeline_table
+from votesync_cli.chaos.results import ChaosResult, Counts, FaultRecord, TimelineRow, find_inconclusive_reasons, timeline_table
 from votesync_cli.result import Table
 from votesync_cli.views.page import render_page_text as text_of
 
 COUNTS = Counts(under_load=9, acked=500, invoked=510, leader_changes=2, turns_taken_over=3, restarts=1)
-OUTCOME = Outcome(1, "kill leader", (2,), 10.0, 12.0, (10_000_000, 12_000_000))
+OUTCOME = FaultRecord(1, "kill leader", (2,), 10.0, 12.0, (10_000_000, 12_000_000))
 
 
 def step(kind: str, target: str = "one", **more: object) -> PlannedFault:

@@ -57,6 +57,7 @@ def test_only_sections_that_overlap_during_the_delay_confirm_two_writers(end, is
 ROUNDS = summarize_file(Report("file", 999, 60, 20, 3, 0.0, ()))._replace(has_compared=True)
 LOCK = ROUNDS._replace(rounds=60, has_compared=False, untested_order="each round has only one message")
 SLOW = ChaosFacts("writing", "delay", tested=30, clients=3, written=50, minimum=1, required_delays=3, tested_writes=20)
+SLOW = SLOW._replace(delays_writes=True)
 STALLED = {"ending": "stalled"}
 RUNS = {
     "sorted rounds": (ROUNDS, {}, "no-mistake", "In 20 tested writes"),
@@ -78,3 +79,13 @@ def test_the_outcome_says_only_what_was_seen(file, facts, outcome, words):
     conclusion = decide_outcome(RunFacts(file, RunState(), SLOW._replace(**facts)))
     assert conclusion.outcome == outcome
     assert words in conclusion.sentence
+
+
+@pytest.mark.parametrize(
+    ("required_delays", "outcome"),
+    [pytest.param(3, "no-mistake", id="slow writes"), pytest.param(0, "order-not-tested", id="random faults")],
+)
+def test_facts_of_0_17_0_tell_the_kind_of_run_by_the_required_delays(required_delays, outcome):
+    row = RunFacts(LOCK, RunState(), SLOW._replace(required_delays=required_delays)).to_json()
+    del row["chaos"]["delays_writes"]
+    assert decide_outcome(RunFacts.from_json(row)).outcome == outcome

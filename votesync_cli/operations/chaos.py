@@ -1,0 +1,343 @@
+"""Tests a cluster with faults: injects them, waits for the nodes, checks the file, and judges and records the run."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from datetime import UTC, datetime
+from typing import NamedTuple
+
+from node_runtime.protocol.fault_kinds import FAULT_KINDS, LOCAL_KINDS
+from votesync_cli.advice import format_command, format_command_line
+from votesync_cli.chaos import evaluation
+from votesync_cli.chaos.explanation import advise_next_step, show_violation
+from votesync_cli.chaos.inject import RESPONSE_TIMEOUT_S, allows_faults
+from votesync_cli.chaos.lease import Lease
+from votesync_cli.chaos.news import ChaosNews
+from votesync_cli.chaos.plan import draw_chaos_plan, without_roles
+from votesync_cli.chaos.results import MIN_MESSAGES, ChaosResult, find_inconclusive_reasons, timeline_table
+from votesync_cli.chaos.run import ChaosRun, write_json_lines
+from votesync_cli.chaos.slow_plan import SLOW_KIND, SlowPlan, draw_delays
+from votesync_cli.chaos.slow_run import SlowRun
+from votesync_cli.cluster.deploy.fault_hints import name_active_faults
+from votesync_cli.cluster.deploy.readiness import agreed_leader
+from votesync_cli.cluster.engines import context
+from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, NodeStatus, ServiceState
+from votesync_cli.cluster.engines.node_status import no_links_error, query_node_statuses, wait_for_client_ports
+from votesync_cli.cluster.project import project_files
+from votesync_cli.cluster.project.path_text import remove_directories
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.errors import CommandFailed, UsageError
+from votesync_cli.evidence.cluster_advice import explain_missing_majority
+from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, RunEvidence
+from votesync_cli.evidence.reading.finders import find_project_evidence
+from votesync_cli.evidence.reading.voting import logs_votes
+from votesync_cli.evidence.runs import recorder
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations.draft import ReplacementRefused
+from votesync_cli.operations.file_watch import FileWatch
+from votesync_cli.operations.run_outcome import apply_facts, gather_facts
+from votesync_cli.operations.up.steps import start_cluster
+from votesync_cli.operations.verification import CheckedRun, CheckOptions, check_run, list_private_directories, record_verdict
+from votesync_cli.progress import is_progress_on_terminal, print_note, print_progress, show_status_line
+from votesync_cli.result import PagePart, plural
+from votesync_cli.verify.outcome import Outcome
+from votesync_cli.verify.run_facts import ChaosFacts, Ending, RunState, is_open_round
+from votesync_cli.verify.verdict import Report, Status, Verdict
+
+DEFAULT_SECONDS = 60.0
+
+
+class ChaosSettings(NamedTuple):
+    """The options of `chaos`, and how its output is shown."""
+
+    seed: int
+    seconds: float
+    drain: float
+    kinds: tuple[str, ...]
+    has_named_kinds: bool  # otherwise they are the default ones
+    nodes: int | None
+    is_terminal: bool
+    render_text: Callable[[Sequence[PagePart]], str]
+
+
+def run_chaos(global_options: GlobalOptions, settings: ChaosSettings) -> ChaosResult:
+    """Inject the faults, wait until the healed cluster has written everything, and verify the result. Raises: VotesyncError."""
+    if settings.nodes is not None:
+        global_options = context.in_current_directory(global_options)
+    context.warn_of_project_above(global_options)
+    project = _ensure_cluster(global_options, settings.nodes)
+    settings = settings._replace(kinds=_choose_kinds(project, settings.kinds))
+    with context.open_engine(global_options, project) as engine:
+        engine.fetch_files(project)
+        statuses: Sequence[NodeStatus] = ()
+        if project.node_protocol or evaluation.has_histories(project):  # other nodes might write a request into the file
+            wait_for_client_ports(engine, project)
+            statuses = query_node_statuses(engine, project, RESPONSE_TIMEOUT_S)
+        obstacle = note_earlier_problems(statuses) if statuses else ""
+        recorder.ensure_open_run(project, engine.name)
+        run = _create_run(global_options, engine, project, settings, statuses)
+        for part in run.describe_plan(settings.seed):
+            print_progress(settings.render_text([part]).rstrip())
+        traffic = evaluation.ClientTraffic.begin(project)
+        with run.news.follower if run.news else contextlib.nullcontext():
+            with run.record_schedule():
+                if run.may_repeat_clients and not run.controls_clients:
+                    _repeat_finished_clients(run)
+                run.execute()
+            ending, failures = _wait_for_nodes(run, traffic, settings.drain, statuses)
+        checked = _check_file(run, ending)
+        failures += run.find_failures(checked.report, checked.evidence)
+        result = _judge_run(run, checked, traffic, settings, ending, failures, obstacle)
+        _save_verdict(run, checked.run_evidence, result, settings)
+        _stop_clients(run, ending)  # after the check, since a correct node need not survive the end of its client
+    if run.news:
+        result = replace(result, advice=f"To see what each fault did: {format_command_line('report')}")
+    return replace(result, report=replace(checked.report, is_brief=True).page) if settings.is_terminal else result
+
+
+def _ensure_cluster(global_options: GlobalOptions, nodes: int | None) -> ComposeProject:
+    """Return the running project, and start it first if necessary."""
+    if context.compose_file_path(global_options).exists():
+        with context.open_project(global_options) as (engine, project):
+            services = engine.observe(project)
+            if any(service.role == "node" for service in services):
+                if nodes not in (None, len(project.nodes)):
+                    raise UsageError(f"Project {project.name} has {len(project.nodes)} nodes, not {nodes}.", "Omit --nodes.")
+                require_all_nodes_running(project, services)
+                return project
+    options = ({"nodes": nodes} if nodes else {}) | {"messages": 1_000_000, "rate": 50.0, "in_flight": 4, "faults": True}
+    try:
+        project = start_cluster(global_options, options).project
+    except ReplacementRefused:  # it names these options, which the user has not typed
+        project = context.read_project(global_options)
+        start = format_command("up" if project.node_kind.is_built_in else "up --fresh")
+        raise UsageError(f"Project {project.name} is not running.", f"Run {start}, and this command right after it.") from None
+    print_progress(f"Started project {project.name} with {plural(len(project.nodes), 'node')}.")
+    return project
+
+
+def require_all_nodes_running(project: ComposeProject, services: Sequence[ServiceState]) -> None:
+    """Refuse a cluster with nodes that are already down, since the verdict would be wrong.
+
+    Raises: CommandFailed.
+    """
+    states = {service.service: service.state for service in services}
+    down = []
+    for node in project.nodes:
+        state = states.get(node.name, "missing")
+        if state != "running":
+            down.append(f"{node.display_name} {state}")
+    if down:
+        hint = f"Run {format_command('up')} to start them."
+        if project.node_kind.is_hand_written:
+            hint = (
+                f"Run this command right after {format_command('up --fresh')}. If the run ends too soon, let the clients sleep."
+            )
+        raise CommandFailed(f"Some nodes are not running: {', '.join(down)}.", hint)
+
+
+def _choose_kinds(project: ComposeProject, kinds: Sequence[str]) -> tuple[str, ...]:
+    """Return those of the kinds that apply to the project's nodes. Raises: CommandFailed, UsageError."""
+    if not project.node_kind.has_admin_socket and not set(FAULT_KINDS).isdisjoint(kinds):
+        raise CommandFailed(
+            no_links_error(project).message,
+            f"Run {format_command('chaos --kinds slow')}. To test crashes too, use --kinds kill,pause,stop.",
+        )
+    if not allows_faults(project) and not set(FAULT_KINDS).isdisjoint(kinds):
+        raise CommandFailed(
+            f"Fault injection is off in project {project.name}.",
+            f"Start it with {format_command('up --faults')}, or use --kinds kill,pause,stop,client.",
+        )
+    # Local faults are injected inside a node, which is impossible with custom nodes.
+    chosen = tuple(kind for kind in kinds if project.node_kind.is_built_in or kind not in LOCAL_KINDS)
+    if not chosen:
+        raise UsageError(f"--kinds {','.join(kinds)} works only on votesync's own nodes.", "Choose others, or omit --kinds.")
+    return chosen
+
+
+def note_earlier_problems(nodes: Sequence[NodeStatus]) -> str:
+    """Say what is wrong before the first fault of the run. If the cluster cannot write, return a clause for the verdict."""
+    faults = name_active_faults(nodes)
+    if faults:
+        print_note(f"Already active: {faults}. This run heals all faults only at its end.")
+    problem = explain_missing_majority(nodes)
+    if not problem:
+        return ""
+    print_note(problem)
+    obstacle = "no majority of the nodes was healthy when the run began"
+    return f"{obstacle}, with {faults} already active" if faults else obstacle
+
+
+def _create_run(
+    options: GlobalOptions, engine: Engine, project: ComposeProject, settings: ChaosSettings, statuses: Sequence[NodeStatus]
+) -> ChaosRun:
+    """Return the kind of run that the settings ask for. Nothing after this asks which kind it is."""
+
+    def check_now() -> Report:
+        return check_run(find_project_evidence(project, engine), CheckOptions(saves="never")).report
+
+    record = project.paths.chaos / f"{datetime.now(UTC):%Y%m%dT%H%M%S}-{settings.seed}"
+    is_brief = settings.is_terminal and not project.node_kind.is_built_in
+    nodes = len(project.nodes)
+    if SLOW_KIND in settings.kinds:
+        delays = SlowPlan(nodes, draw_delays(settings.seed, nodes))
+        lease = Lease(engine, project)
+        return SlowRun(engine, project, (), record, settings.seconds, is_brief, delays=delays, lease=lease, check_run=check_now)
+    plan = draw_chaos_plan(settings.seed, settings.seconds, nodes, len(project.repeatable_clients), settings.kinds)
+    has_roles = any(node.report.role_name is not None for node in statuses)
+    run = ChaosRun(engine, project, plan if has_roles else without_roles(plan), record, settings.seconds, is_brief)
+    if settings.is_terminal and not is_brief and is_progress_on_terminal():
+        run.news = ChaosNews(options, engine, project, agreed_leader(statuses))
+    return run
+
+
+def _repeat_finished_clients(run: ChaosRun) -> None:
+    """Start the clients again if all have finished. The start is recorded, so that they may count from their first message."""
+    observed = run.engine.observe(run.project)
+    names = [client.name for client in run.project.repeatable_clients]
+    if names and {each.service for each in observed if each.state in EXITED_STATES}.issuperset(names):
+        watch = FileWatch(run.project, observed)
+        with watch.record_starts():
+            watch.prepare_start(names)
+            run.repeat_clients(names)
+
+
+def _wait_for_nodes(
+    run: ChaosRun, traffic: evaluation.ClientTraffic, limit: float, before: Sequence[NodeStatus]
+) -> tuple[Ending, list[str]]:
+    """Wait for the nodes after the faults. Return how the run has ended, and a sentence for each failure of a node."""
+    run.print_step("All faults are healed. Waiting for the nodes to write everything.")
+    ending: Ending = "writing" if evaluation.has_histories(run.project) else run.wait_for_round(limit)
+    undrained = []
+    if run.controls_clients:
+        # Nodes with a protocol of their own never say that they are healthy.
+        only_listen = not (run.project.node_kind.has_admin_socket or any(node.is_healthy for node in before))
+        undrained = evaluation.wait_for_recovery(
+            run.engine, run.project, traffic, limit, run.print_news, only_listen=only_listen
+        )
+        run.print_news(is_last=True)
+        run.print_step(f"The clients are stopped, the nodes keep running. {format_command('up')} restarts the clients.")
+    show_status_line("")
+    failures = list(run.unexpected_exits.values())
+    if not run.start_errors:  # a cluster with nodes missing cannot be expected to drain
+        failures += undrained
+    return "stalled" if undrained and ending != "crashed" else ending, failures
+
+
+def _check_file(run: ChaosRun, ending: Ending) -> CheckedRun:
+    """Check the file as `verify` does. The user's nodes need not end a round in which the run has ended."""
+    found = find_project_evidence(run.project, run.engine, wait_seconds=ROUND_END_WAIT_SECONDS)
+    checked = check_run(found, CheckOptions(keeps_logs=True, saves="never"))
+    report = checked.report
+    if (ending == "writing" or run.has_repeated_clients) and report.rounds and not run.project.node_kind.is_built_in:
+        excused = Verdict("complete", Status.NOT_CHECKED, "", "a run that chaos has not ended within a round")
+        verdicts = tuple(excused if is_open_round(verdict) else verdict for verdict in report.verdicts)
+        checked = checked._replace(report=replace(report, verdicts=verdicts))
+    record_verdict(checked.run_evidence, "verify", checked.report.to_json())
+    return checked
+
+
+def _judge_run(
+    run: ChaosRun,
+    checked: CheckedRun,
+    traffic: evaluation.ClientTraffic,
+    settings: ChaosSettings,
+    ending: Ending,
+    failures: Sequence[str],
+    obstacle: str,
+) -> ChaosResult:
+    """Return the verdict. The histories decide whether votesync's own nodes were tested enough; otherwise the outcome does."""
+    project = run.project
+    report, run_evidence, _, _ = checked
+    logs = evaluation.vote_events(run_evidence.logs.lines_by_node(), run.started_at, run.clock_zero)
+    violations = (*failures, report.sentence) if report.failed else tuple(failures)
+    events = [event for event, _ in logs]
+    outcomes = tuple(sorted(run.outcomes, key=lambda outcome: outcome.number))
+    timeline = None
+    if violations:
+        votes = evaluation.counterexample_votes(report)
+        vote_times = [float(vote["ts"]) for vote in votes if isinstance(vote.get("ts"), int | float)]
+        timeline = timeline_table(list(evaluation.timeline_rows(outcomes, events, votes)), run.started_at, vote_times)
+        project_files.write_file(run.record / "votes.jsonl", "".join(f"{line}\n" for _, line in logs))
+    counts = evaluation.count_activity(traffic, outcomes, events)
+    doubts = [f"{name} could not be restarted: {reason}" for name, reason in run.start_errors.items()]
+    facts = gather_facts(report, run_evidence)
+    seen = run.gather_facts(facts.file, ending, counts.under_load)
+    if seen.has_histories:
+        unchecked = evaluation.rules_without_evidence(report) if project.node_kind.is_built_in else []
+        doubts += find_inconclusive_reasons(
+            outcomes, counts, len(project.repeatable_clients), unchecked, obstacle, seen.minimum or MIN_MESSAGES
+        )
+    else:
+        counts = replace(counts, under_load=seen.tested)
+    seen = seen._replace(failures=failures, doubts=doubts)
+    # Once the clients were stopped, the state of the services shows nothing about the program.
+    facts = facts._replace(chaos=seen, state=RunState() if run.controls_clients else facts.state)
+    judged = apply_facts(report, facts)
+    is_decided = judged.outcome in (Outcome.MISTAKE, Outcome.NO_MISTAKE)
+    if not (is_decided or (project.node_kind.is_built_in and seen.has_histories)):
+        doubts = [finding["text"] for finding in judged.outcome_fields["evidence"]]
+    result = ChaosResult(
+        settings.seed,
+        run.seconds,
+        outcomes,
+        counts,
+        violations,
+        tuple(doubts),
+        report.page,
+        timeline,
+        run.record,
+        report.summary.text,
+        logs_votes(run_evidence.node_kind, run_evidence.logs.lines_by_node()),
+        written=None if seen.has_histories else seen.written,
+    )
+    if project.node_kind.is_built_in:
+        return replace(result, advice=" ".join(seen.gaps))
+    return _add_explanation(result, run, checked._replace(report=judged), seen, settings)
+
+
+def _add_explanation(
+    result: ChaosResult, run: ChaosRun, checked: CheckedRun, seen: ChaosFacts, settings: ChaosSettings
+) -> ChaosResult:
+    options = [f"--kinds {','.join(settings.kinds)}"] if settings.has_named_kinds else []
+    options += [f"--for {settings.seconds:g}s"] if settings.seconds != DEFAULT_SECONDS else []
+    options.append(f"--seed {settings.seed}")
+    report = checked.report
+    violation = tuple(show_violation(run, report, checked.evidence, seen))
+    advice = advise_next_step(run, seen, Outcome(report.outcome), " ".join(options))
+    explanation = (*violation, report.outcome_sentence, *advice)
+    outcomes = [finding["kind"] for finding in report.outcome_fields["evidence"]]
+    fields = {
+        "outcome": report.outcome,
+        "outcome_sentence": report.outcome_sentence,
+        "violation": settings.render_text(violation).splitlines(),
+        "explanation": settings.render_text(explanation).splitlines(),
+        "messages": report.blocks,
+        "stalled": seen.ending == "stalled" and Outcome.NOT_FINISHED in outcomes,
+        "finished": seen.ending == "finished",
+        "not_checked": [verdict.rule for verdict in report.unchecked],
+        "tested_writes": seen.tested_writes,
+        **report.outcome_fields,
+    }
+    return replace(result, explanation=explanation, outcome_fields=fields)
+
+
+def _save_verdict(run: ChaosRun, run_evidence: RunEvidence, result: ChaosResult, settings: ChaosSettings) -> None:
+    """Save the verdict as text and as JSON. Both are packed with the run, so they name no directory of this machine."""
+    private = list_private_directories(run_evidence)
+    project_files.write_file(run.record / "verdict.txt", remove_directories(settings.render_text(result.page), private))
+    write_json_lines(run.record / "verdict.jsonl", remove_directories(list(result.to_json()), private))
+    if run.has_saved_schedule:
+        record_verdict(run_evidence, "chaos", result.to_json())
+
+
+def _stop_clients(run: ChaosRun, ending: Ending) -> None:
+    """Stop the clients, unless they were stopped before the check, or are meant to go on."""
+    if run.stops_clients(ending) and not run.controls_clients:
+        run.print_step("Stopping the clients. The nodes keep running.")
+        problems = evaluation.stop_clients(run.engine, run.project, run.stop_grace)
+        show_status_line("")
+        for problem in problems:
+            print_progress(problem)
