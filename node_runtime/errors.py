@@ -78,12 +78,16 @@ class ClientProtocolError(ClientError):
 class JournalError(NodeError):
     """The journal or the state file is unusable. Starting empty instead could undo a vote (invariant 28)."""
 
+    def __init__(self, problem: str, advice: str = "") -> None:
+        super().__init__(f"{problem}. {advice}" if advice else problem)
+        self.problem = problem
+
 
 class NewerFormatError(JournalError):
     """A file has a newer format than this version of votesync can read."""
 
     def __init__(self, path: str) -> None:
-        super().__init__(f"{path} was written by a newer votesync. Use that version again, or a later one.")
+        super().__init__(f"{path} was written by a newer votesync", "Use that version again, or a later one.")
 
 
 class JournalGone(JournalError):
@@ -91,8 +95,8 @@ class JournalGone(JournalError):
 
     def __init__(self, path: str) -> None:
         super().__init__(
-            f"{path} was removed or replaced while this node was running, as `git stash -u`, `git clean -fdx` and `rm -r` do."
-            f" Put it back (`git stash pop`) and run `votesync up`, or {LOST_JOURNAL_HINT}."
+            f"{path} was removed or replaced while this node was running, as `git stash -u`, `git clean -fdx` and `rm -r` do",
+            f"Put it back (`git stash pop`) and run `votesync up`, or {LOST_JOURNAL_HINT}.",
         )
 
 

@@ -23,7 +23,7 @@ def lock_data_dir(storage: Storage, data_dir: str) -> int:
     lock = storage.open(f"{data_dir}/{LOCK_NAME}", create=True)
     if not storage.lock(lock):
         storage.close(lock)
-        raise JournalError(f"{data_dir} is in use by another node process. Stop that process, or set another DATA_DIR.")
+        raise JournalError(f"{data_dir} is in use by another node process", "Stop that process, or set another DATA_DIR.")
     return lock
 
 
@@ -43,8 +43,8 @@ def open_state_file(storage: Storage, data_dir: str, owner: JournalOwner, member
     if state_file is None:
         if has_journal:
             raise JournalError(
-                f"{data_dir}/state is missing although {directory} exists, so this node no longer knows its vote."
-                f" Restore the file, or {LOST_JOURNAL_HINT}."
+                f"{data_dir}/state is missing although {directory} exists, so this node no longer knows its vote",
+                f"Restore the file, or {LOST_JOURNAL_HINT}.",
             )
         make_dir(storage, directory)
         return StateFile.create(storage, data_dir, owner.tag, owner.node, members)
@@ -53,7 +53,8 @@ def open_state_file(storage: Storage, data_dir: str, owner: JournalOwner, member
         state_file.close()
         raise JournalError(
             f"{directory} is missing or empty although {data_dir}/state has term {state_file.state.term}: the rounds this node"
-            f" voted for are gone. Restore the directory, or {LOST_JOURNAL_HINT}."
+            f" voted for are gone",
+            f"Restore the directory, or {LOST_JOURNAL_HINT}.",
         )
     make_dir(storage, directory)
     if members:

@@ -79,8 +79,8 @@ def read_first_frame_number(header: bytes, path: str, owner: JournalOwner, numbe
         return None
     if version != JOURNAL_VERSION:
         raise JournalError(
-            f"{path} has format {version}, but this node reads format {JOURNAL_VERSION}. Use the votesync version that"
-            " wrote it."
+            f"{path} has format {version}, but this node reads format {JOURNAL_VERSION}",
+            "Use the votesync version that wrote it.",
         )
     check_owner(path, (tag, node), owner)
     return int(first) if stored_number == number else None

@@ -166,7 +166,9 @@ class Journal:
         self._check_usable()
         last = self._map.last
         if after > last:
-            raise JournalError(f"round {after + 1} would leave a gap after round {last} (invariant 22). Report this as a bug.")
+            raise JournalError(
+                f"round {after + 1} would leave a gap after round {last} (invariant 22)", "Report this as a bug."
+            )
         assert not rounds or (rounds[0].index == after + 1 and rounds[-1].index == after + len(rounds))
         segments = self._segments
         new_last = after + len(rounds)
@@ -295,8 +297,8 @@ class Journal:
             self.checkpoints.drop_all_but_base()
             self.checkpoints.delete_unused()
         return JournalError(
-            f"{what} cannot be read back from {self._directory}. Restart the node: it will detect the damage and"
-            " fetch the rounds from the others."
+            f"{what} cannot be read back from {self._directory}",
+            "Restart the node: it will detect the damage and fetch the rounds from the others.",
         )
 
     def read_sessions(self, file: CheckpointFile) -> Iterator[bytes]:
@@ -464,7 +466,8 @@ class Journal:
         if scan.term > self.state.term:
             raise JournalError(
                 f"{self._data_dir}/state says term {self.state.term}, but the journal holds a round of term {scan.term}: the"
-                f" state file is an older copy. Restore the newer one, or {LOST_JOURNAL_HINT}."
+                " state file is an older copy",
+                f"Restore the newer one, or {LOST_JOURNAL_HINT}.",
             )
         if tail is TailState.CORRUPT:
             self._state.save(HardState(self.state.term, self.state.voted_for, recovering=True))

@@ -240,15 +240,14 @@ class JournalScan:
         location = f"frame {frame.number} in {self.path(segment)}"
         if frame.after > self.round_map.last:
             raise JournalError(
-                f"{location} follows round {frame.after}, but the last round before it is {self.round_map.last} "
-                "(invariant 22). "
-                f"Keep the directory for a bug report, and {LOST_JOURNAL_HINT}."
+                f"{location} follows round {frame.after}, but the last round before it is {self.round_map.last} (invariant 22)",
+                f"Keep the directory for a bug report, and {LOST_JOURNAL_HINT}.",
             )
         try:
             rounds = unpack_rounds(frame.payload, frame.round_count)
         except PeerProtocolError as error:
             raise JournalError(
-                f"{location} has a valid checksum but cannot be decoded: {error}. Use the votesync version that wrote it."
+                f"{location} has a valid checksum but cannot be decoded: {error}", "Use the votesync version that wrote it."
             ) from error
         after = max(frame.after, self._floor)
         rounds = rounds[after - frame.after :]

@@ -90,8 +90,8 @@ class StateFile:
             slots = [slot for slot in decoded_slots if slot is not None]
             if not slots:
                 raise JournalError(
-                    f"{path} is damaged in both copies, so this node no longer knows its vote. Restore it from a copy"
-                    f" made while the node was down, or {LOST_JOURNAL_HINT}."
+                    f"{path} is damaged in both copies, so this node no longer knows its vote",
+                    f"Restore it from a copy made while the node was down, or {LOST_JOURNAL_HINT}.",
                 )
             slot = max(slots, key=lambda slot: slot.sequence)
             if slot.members is None:
@@ -149,8 +149,9 @@ class StateFile:
         if self.members and self.members not in (members, members - {self._node}):
             raise JournalError(
                 f"PEERS lists the nodes {_format_ids(members)}, but this journal belongs to a cluster of the nodes"
-                f" {_format_ids(self.members)}. Addresses may change, members may not: list the same nodes in PEERS (with"
-                " `up`, set --nodes), or start over with `votesync up --fresh`."
+                f" {_format_ids(self.members)}",
+                "Addresses may change, members may not: list the same nodes in PEERS (with `up`, set --nodes),"
+                " or start over with `votesync up --fresh`.",
             )
 
     def mark_as_replacement(self) -> None:
@@ -267,11 +268,12 @@ def check_owner(path: str, stored: tuple[bytes, int], expected: tuple[bytes, int
     tag, node = expected
     if stored_tag != tag:
         raise JournalError(
-            f"{path} belongs to another cluster. Give this node its own DATA_DIR, or set CLUSTER back to the old name."
-            f" If the journal is from before a recovery, {LOST_JOURNAL_HINT}."
+            f"{path} belongs to another cluster",
+            "Give this node its own DATA_DIR, or set CLUSTER back to the old name."
+            f" If the journal is from before a recovery, {LOST_JOURNAL_HINT}.",
         )
     if stored_node != node:
         raise JournalError(
-            f"{path} belongs to node {stored_node}, but this is node {node}. Give each node its own DATA_DIR."
-            f" If this node's journal is gone, {LOST_JOURNAL_HINT}."
+            f"{path} belongs to node {stored_node}, but this is node {node}",
+            f"Give each node its own DATA_DIR. If this node's journal is gone, {LOST_JOURNAL_HINT}.",
         )

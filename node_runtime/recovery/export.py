@@ -93,7 +93,7 @@ class LogExport:
                 except _ExportComplete:
                     return
                 except (JournalError, OSError) as error:  # also if compaction has just deleted a file
-                    self.problems[journal.owner.node] = str(error).partition(". ")[0]
+                    self.problems[journal.owner.node] = error.problem if isinstance(error, JournalError) else str(error)
                     reason = f" ({error})"
             if self._last is before:
                 raise JournalError(f"no journal is intact after byte {before.end:,} of the file{reason}")

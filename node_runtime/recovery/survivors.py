@@ -172,7 +172,7 @@ def inspect_journal(journal: OldJournal, *, quick: bool = False) -> Survivor:
     except NewerFormatError:
         raise
     except (JournalError, OSError) as error:
-        survivor.problem = str(error).partition(". ")[0]
+        survivor.problem = error.problem if isinstance(error, JournalError) else str(error)
     return survivor
 
 
@@ -201,7 +201,7 @@ def inspect_live_journal(journal: OldJournal) -> Survivor:
     except NewerFormatError:
         raise
     except (JournalError, OSError) as error:
-        return replace(survivor, problem=str(error).partition(". ")[0])
+        return replace(survivor, problem=error.problem if isinstance(error, JournalError) else str(error))
     for round_ in undecided:
         survivor.add_round(round_)
     if slot.state.recovering or end is None or watermark is None or end.frame_number < watermark:

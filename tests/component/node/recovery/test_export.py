@@ -41,6 +41,16 @@ def test_a_backup_reaches_every_round_that_may_be_decided(ends, needed):
     assert find_last_needed_round(survivors, Quorum((0, 1, 2), tuple(range(len(ends)))), []).index == needed
 
 
+def test_the_problem_of_a_journal_is_whole_and_has_no_advice_even_if_its_path_has_a_full_stop(tmp_path):
+    lab = Workspace(tmp_path / "1. try" / "lab")
+    lab.directory.mkdir(parents=True, exist_ok=True)
+    lab.cli("generate", "--nodes", "1", "--clients", "0")
+    stopped_cluster.has_run(lab.project, stopped_cluster.file_with(1))
+    data_dir = lab.project.nodes[0].data_dir
+    survivor = inspect_live_journal(locate_journal(LOCAL_DISK, b"12345678", 0, str(data_dir)))
+    assert survivor.problem == f"{data_dir}/state belongs to another cluster"
+
+
 def open_failing_host(directory, reads):
     """Return the storage of a host that answers so many reads."""
     counter = itertools.count()
