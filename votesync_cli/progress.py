@@ -23,7 +23,7 @@ LOG_INTERVAL = 3.0
 Phase = Literal["pending", "busy", "done"]
 
 
-class Step(NamedTuple):
+class ProgressStep(NamedTuple):
     """How far the work on one thing has come. `kind` is file, image, the role of a service, or cluster for all of it."""
 
     kind: str
@@ -57,7 +57,7 @@ def _write(text: str) -> None:
 
 _listener: ContextVar[Callable[[str], None]] = ContextVar("listener", default=_print)
 _warning_listener: ContextVar[Callable[[str], None]] = ContextVar("warning_listener", default=_print)
-_step_listener: ContextVar[Callable[[Step], None] | None] = ContextVar("step_listener", default=None)
+_step_listener: ContextVar[Callable[[ProgressStep], None] | None] = ContextVar("step_listener", default=None)
 
 
 def print_progress(line: str | Notice) -> None:
@@ -98,7 +98,7 @@ def redirect_warnings(listener: Callable[[str], None]) -> contextlib.AbstractCon
     return redirect_progress(_listener.get(), listener)
 
 
-def report_step(step: Step, line: str = "") -> None:
+def report_step(step: ProgressStep, line: str = "") -> None:
     """Pass a step to the display that shows steps in place. Without such a display, print `line` if there is one."""
     listener = _step_listener.get()
     if listener is not None:
@@ -114,11 +114,11 @@ def is_showing_steps() -> bool:
 
 def report_activity(activity: str, line: str = "") -> None:
     """Report what is happening to the cluster as a whole, as `report_step` does. An empty text means that it is over."""
-    report_step(Step("cluster", "", activity), line)
+    report_step(ProgressStep("cluster", "", activity), line)
 
 
 @contextlib.contextmanager
-def redirect_steps(listener: Callable[[Step], None]) -> Iterator[None]:
+def redirect_steps(listener: Callable[[ProgressStep], None]) -> Iterator[None]:
     """Send steps to `listener` instead of printing their lines, inside the `with` block."""
     token = _step_listener.set(listener)
     try:

@@ -23,7 +23,7 @@ from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.operations.draft import NOT_OURS, ComposeDraft
 from votesync_cli.operations.standalone import require_source
-from votesync_cli.progress import Step, print_note, print_progress, report_step
+from votesync_cli.progress import ProgressStep, print_note, print_progress, report_step
 from votesync_cli.result import plural
 
 
@@ -58,7 +58,7 @@ def write_compose_file(draft: ComposeDraft) -> None:
             print_progress(f"Kept the old file as {backup.name}.")
         write_file(path.resolve(), draft.text)  # resolved, so that a symlink is not replaced
         line = f"{'Wrote' if draft.author is None else 'Rewrote'} {path.name} ({plural(len(project.nodes), 'node')})."
-        report_step(Step("file", path.name, "written", "done"), line)
+        report_step(ProgressStep("file", path.name, "written", "done"), line)
 
 
 def create_service_files(project: ComposeProject) -> None:

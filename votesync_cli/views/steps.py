@@ -19,7 +19,7 @@ from rich.text import Text
 
 from votesync_cli import system
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.progress import Phase, Step, is_progress_on_terminal, redirect_steps
+from votesync_cli.progress import Phase, ProgressStep, is_progress_on_terminal, redirect_steps
 from votesync_cli.views.terminal import create_console, leave_display, restore_on_signals
 
 MAX_NODE_ROWS = 9  # more nodes share one row, as the clients always do
@@ -33,7 +33,7 @@ _ROW_ORDER = ("file", "image", "links", "node", "client")
 class _Entry:
     """The latest step of a file, an image or a service, and when the work on it began and ended."""
 
-    step: Step
+    step: ProgressStep
     began: float | None = None
     ended: float | None = None
 
@@ -49,7 +49,7 @@ class StepTable:
         self._activity = ""
         self._shared_kinds = {"client"}  # all steps of such a kind share one row
 
-    def add(self, step: Step) -> None:
+    def add(self, step: ProgressStep) -> None:
         """Record a step. One about the whole cluster is shown below the rows, until the next one replaces it."""
         if step.kind == "cluster":
             self._activity = step.state
@@ -167,7 +167,7 @@ def show_steps(options: GlobalOptions, *, is_brief: bool = False, has_rows: bool
     table = StepTable(console)
     live = Live(table, console=console, refresh_per_second=10, transient=True, redirect_stdout=False)
 
-    def add(step: Step) -> None:
+    def add(step: ProgressStep) -> None:
         table.add(step)
         if (step.kind != "cluster" or not has_rows) and console.is_interactive:  # TTY_INTERACTIVE=0 turns the display off
             live.start()  # not earlier: ssh may ask for a passphrase while the engine is connected

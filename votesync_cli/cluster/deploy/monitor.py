@@ -23,7 +23,7 @@ from votesync_cli.cluster.project.node_kinds import names_runtime
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import parse_node_service_name
 from votesync_cli.errors import CheckFailed, TimedOut
-from votesync_cli.progress import Phase, Step, print_note, print_warning, report_activity, report_step
+from votesync_cli.progress import Phase, ProgressStep, print_note, print_warning, report_activity, report_step
 
 _SHORTEST_PAUSE = 0.1  # seconds between two polls
 _LONGEST_PAUSE = 1.0
@@ -82,7 +82,7 @@ class StartMonitor:
         """Report the state of the service of a step. Without a display, only `line` is printed."""
         ids = {service.name: service.id for service in self.project.services}
         service_id = ids.get(step.service, parse_node_service_name(step.service))
-        report_step(Step(step.role, step.service, state, phase, id=service_id), line)
+        report_step(ProgressStep(step.role, step.service, state, phase, id=service_id), line)
 
     def report_end(self, step: Operation) -> None:
         """Report that a step has been executed, which is progress."""
@@ -256,9 +256,9 @@ def _report_readiness(nodes: Sequence[NodeStatus], unmet: Sequence[UnmetConditio
     for node in nodes:
         role = node.report.role_name or ""
         if node.service in unready:
-            report_step(Step("node", node.service, "started", "busy", role, node.node))
+            report_step(ProgressStep("node", node.service, "started", "busy", role, node.node))
         else:
-            report_step(Step("node", node.service, "ready", "done", role, node.node))
+            report_step(ProgressStep("node", node.service, "ready", "done", role, node.node))
 
 
 def advise_on_missing_ports(project: ComposeProject, names: Sequence[str]) -> str:

@@ -11,7 +11,7 @@ from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, ServiceStat
 from votesync_cli.cluster.engines.polling import query_in_parallel
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
-from votesync_cli.progress import Phase, Step, print_note, print_progress, report_step
+from votesync_cli.progress import Phase, ProgressStep, print_note, print_progress, report_step
 
 if TYPE_CHECKING:
     from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool
@@ -92,4 +92,4 @@ def stop_all(engine: Engine, project: ComposeProject, services: Sequence[Service
 def report_services(services: Sequence[ServiceState], state: str, phase: Phase, line: str = "") -> None:
     """Report the same state for these services. Without a display, only `line` is printed."""
     for service in services:
-        report_step(Step(service.role, service.service, state, phase, id=service.id), line)
+        report_step(ProgressStep(service.role, service.service, state, phase, id=service.id), line)

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 
 from votesync_cli.evidence.votelog.cluster_state import ClusterState
 from votesync_cli.evidence.votelog.text import spell_number
-from votesync_cli.lab.demo.steps import Command, Focus, Scenario, Setup, StateCheck, Step, is_healthy
+from votesync_cli.lab.demo.steps import Command, Focus, Scenario, ScenarioStep, Setup, StateCheck, is_healthy
 from votesync_cli.views.timeline.captions import can_decide
 
 SLOW_LINK_SECONDS = 2  # the two candidates may time out this far apart
@@ -17,7 +17,7 @@ _WRITTEN = r"#1: round \d+"
 _HOLD = Command("votesync fault hold", state_check=is_healthy)
 
 
-def _plan_split_vote(setup: Setup) -> list[Step]:
+def _plan_split_vote(setup: Setup) -> list[ScenarioStep]:
     """Each half of the followers has a candidate, and the links between the halves are slow.
 
     So both candidates have their PreVotes before anybody has voted, and each one's request reaches its own half first.
@@ -31,25 +31,25 @@ def _plan_split_vote(setup: Setup) -> list[Step]:
     delay = Command(f'votesync fault delay "{",".join(left)}<->{",".join(right)}" {SLOW_LINK_SECONDS}s')
     send = Command(f'votesync send "{setup.tag_text("After the tie")}"', _WRITTEN)
     return [
-        Step(
+        ScenarioStep(
             "Can an election end without a winner? We hold the election timers, slow down some links, and kill the leader.",
             [_HOLD, delay, Command(f"votesync kill {leader}", state_check=lambda state: not state.leaders)],
             f"Nodes {first} and {second} hear of each other only over slow links. Each node has one vote per term.",
             Focus([first, second]),
         ),
-        Step(
+        ScenarioStep(
             f"Nodes {first} and {second} time out at the same moment. Who gets the votes?",
             [Command(f"votesync fault timeout {first},{second}", state_check=_is_refused({first: right, second: left}))],
             f"Neither has the {spell_number(setup.majority)} votes that it needs, so this term never gets a leader.",
             Focus([first, second], pauses=True),
         ),
-        Step(
+        ScenarioStep(
             "We heal the links, and release the timers. Each node draws its timeout at random, so one of them will be first.",
             [Command("votesync fault heal", state_check=can_decide), send],
             "In a new term, every node may vote again. Random timeouts make another tie unlikely.",
             Focus(["leader"]),
         ),
-        Step(
+        ScenarioStep(
             f"Node {leader} comes back.",
             [Command(f"votesync start {leader}", state_check=is_healthy)],
             "It follows the new leader.",
@@ -58,32 +58,32 @@ def _plan_split_vote(setup: Setup) -> list[Step]:
     ]
 
 
-def _plan_short_log(setup: Setup) -> list[Step]:
+def _plan_short_log(setup: Setup) -> list[ScenarioStep]:
     leader = setup.leader
     behind, winner, *_ = setup.followers
     others = [leader, *setup.followers[1:]]
     send = Command(f'votesync send --node {leader} --no-failover "{setup.tag_text("Do not lose me")}"', _WRITTEN)
     step_down = Command(f"votesync fault timeout {leader}", state_check=lambda state: not state.leaders)
     return [
-        Step(
+        ScenarioStep(
             f"May any node become the leader? We hold the election timers, cut node {behind} off, and send a message.",
             [_HOLD, Command(f"votesync fault partition {behind}"), send],
             f"The others have decided (committed) a round (entry) that node {behind} lacks.",
             Focus([behind], cells=others),
         ),
-        Step(
+        ScenarioStep(
             f"The leader steps down, and node {behind} is connected again.",
             [step_down, Command("votesync fault heal partition", state_check=lambda state: not state.cuts)],
             f"Only a leader sends rounds (AppendEntries), so node {behind} stays behind.",
             Focus([behind], cells=others),
         ),
-        Step(
+        ScenarioStep(
             f"Node {behind} times out first. Will the others vote for it?",
             [Command(f"votesync fault timeout {behind}", state_check=_is_refused({behind: others}))],
             f"Nobody votes for a log that is behind their own. As the leader, node {behind} would overwrite a decided round.",
             Focus([behind], cells=others, pauses=True),
         ),
-        Step(
+        ScenarioStep(
             f"Node {winner} times out, and asks for votes (RequestVote). Then we release the timers.",
             [Command(f"votesync fault timeout {winner}", state_check=is_healthy), Command("votesync fault heal")],
             f"Node {winner} has every decided round, so it wins. It sends node {behind} the missing round.",

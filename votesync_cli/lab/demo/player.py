@@ -25,7 +25,7 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.jsonlines import parse_json_lines
 from votesync_cli.lab.demo.process import RunningCommand
 from votesync_cli.lab.demo.scenarios import SCENARIOS, VERIFY_STEP
-from votesync_cli.lab.demo.steps import Command, Setup, Step
+from votesync_cli.lab.demo.steps import Command, ScenarioStep, Setup
 from votesync_cli.views.terminal import colorize, create_console
 
 WIDTH = 78  # columns of narration; short lines are easier to read on a projector
@@ -93,7 +93,7 @@ class DemoPlayer:
             for number, handler in zip(platform.STOP_SIGNALS, old_handlers, strict=True):
                 signal.signal(number, handler)
 
-    def _play_step(self, name: str, step: Step) -> None:
+    def _play_step(self, name: str, step: ScenarioStep) -> None:
         self._print(*textwrap.wrap(step.intro, WIDTH))
         self._print(*textwrap.wrap(step.expectation, WIDTH), style="event")
         if self._pauses and platform.IS_POSIX:
@@ -185,18 +185,18 @@ class DemoPlayer:
             self._console.file.flush()
 
 
-def plan_start(engine: str, *, fresh: bool) -> Step:
+def plan_start(engine: str, *, fresh: bool) -> ScenarioStep:
     """Return the step that starts five nodes, with rounds and elections that are slow enough to watch, and five clients."""
     fresh_flag = "--fresh " if fresh else ""
     up = f"votesync up {fresh_flag}--engine {engine} --nodes 5 --messages 1 {SLOW_SETTINGS}"
-    return Step(
+    return ScenarioStep(
         "Five nodes write one shared file. Five clients send them a message each.",
         [Command(up, r"led by node \d")],
         "The nodes start, and elect a leader.",
     )
 
 
-def plan_first_round(file: Iterable[bytes]) -> Step:
+def plan_first_round(file: Iterable[bytes]) -> ScenarioStep:
     """Return the step that shows the clients' messages, and says why the first writer of the fullest round is first."""
     first, *others = max((file_round.blocks for file_round in parse_file_rounds(file)), key=len)
     if not others:
@@ -208,7 +208,7 @@ def plan_first_round(file: Iterable[bytes]) -> Step:
         )
     else:
         outcome = f"Node {first.node} writes before node {others[0].node}: their timestamps are equal, and its id is lower."
-    return Step(
+    return ScenarioStep(
         'The clients have sent at the same moment. The leader sorts their messages by timestamp into a round, and a "yes"'
         " accepts that order.",
         [Command("votesync tail --no-follow --event round", "majority", is_read_only=True)],

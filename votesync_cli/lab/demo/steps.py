@@ -52,7 +52,7 @@ class Focus:
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class ScenarioStep:
     """Commands that run one after the other. `intro` says what is about to happen, and `outcome` what comes of it.
 
     `terminal_view` is one more command, with which a terminal shows what the page draws.
@@ -115,7 +115,7 @@ class Scenario:
     """`summary` is its line in a list. `plan` returns its steps for a cluster, or raises CommandFailed if it does not fit."""
 
     summary: str
-    plan: Callable[[Setup], list[Step]]
+    plan: Callable[[Setup], list[ScenarioStep]]
 
 
 def is_healthy(state: ClusterState) -> bool:

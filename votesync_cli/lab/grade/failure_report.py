@@ -21,7 +21,7 @@ from votesync_cli.evidence.votelog.node_output import (
 from votesync_cli.evidence.votelog.text import shorten_text
 from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.lab.grade.promises import EXPECTED, PREFIX
-from votesync_cli.lab.grade.stall import Stall, Step, list_last_messages
+from votesync_cli.lab.grade.stall import Stall, TrialStep, list_last_messages
 from votesync_cli.lab.grade.trial import ReaderViolation, SeenWrite, Trial, TrialFault, TrialMessage
 from votesync_cli.result import plural
 from votesync_cli.sections.reader import CriticalSection, Overlap
@@ -185,8 +185,8 @@ def describe_outside_write(trial: Trial, write: SeenWrite) -> FailureReport:
     position = bisect_right([section.start for section in sections], write.before)
     steps = [
         *_section_steps(sections[position - 1 : position + 1]),
-        Step(write.after, "file", "no node has it open for writing"),
-        Step(write.before, "write", f"by now, a node has opened it and written line {write.line + 1}"),
+        TrialStep(write.after, "file", "no node has it open for writing"),
+        TrialStep(write.before, "write", f"by now, a node has opened it and written line {write.line + 1}"),
     ]
     lines = (
         *format_steps(steps, trial.origin, digits=6),
@@ -198,11 +198,11 @@ def describe_outside_write(trial: Trial, write: SeenWrite) -> FailureReport:
     return FailureReport(what, lines, hint, write.before, str(write.line))
 
 
-def _section_steps(sections: Iterable[CriticalSection]) -> Iterator[Step]:
+def _section_steps(sections: Iterable[CriticalSection]) -> Iterator[TrialStep]:
     for section in sections:
-        yield Step(section.start, "enter", f"node {section.node}")
+        yield TrialStep(section.start, "enter", f"node {section.node}")
         if section.has_left:
-            yield Step(section.end, "leave", f"node {section.node}")
+            yield TrialStep(section.end, "leave", f"node {section.node}")
 
 
 def _is_waiting_at(message: TrialMessage, node: int, moment: int) -> bool:
@@ -261,7 +261,7 @@ def expected_answer(trial: Trial, message: TrialMessage) -> str:
     return json.dumps({"ok": True, "session": message.session, "seq": message.seq}, separators=(",", ":"))
 
 
-def format_steps(steps: Iterable[Step], origin: int, digits: int = 2) -> list[QuotedLine]:
+def format_steps(steps: Iterable[TrialStep], origin: int, digits: int = 2) -> list[QuotedLine]:
     """Return the steps in the order of time, each with its seconds since `origin`."""
     return [(step.kind, f"{_format_moment(step.moment - origin, digits)}  {step.text}") for step in sorted(steps)]
 
@@ -291,19 +291,19 @@ def _is_about(place: Place, message: TrialMessage) -> bool:
     return place.text.endswith(message.line)
 
 
-def _steps_of(message: TrialMessage) -> Iterator[Step]:
+def _steps_of(message: TrialMessage) -> Iterator[TrialStep]:
     """Yield the first times that a message was sent, and the answers."""
     for number, (moment, node) in enumerate(message.sent[:MAX_SENT]):
         detail = " again" if number else f': "{shorten_text(message.text, TEXT_LENGTH)}", time {message.time}'
         if number == MAX_SENT - 1 and len(message.sent) > MAX_SENT:
             detail += f" (and {plural(len(message.sent) - MAX_SENT, 'more time')})"
-        yield Step(moment, "sent", f"client {message.session} to node {node}, message {message.seq}{detail}")
+        yield TrialStep(moment, "sent", f"client {message.session} to node {node}, message {message.seq}{detail}")
     for reply in message.replies[:MAX_REPLIES]:
-        yield Step(reply.moment, "answered", f"node {reply.node}: {reply.text}")
+        yield TrialStep(reply.moment, "answered", f"node {reply.node}: {reply.text}")
     for silence in message.silences[:MAX_SENT]:
-        yield Step(silence.moment, "no answer", f"node {silence.node} {silence.text}")
+        yield TrialStep(silence.moment, "no answer", f"node {silence.node} {silence.text}")
     if message.answered is not None:
-        yield Step(message.answered, "answered", f"node {message.answerer} says that message {message.seq} is in the file")
+        yield TrialStep(message.answered, "answered", f"node {message.answerer} says that message {message.seq} is in the file")
 
 
 def omit_shown_faults(lines: Sequence[QuotedLine], shown: Sequence[QuotedLine]) -> tuple[QuotedLine, ...]:
@@ -328,13 +328,13 @@ def _select_faults(trial: Trial, start: int, end: int) -> list[TrialFault]:
     return []
 
 
-def _fault_steps(trial: Trial, start: int, end: int) -> Iterator[Step]:
+def _fault_steps(trial: Trial, start: int, end: int) -> Iterator[TrialStep]:
     """Yield the beginning and the end of each fault that may have caused what went wrong between two moments."""
     for fault in _select_faults(trial, start, end):
         if fault.applied - fault.began > SLOW_FAULT:
-            yield Step(fault.began, "fault", f"{fault.what}: requested")
-            yield Step(fault.applied, "fault", f"{fault.what}: in effect by now")
+            yield TrialStep(fault.began, "fault", f"{fault.what}: requested")
+            yield TrialStep(fault.applied, "fault", f"{fault.what}: in effect by now")
         else:
-            yield Step(fault.began, "fault", fault.what)
+            yield TrialStep(fault.began, "fault", fault.what)
         if fault.ended is not None and fault.ended <= end:
-            yield Step(fault.ended, "fault", f"{fault.what}: {'restarted' if fault.command == 'kill' else 'ended'}")
+            yield TrialStep(fault.ended, "fault", f"{fault.what}: {'restarted' if fault.command == 'kill' else 'ended'}")

@@ -23,7 +23,7 @@ BUSY_HINT = f"The nodes kept sending messages, but may still be waiting for each
 EARLY_ANSWER_HINT = "If the nodes answer first and write later, they may be waiting for each other, in a deadlock."
 
 
-class Step(NamedTuple):
+class TrialStep(NamedTuple):
     """A line of a counterexample, with the moment at which it happened and its label."""
 
     moment: int
@@ -89,21 +89,25 @@ class Stall:
             return ""
         return DEADLOCK_HINT if self.is_silent else BUSY_HINT
 
-    def list_steps(self) -> Iterator[Step]:
+    def list_steps(self) -> Iterator[TrialStep]:
         """Yield the last messages between the nodes, the silence after them, and the nodes for which clients waited."""
         shown = list_last_messages(self.messages, is_one_of_each_kind=not self.is_silent)
         yield from shown
         if self.log is not None and not self.log.is_complete:
-            yield Step(self.until, "messages", "there were more messages than the links record, so the last ones are unknown")
+            yield TrialStep(
+                self.until, "messages", "there were more messages than the links record, so the last ones are unknown"
+            )
         elif self.is_silent:
             seconds = (self.until - shown[-1].moment) / 1e6
-            yield Step(shown[-1].moment, "silence", f"from here on, the nodes sent each other nothing for {seconds:.1f} s")
+            yield TrialStep(shown[-1].moment, "silence", f"from here on, the nodes sent each other nothing for {seconds:.1f} s")
         elif shown:
-            yield Step(self.until, "messages", "the nodes did not fall silent; only the last of each kind and link is shown")
+            yield TrialStep(
+                self.until, "messages", "the nodes did not fall silent; only the last of each kind and link is shown"
+            )
         elif self.log is not None:
-            yield Step(self.until, "silence", "no message has passed between the nodes")
+            yield TrialStep(self.until, "silence", "no message has passed between the nodes")
         if self.nodes:
-            yield Step(self.until, "waiting", self._describe_waiting())
+            yield TrialStep(self.until, "waiting", self._describe_waiting())
 
     def _describe_waiting(self) -> str:
         *others, last = sorted(self.nodes)
@@ -113,12 +117,12 @@ class Stall:
         return f"{subject} an unanswered client"
 
 
-def list_last_messages(messages: list[PeerMessage], *, is_one_of_each_kind: bool = True) -> list[Step]:
+def list_last_messages(messages: list[PeerMessage], *, is_one_of_each_kind: bool = True) -> list[TrialStep]:
     """Return the last messages as steps. If the nodes kept sending, heartbeats must not displace all other kinds."""
     if is_one_of_each_kind:
         last_of_kind = {(message.source, message.target, message.label): message for message in messages}
         messages = sorted(last_of_kind.values(), key=lambda message: message.t)
-    return [Step(message.t, "message", _describe_message(message)) for message in messages[-MAX_MESSAGES:]]
+    return [TrialStep(message.t, "message", _describe_message(message)) for message in messages[-MAX_MESSAGES:]]
 
 
 def _describe_message(message: PeerMessage) -> str:

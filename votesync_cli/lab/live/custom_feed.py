@@ -18,7 +18,7 @@ from votesync_cli.evidence.votelog.blocks import FileRound
 from votesync_cli.sections.markers import find_markers, is_section_marker
 from votesync_cli.sections.reader import CriticalSection, SectionFollower
 from votesync_cli.views.timeline.diagram import Bar
-from votesync_cli.views.timeline.exchanges import QUIET_US, Step, Written, build_exchange_row, split_exchanges, start_of
+from votesync_cli.views.timeline.exchanges import QUIET_US, ExchangeStep, Written, build_exchange_row, split_exchanges, start_of
 from votesync_cli.views.timeline.page import ROW_MESSAGES
 
 WAIT_US = 1_200_000  # for logs that are late; less than the wait of faults, so that the page's present does not pass a row
@@ -32,7 +32,7 @@ class ExchangeFeed:
     def __init__(self, origin: int) -> None:
         self.origin = origin
         self._reader = ActivityReader()
-        self._steps = deque[Step](maxlen=MAX_STEPS)
+        self._steps = deque[ExchangeStep](maxlen=MAX_STEPS)
         self._follower = SectionFollower(-origin)
         self._sections = defaultdict[int, deque[CriticalSection]](lambda: deque(maxlen=MAX_STEPS))  # without a round so far
         self._file_reads: deque[tuple[int, Sequence[Written]]] = deque()
@@ -86,7 +86,7 @@ class ExchangeFeed:
         if self._file_reads:  # later rounds may belong to any step since the read before them
             until = min(until, self._written_at)
         exchanges = split_exchanges((step for step in self._steps if start_of(step) >= self._shown_until), breaks)
-        waiting: list[Step] = []
+        waiting: list[ExchangeStep] = []
         while exchanges and start_of(exchanges[-1][-1]) + QUIET_US > until:
             waiting[:0] = exchanges.pop()
         self._steps = deque(waiting, MAX_STEPS)

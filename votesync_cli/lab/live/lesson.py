@@ -26,7 +26,7 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.lab.demo.elections import SHORT_LOG, SPLIT_VOTE
 from votesync_cli.lab.demo.figure_8 import FIGURE_8
 from votesync_cli.lab.demo.scenarios import SCENARIOS, VERIFY_STEP
-from votesync_cli.lab.demo.steps import Command, Setup, StatusCheck, Step, is_healthy
+from votesync_cli.lab.demo.steps import Command, ScenarioStep, Setup, StatusCheck, is_healthy
 from votesync_cli.lab.live import runner
 from votesync_cli.lab.live.hub import EventHub
 from votesync_cli.lab.live.page_actions import run_action
@@ -43,7 +43,7 @@ STEP_TIMEOUT = 30.0  # seconds within which the result of a step has to appear
 BREAKING_COMMANDS = ("votesync fault ", "votesync kill ")
 
 
-def plan_lesson(name: str, state: ClusterState, file: str, tag: str, *, has_clients: bool) -> list[Step]:
+def plan_lesson(name: str, state: ClusterState, file: str, tag: str, *, has_clients: bool) -> list[ScenarioStep]:
     """Return the steps of a lesson for this cluster, which writes `file`.
 
     Raises: CommandFailed if the cluster does not fit the lesson, or is not healthy.
@@ -65,7 +65,7 @@ class LessonRunner:
         self._global_options = global_options
         self._watcher = watcher
         self._hub = hub
-        self._steps: Sequence[Step] = ()
+        self._steps: Sequence[ScenarioStep] = ()
         self._number = 0
         self._state = ""
         self._lesson: dict[str, str] = {}  # its title and its tag
@@ -146,7 +146,7 @@ class LessonRunner:
             evidence = "\n".join(output.splitlines()[-MAX_EVIDENCE_LINES:])
             self._show("failed", conclusion=conclusion, output=output, evidence=evidence)
 
-    def _run(self, command: Command, steps: Sequence[Step]) -> tuple[bool, str]:
+    def _run(self, command: Command, steps: Sequence[ScenarioStep]) -> tuple[bool, str]:
         """Run a command of these steps. Return whether it had the expected result, and the end of its output."""
         has_succeeded = False
         output = ""

@@ -29,22 +29,22 @@ class Written(NamedTuple):
     first: int = 0  # the index of the first block that no earlier step has
 
 
-Step = PeerMessage | PrintedLine | Bar | Written | Arrow | DiagramPoint  # the last two are about clients
+ExchangeStep = PeerMessage | PrintedLine | Bar | Written | Arrow | DiagramPoint  # the last two are about clients
 
 
-def start_of(step: Step) -> int:
+def start_of(step: ExchangeStep) -> int:
     """Return when a step begins."""
     return step.start if isinstance(step, Bar) else step.t
 
 
-def end_of(step: Step) -> int:
+def end_of(step: ExchangeStep) -> int:
     """Return when a step ends."""
     if isinstance(step, Bar):
         return step.end
     return step.arrives if isinstance(step, PeerMessage) else step.t
 
 
-def list_steps(diagram: Timeline, file_rounds: Iterable[FileRound]) -> list[Step]:
+def list_steps(diagram: Timeline, file_rounds: Iterable[FileRound]) -> list[ExchangeStep]:
     """Return all that the diagram of custom nodes has, except its faults."""
     times = {span.round: span.end for span in diagram.rounds}
     written = [Written(times[round_.ordinal], round_) for round_ in file_rounds if round_.ordinal in times]
@@ -52,9 +52,9 @@ def list_steps(diagram: Timeline, file_rounds: Iterable[FileRound]) -> list[Step
     return [*of_clients, *diagram.arrows, *diagram.printed, *diagram.messages, *diagram.bars, *written]
 
 
-def split_exchanges(steps: Iterable[Step], breaks: Sequence[int]) -> list[list[Step]]:
+def split_exchanges(steps: Iterable[ExchangeStep], breaks: Sequence[int]) -> list[list[ExchangeStep]]:
     """Sort steps into exchanges. None of them spans one of the sorted times `breaks`, such as those of faults."""
-    exchanges: list[list[Step]] = []
+    exchanges: list[list[ExchangeStep]] = []
     start = 0
     end = 0
     for step in sorted(steps, key=start_of):
@@ -69,7 +69,7 @@ def split_exchanges(steps: Iterable[Step], breaks: Sequence[int]) -> list[list[S
     return exchanges
 
 
-def build_exchange_row(number: int, steps: Sequence[Step]) -> list[Any]:
+def build_exchange_row(number: int, steps: Sequence[ExchangeStep]) -> list[Any]:
     """Return the page's row of an exchange."""
     start = start_of(steps[0])
     written = [step for step in steps if isinstance(step, Written)]

@@ -14,12 +14,12 @@ from tests.support.waiting import until
 STEPS = """
 import sys
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.progress import Step, report_step
+from votesync_cli.progress import ProgressStep, report_step
 from votesync_cli.views.steps import show_steps
 
 with show_steps(GlobalOptions()):
     for node in range(3):
-        report_step(Step("node", f"cluster_sync_{node + 1}", "creating", id=node))
+        report_step(ProgressStep("node", f"cluster_sync_{node + 1}", "creating", id=node))
     sys.stdin.readline()
 """
 SHOW, HIDE, UP = "\x1b[?25h", "\x1b[?25l", "\x1b[1A"

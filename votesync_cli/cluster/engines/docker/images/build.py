@@ -24,7 +24,7 @@ from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
 from votesync_cli.cluster.engines.docker.tool_output import CONTROL_CODES, ToolOutput, print_last_lines
 from votesync_cli.cluster.project.services import Build, ComposeProject
 from votesync_cli.debug_log import log_suppressed_error
-from votesync_cli.progress import Step, report_step
+from votesync_cli.progress import ProgressStep, report_step
 
 
 def build_image(api: APIClient, project: ComposeProject, name: str, build: Build, labels: Mapping[str, str]) -> list[BuildStep]:
@@ -81,7 +81,7 @@ def build_with_buildkit(project: ComposeProject, name: str, build: Build, labels
 
 def _report_build_step(name: str, step: BuildStep) -> None:
     line = f"Step {step.number}/{step.total}: {step.short_instruction}"
-    report_step(Step("image", name, "building", detail=f"step {step.number} of {step.total}"), line)
+    report_step(ProgressStep("image", name, "building", detail=f"step {step.number} of {step.total}"), line)
 
 
 def _build_events(api: APIClient, options: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:

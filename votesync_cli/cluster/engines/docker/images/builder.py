@@ -51,7 +51,7 @@ from votesync_cli.cluster.project.old_images import was_built_under_name
 from votesync_cli.cluster.project.services import Build, ComposeProject
 from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.progress import Step, print_note, print_warning, report_step
+from votesync_cli.progress import ProgressStep, print_note, print_warning, report_step
 
 
 class _Recipe(NamedTuple):
@@ -144,7 +144,7 @@ class ImageBuilder:
         current, outdated = self.find_outdated(recipe, names)
         is_removable = False
         if current:
-            report_step(Step("image", recipe.shared_name or names[0], "up to date", "done"))
+            report_step(ProgressStep("image", recipe.shared_name or names[0], "up to date", "done"))
         elif fetch_base(self._api, self._record, recipe.build, names, is_ours=bool(recipe.content)):
             current = recipe.shared_name or names[0]
             try:
@@ -182,7 +182,7 @@ class ImageBuilder:
 
     def _build(self, name: str, recipe: _Recipe, *, with_buildkit: bool) -> list[BuildStep]:
         base = read_base_image(recipe.build)
-        report_step(Step("image", name, "building"), f"Building the image {name}" + (f" from {base}" if base else ""))
+        report_step(ProgressStep("image", name, "building"), f"Building the image {name}" + (f" from {base}" if base else ""))
         old_id = None if recipe.content else (find_image(self._api, name) or {}).get("Id")
         if recipe.content:
             steps = self._build_our_dockerfile(name, recipe)
@@ -192,7 +192,7 @@ class ImageBuilder:
             self._record.created += [step.new_layer for step in _list_last_stage(steps) if step.new_layer]
             self._record.cache[name] = [step.layer for step in steps[:-1] if step.layer]
         is_unchanged = old_id is not None and old_id == (find_image(self._api, name) or {}).get("Id")
-        report_step(Step("image", name, "up to date" if is_unchanged else "built", "done"))
+        report_step(ProgressStep("image", name, "up to date" if is_unchanged else "built", "done"))
         return steps
 
     def _build_our_dockerfile(self, name: str, recipe: _Recipe) -> list[BuildStep]:
@@ -304,10 +304,10 @@ def ensure_present(api: APIClient, name: str, hint: str) -> Mapping[str, Any]:
     """
     image = find_image(api, name)
     if image is None:
-        report_step(Step("image", name, "pulling"), f"Pulling the image {name}")
+        report_step(ProgressStep("image", name, "pulling"), f"Pulling the image {name}")
         pull_image(api, name, hint)
         image = find_image(api, name)
         if image is None:
             raise EnvironmentFault(f"The image {name} was pulled but cannot be found.", hint)
-        report_step(Step("image", name, "pulled", "done"))
+        report_step(ProgressStep("image", name, "pulled", "done"))
     return image

@@ -29,7 +29,7 @@ from votesync_cli.cluster.engines.docker.images.tags import starting_from_base
 from votesync_cli.cluster.project.services import Build, ComposeProject
 from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import VotesyncError
-from votesync_cli.progress import Step, print_warning, report_activity, report_step
+from votesync_cli.progress import ProgressStep, print_warning, report_activity, report_step
 
 
 class _Target(NamedTuple):
@@ -71,7 +71,7 @@ def ensure_composed_images(
         images.restore()
     for title in dict.fromkeys(each.title for each in built):
         has_changed = any(images.has_changed(each.image) for each in built if each.title == title)
-        report_step(Step("image", title, "built" if has_changed else "up to date", "done"))
+        report_step(ProgressStep("image", title, "built" if has_changed else "up to date", "done"))
     # Of the services with one image the last one pulls it, so those whose policy asks the registry come last.
     pulled = {names[name]: name for name in sorted(names, key=compose.is_pulled_again) if names[name] not in images.current}
     _pull(api, compose, pulled)
@@ -144,7 +144,7 @@ def _build_what_is_needed(
             built += _build(api, project, compose, [each])
         except VotesyncError as error:
             print_warning(f"{error.message} Continuing with the image that exists: {each.image} (from {each.service}).")
-            report_step(Step("image", each.title, "not built", "done"))
+            report_step(ProgressStep("image", each.title, "not built", "done"))
     return built
 
 
@@ -191,11 +191,11 @@ def _build_with_compose(api: APIClient, project: ComposeProject, compose: Compos
         return
     titles = list(dict.fromkeys(target.title for target in targets))
     for title in titles:
-        report_step(Step("image", title, "building"), f"Building the image {title}")
+        report_step(ProgressStep("image", title, "building"), f"Building the image {title}")
 
     def report_progress(line: str) -> None:
         if len(titles) == 1 and (step := read_buildkit_step(line)):
-            report_step(Step("image", titles[0], "building", detail=f"step {step.number} of {step.total}"))
+            report_step(ProgressStep("image", titles[0], "building", detail=f"step {step.number} of {step.total}"))
 
     record = read_image_record(project.state_dir)
     builds = {target.title: target.build for target in targets if target.build is not None}

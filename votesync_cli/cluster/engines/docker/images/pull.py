@@ -13,7 +13,7 @@ from docker.utils import parse_repository_tag
 
 from votesync_cli.cluster.engines.docker.sdk_errors import is_sdk_failure, known_error
 from votesync_cli.errors import EnvironmentFault, VotesyncError
-from votesync_cli.progress import LOG_INTERVAL, Step, report_step
+from votesync_cli.progress import LOG_INTERVAL, ProgressStep, report_step
 from votesync_cli.result import format_size
 
 _AWAITED = frozenset({"Pulling fs layer", "Waiting"})
@@ -78,7 +78,7 @@ def pull_image(api: APIClient, name: str, hint: str) -> None:
             if detail and time.monotonic() >= print_at:
                 print_at = time.monotonic() + LOG_INTERVAL
                 line = f"Pulling {name}: {detail}"
-            report_step(Step("image", name, "pulling", detail=detail), line)
+            report_step(ProgressStep("image", name, "pulling", detail=detail), line)
     except Exception as error:
         if not is_sdk_failure(error):
             raise
