@@ -85,8 +85,8 @@ class Evidence:
     def author(self) -> Author:
         """Whose nodes have written the file."""
         if not self.node_kind.is_built_in:
-            return Author.USER
-        return Author.UNKNOWN if self.is_bare or self.has_assumed_kind else Author.BUILT_IN
+            return "user"
+        return "unknown" if self.is_bare or self.has_assumed_kind else "built-in"
 
     @property
     def allows_any_node(self) -> bool:
@@ -236,9 +236,8 @@ class _Checker:
     def _finish_rules(self, end: FileEnd, *, is_growing: bool) -> list[RuleResult]:
         """Return the results of all rules for which there is evidence."""
         evidence = self._evidence
-        order, note = self._order.finish(self._framing)
-        self._notes += [note] if note else []
-        results = [self._framing.finish(), order]
+        results = [self._framing.finish(), self._order.finish(self._framing)]
+        self._notes += self._order.list_notes(self._framing)
         recorded_size = evidence.recorded_size or 0
         hint = (evidence.unfinished_hint or STOP_HINT) if evidence.may_be_custom else RESTART_HINT
         results.append(self._framing.check_end(end, is_growing=is_growing, recorded_size=recorded_size, hint=hint))

@@ -6,12 +6,11 @@ For speed, each rule first checks a whole batch with builtins. Only if that fail
 from __future__ import annotations
 
 from collections.abc import Collection
-from dataclasses import replace
 from decimal import Decimal
-from enum import Enum, auto
+from functools import partial
 from itertools import compress, count, islice, pairwise, starmap
 from operator import eq, le, lt, ne, not_
-from typing import Any
+from typing import Any, Literal
 
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.notes import Note
@@ -26,8 +25,10 @@ from votesync_cli.verify.findings import (
     printable_text,
 )
 from votesync_cli.verify.reader import LONE_HEADER, OTHER_SEPARATOR, BlockBatch, FileEnd, IndexedBlock, Malformed
-from votesync_cli.verify.verdict import Counterexample, Coverage, Place
+from votesync_cli.verify.verdict import Coverage, Place
 from votesync_cli.verify.wording import NEEDS_ALL_TIMES, NEEDS_BLOCK, NEEDS_ONE_TIME, capitalize, rename_blocks
+
+Author = Literal["built-in", "user", "unknown"]  # whose nodes have written the file, according to the evidence
 
 EXPECTED_FORM = """Each message is two lines, the first with a space at its end, and a line of 56 # ends each round:
   Container <node id>
@@ -37,12 +38,7 @@ FREE_FORM = "line {line} lacks `client <name> time: <microseconds> - message: <t
 RESTART_HINT = "If the nodes were stopped while they wrote it, starting them completes the file."
 STOP_HINT = "Either the nodes were stopped within that round, or their program never ends it with 56 # and a newline."
 _MAY_BE_RESTARTED = "The client may have been started again there, as in a second run"
-_ONLY_WHOLE_PARTS = "only the whole parts of the times are sorted"
 _WHOLE_PARTS_HINT = "That is a mistake unless votesync's own nodes wrote the file, because they ignore decimals."
-_MIXED_SEPARATORS = "the times were not compared across the lines that only resemble a separator"
-_NEEDS_ROUND = "a separator, without which there are no rounds"
-_NEEDS_AUTHOR = "the project or the run that wrote the file"
-_NEEDS_KNOWN_SEPARATORS = "separators of one form"
 _MAX_LONE_HEADERS = 20
 
 
@@ -136,14 +132,6 @@ class FramingChecker:
         return RuleResult("complete", detail, findings, Coverage(self.rounds, self.rounds, "round"), NEEDS_BLOCK)
 
 
-class Author(Enum):
-    """Whose nodes have written the file, according to the evidence."""
-
-    BUILT_IN = auto()
-    USER = auto()
-    UNKNOWN = auto()
-
-
 class RoundOrderChecker:
     """`order`: within a round, the blocks are sorted by time. Blocks without a valid time are skipped.
 
@@ -155,8 +143,8 @@ class RoundOrderChecker:
     def __init__(self, author: Author) -> None:
         self.findings = Violations()
         self._author = author
-        self._is_in_order = lt if author is Author.BUILT_IN else le  # by the exact times alone
-        self._doubt: Counterexample | None = None  # the first pair that is right only for the built-in node
+        self._is_in_order = lt if author == "built-in" else le  # by the exact times alone
+        self._doubts = Violations()  # pairs that are right only for the built-in node
         self._last: IndexedBlock | None = None  # the previous block, if it is in the same round
         self._compared = 0
         self._skipped = 0
@@ -205,48 +193,50 @@ class RoundOrderChecker:
         self._has_compared_times |= first_time != second_time
         if self._is_in_order(first_time, second_time):
             return
-        is_tie = self._author is not Author.USER and int(first_time) == int(second_time)  # for the built-in node
-        first_node, second_node = (int(batch.nodes[index]) for batch, index in (first, second))
-        if not is_tie or first_node > second_node:
-            violation = _describe_pair(first, second, "node id" if is_tie and self._author is Author.BUILT_IN else "time")
-            self.findings.add(violation.what, *violation.places)
-        elif self._author is Author.UNKNOWN and not self._doubt:
-            self._doubt = _describe_pair(first, second, "time")
+        is_tie = self._author != "user" and int(first_time) == int(second_time)  # for the built-in node
+        is_by_node = is_tie and int(first[0].nodes[first[1]]) <= int(second[0].nodes[second[1]])
+        if is_by_node and (self._author == "built-in" or self._doubts.count):
+            return
+        field = "node id" if is_tie and self._author == "built-in" else "time"
+        above = locate_block(*first)
+        below = locate_block(*second)
+        what = f"line {below.line} comes after line {above.line} in the same round, but has a smaller {field}"
+        (self._doubts if is_by_node else self.findings).add(what, above, below)
 
-    def finish(self, file: FramingChecker) -> tuple[RuleResult, Note | None]:
-        """Return the result of `order`, and a note if it depends on the author."""
-        unchecked = Coverage(0, self._compared + self._skipped, "block")
-        may_be_custom = self._compared and self._author is not Author.BUILT_IN
-        if may_be_custom and not file.rounds:
-            return RuleResult("order", "no round ends with a separator", Violations(), unchecked, _NEEDS_ROUND), None
-        if self._doubt and not self.findings.count:
-            note = Note(f"{capitalize(self._doubt.what)}. {_WHOLE_PARTS_HINT}", quote=self._doubt.quote.lines)
-            return RuleResult("order", _ONLY_WHOLE_PARTS, self.findings, unchecked, _NEEDS_AUTHOR), note
-        if may_be_custom and file.has_known_separator and file.other_separators and not self.findings.count:
-            return RuleResult("order", _MIXED_SEPARATORS, self.findings, unchecked, _NEEDS_KNOWN_SEPARATORS), None
+    def list_notes(self, file: FramingChecker) -> list[Note]:
+        """Return a note on the first pair whose order depends on the author, if the result does."""
+        doubt = self._doubts.first
+        is_decisive = self._doubts.count and file.rounds and not self.findings.count
+        return [Note(f"{capitalize(doubt.what)}. {_WHOLE_PARTS_HINT}", quote=doubt.quote.lines)] if is_decisive else []
+
+    def finish(self, file: FramingChecker) -> RuleResult:
+        """Return the result of `order`."""
+        total = self._compared + self._skipped
+        if self._compared and self._author != "built-in":
+            unchecked = partial(RuleResult, "order", findings=Violations(), coverage=Coverage(0, total, "block"))
+            if not file.rounds:
+                return unchecked("no round ends with a separator", needs="a separator, without which there are no rounds")
+            if self._doubts.count and not self.findings.count:
+                return unchecked("only the whole parts of the times are sorted", needs="the project or the run of the file")
+            if file.has_known_separator and file.other_separators and not self.findings.count:
+                return unchecked("some lines only resemble a separator, and may end no round", needs="separators of one form")
         parts = []
         if self.findings.count:
             parts.append(f"{plural(self._compared, 'block')} checked")
         elif self._compared:
-            key = "time and node id" if self._author is Author.BUILT_IN else "time"
+            key = "time and node id" if self._author == "built-in" else "time"
             parts.append(f"{plural(self._compared, 'block')} sorted by {key} within their rounds")
         if self._skipped:
             parts.append(f"{plural(self._skipped, 'block')} without a valid time")
+        coverage = Coverage(self._compared, total, "block")
         needs = NEEDS_ALL_TIMES if self._compared else NEEDS_ONE_TIME
-        result = RuleResult("order", "; ".join(parts), self.findings, replace(unchecked, checked=self._compared), needs)
-        return result._replace(has_compared_nothing=not self._has_compared_times), None
+        detail = "; ".join(parts)
+        return RuleResult("order", detail, self.findings, coverage, needs, has_compared_nothing=not self._has_compared_times)
 
 
 def _read_time(batch: BlockBatch, index: int) -> Decimal | int:
     time = batch.times[index]
     return Decimal(time.decode()) if b"." in time else int(time)
-
-
-def _describe_pair(first: IndexedBlock, second: IndexedBlock, field: str) -> Counterexample:
-    above = locate_block(*first)
-    below = locate_block(*second)
-    what = f"line {below.line} comes after line {above.line} in the same round, but has a smaller {field}"
-    return Counterexample(what, (above, below))
 
 
 class SessionOrderChecker:

@@ -21,7 +21,6 @@ from votesync_cli.result import CommandResult, Table
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import parse_event, read_histories
 from votesync_cli.verify.promises import RULES
-from votesync_cli.verify.rules_file import Author
 from votesync_cli.verify.verdict import Report, Status
 from votesync_cli.verify.vote_evidence import VoteIndex
 from votesync_cli.verify.wording import rename_blocks
@@ -265,7 +264,7 @@ def self_test(
         data = stream.read(MAX_COPY_BYTES + 1 if size is None else min(size, MAX_COPY_BYTES + 1))
     if len(data) > MAX_COPY_BYTES:
         data = data[: data.rfind(SEPARATOR, 0, MAX_COPY_BYTES) + len(SEPARATOR)]
-        evidence = Evidence(node_kind=evidence.node_kind, is_bare=evidence.author is Author.UNKNOWN)
+        evidence = Evidence(node_kind=evidence.node_kind, is_bare=evidence.author == "unknown")
     evidence = replace(evidence, recorded_size=None, is_original=False)  # both describe the file, and not its copies
     with tempfile.TemporaryDirectory(prefix="votesync-verify-") as directory:
         copy = Path(directory) / path.name

@@ -13,7 +13,7 @@ from votesync_cli.verify.client_starts import ClientStart, ClientStarts
 from votesync_cli.verify.findings import Violations
 from votesync_cli.verify.history import read_histories
 from votesync_cli.verify.reader import BlockBatch, read_blocks
-from votesync_cli.verify.rules_file import Author, FramingChecker, RoundOrderChecker, SessionOrderChecker
+from votesync_cli.verify.rules_file import FramingChecker, RoundOrderChecker, SessionOrderChecker
 from votesync_cli.verify.rules_history import HistoryChecker
 
 SPECIAL_WORDS = {
@@ -66,7 +66,7 @@ def test_the_first_message_and_the_first_block_without_one_are_remembered():
     ],
 )
 def test_a_round_has_to_be_sorted_by_time_and_then_by_node(words, violations):
-    for checker in feed_in_each_way(words, lambda: RoundOrderChecker(Author.BUILT_IN)):
+    for checker in feed_in_each_way(words, lambda: RoundOrderChecker("built-in")):
         assert checker.findings.count == violations
 
 
