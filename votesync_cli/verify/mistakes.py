@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from itertools import pairwise
+from itertools import chain, pairwise
 from typing import BinaryIO
 
 from node_runtime.protocol.formatting import format_list
@@ -95,50 +95,59 @@ def _split_at_starts(file: BinaryIO, size: int, starts: ClientStarts) -> dict[in
     return by_start
 
 
+class _Numbers:
+    """The numbers that one client's messages have as their texts. `steps` lead from each to the next different one."""
+
+    def __init__(self, blocks: Sequence[IndexedBlock]) -> None:
+        parsed = (parse_number(batch.texts[index]) for batch, index in blocks)
+        self.values = [number for number in parsed if number is not None]
+        self.steps = [later - earlier for earlier, later in pairwise(self.values) if later != earlier]
+        self.gaps = _find_gaps(self.values)
+        self.mostly_counts = len(self.values) == len(blocks) and 0 < len(self.steps) <= 2 * self.steps.count(1)
+        self.skips = bool(self.gaps) and max(self.steps) > 1  # without a jump up, the gaps lie between two starts
+        self.has_uneven_steps = len(self.steps) == 1 or len(set(self.steps)) > 1
+
+
 class _Counts:
     """The numbers of the clients `names` from one start on. `all_blocks` has the messages of every client since then.
 
     The clients in `counting` are known to number their messages. Any other is taken to do so if at least half of its steps
     are by one. `missing` has, for each of them that lacks some, the ranges of numbers between its lowest and its highest.
-    If no two clients have the same number, they may share one counter, so a number is missing only if none of them has it.
     """
 
     def __init__(
         self, all_blocks: Mapping[bytes, Sequence[IndexedBlock]], names: Collection[bytes], counting: Collection[bytes]
     ) -> None:
-        owners = defaultdict[int | None, set[bytes]](set)  # the clients that have each number
-        for name, blocks in all_blocks.items():
-            for batch, index in blocks:
-                owners[parse_number(batch.texts[index])].add(name)
+        numbers = {name: _Numbers(blocks) for name, blocks in all_blocks.items()}
         self.blocks = {name: blocks for name, blocks in all_blocks.items() if name in names}
-        self.missing: dict[bytes, list[range]] = {}
-        self.counting = set(counting)
-        present_count = 0
-        has_uneven_steps = False
-        for name, blocks in self.blocks.items():
-            parsed = (parse_number(batch.texts[index]) for batch, index in blocks)
-            numbers = [number for number in parsed if number is not None]
-            steps = [later - earlier for earlier, later in pairwise(numbers) if later != earlier]
-            if len(numbers) == len(blocks) and 0 < len(steps) <= 2 * steps.count(1):
-                self.counting.add(name)
-            gaps = _find_gaps(numbers)
-            if gaps and name in self.counting and max(steps) > 1:  # without a jump up, they lie between two starts
-                self.missing[name] = gaps
-                present_count += len(numbers)
-                has_uneven_steps |= len(steps) == 1 or len(set(steps)) > 1
-        all_gaps = [gap for gaps in self.missing.values() for gap in gaps]
-        taken = {number for number in owners if number is not None}
-        self.shares_counter = all(len(owners[number]) == 1 for number in taken) and any(gap.start in taken for gap in all_gaps)
+        self.counting = {*counting, *(name for name in self.blocks if numbers[name].mostly_counts)}
+        skipping = {name: numbers[name] for name in self.blocks if name in self.counting and numbers[name].skips}
+        self.missing = {name: client.gaps for name, client in skipping.items()}
+        present_count = sum(len(client.values) for client in skipping.values())
+        gaps = list(chain(*self.missing.values()))
+        owners = _find_sole_owners(numbers)
+        self.shares_counter = any(gap.start in owners for gap in gaps)
         if self.shares_counter:
-            low = min(gap.start for gap in all_gaps)
-            high = max(gap.stop for gap in all_gaps)
-            gaps = [gap for gap in _find_gaps(taken) if low <= gap.start < high]
-            senders = sorted({name for number in taken if low - 1 <= number <= high for name in owners[number]})
-            self.missing = {b" or ".join(senders): gaps} if gaps else {}
-            present_count = len(taken)
+            self.missing = _find_gaps_of_shared_counter(owners, gaps)
+            present_count = len(owners)
         # The clients may count in larger steps, or send a clock. That is decided for all of them, so that no total is partial.
-        if not has_uneven_steps or _count_missing(self.missing) > present_count:
+        if not any(client.has_uneven_steps for client in skipping.values()) or _count_missing(self.missing) > present_count:
             self.missing = {}
+
+
+def _find_sole_owners(numbers: Mapping[bytes, _Numbers]) -> dict[int, bytes]:
+    """Return the client of each number; nothing if two clients have the same number, and so cannot share a counter."""
+    owners = {number: name for name, client in numbers.items() for number in client.values}
+    return owners if len(owners) == sum(len(set(client.values)) for client in numbers.values()) else {}
+
+
+def _find_gaps_of_shared_counter(owners: Mapping[int, bytes], own_gaps: Sequence[range]) -> dict[bytes, list[range]]:
+    """Return the numbers in the span of the clients' `own_gaps` that no client has, for all who have sent in that span."""
+    low = min(gap.start for gap in own_gaps)
+    high = max(gap.stop for gap in own_gaps)
+    gaps = [gap for gap in _find_gaps(owners) if low <= gap.start < high]
+    senders = sorted({name for number, name in owners.items() if low - 1 <= number <= high})
+    return {b" or ".join(senders): gaps} if gaps else {}
 
 
 class SentMessages:
