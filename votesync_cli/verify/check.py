@@ -39,7 +39,7 @@ from votesync_cli.verify.rules_file import (
     SessionOrderChecker,
 )
 from votesync_cli.verify.rules_history import HistoryChecker
-from votesync_cli.verify.rules_journal import FileFacts, JournalChecker
+from votesync_cli.verify.rules_journal import JournalChecker, KnownFile
 from votesync_cli.verify.rules_sections import (
     EXEMPTION_WITHOUT_PEERS,
     check_sections,
@@ -324,7 +324,7 @@ class _Checker:
         written = 0
         if evidence.votes and evidence.is_original:
             written = evidence.votes.written_size
-        facts = FileFacts(
+        facts = KnownFile(
             checked_size, owners, is_final=not evidence.is_running, written=written, is_project=evidence.is_project
         )
         return JournalChecker(self._file, evidence.journals, facts)

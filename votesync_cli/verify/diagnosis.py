@@ -25,7 +25,7 @@ from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.line_index import ComparedFiles, TooManyLinesError
 from votesync_cli.verify.next_step import NextStep
 from votesync_cli.verify.normalize import decode_text
-from votesync_cli.verify.rules_journal import DecidedFile, FileFacts, JournalChecker
+from votesync_cli.verify.rules_journal import DecidedFile, JournalChecker, KnownFile
 from votesync_cli.verify.verdict import MAX_SHOWN, Diagnosis, Report, Status, add_notes, diagnose_violations
 from votesync_cli.verify.wording import NEEDS_INTACT_FILE
 
@@ -72,7 +72,7 @@ def diagnose(report: Report, path: Path, evidence: Evidence, *, can_restore: boo
 def _add_causes(report: Report, path: Path, evidence: Evidence, decided_path: Path, *, can_restore: bool) -> Report:
     """Write the decided file to `decided_path`, and return the report with the differences that explain its violations."""
     with _open_or_empty(path) as file, decided_path.open("w+b") as target:
-        decided = JournalChecker(file, evidence.journals, FileFacts(report.size)).write_decided_file(target, MAX_FILE_BYTES)
+        decided = JournalChecker(file, evidence.journals, KnownFile(report.size)).write_decided_file(target, MAX_FILE_BYTES)
         found = _diagnose_files(report, path, evidence, decided) if decided else []
     if decided is None or not found:
         return report

@@ -20,7 +20,7 @@ from votesync_cli.verify.diagnosis import MAX_FILE_BYTES, diagnose
 from votesync_cli.verify.promises import RULES
 from votesync_cli.verify.reader import BlockBatch, read_blocks
 from votesync_cli.verify.rules_file import FREE_FORM, FramingChecker
-from votesync_cli.verify.rules_journal import FileFacts, JournalChecker
+from votesync_cli.verify.rules_journal import JournalChecker, KnownFile
 from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, Verdict, add_notes
 from votesync_cli.verify.wording import NEEDS_KNOWN_FORM
 
@@ -94,7 +94,7 @@ def _find_other_messages(report: Report, path: Path, evidence: Evidence, *, may_
 def _write_decided_file(report: Report, path: Path, evidence: Evidence, target_path: Path) -> bool:
     """Write the file as the journals have it. Return whether they have any of it."""
     with path.open("rb") as file, target_path.open("w+b") as target:
-        decided = JournalChecker(file, evidence.journals, FileFacts(report.size)).write_decided_file(target, MAX_FILE_BYTES)
+        decided = JournalChecker(file, evidence.journals, KnownFile(report.size)).write_decided_file(target, MAX_FILE_BYTES)
     return decided is not None and decided.size > 0 and not decided.is_compacted  # or else it begins with bytes of `path`
 
 

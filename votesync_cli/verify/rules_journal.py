@@ -28,7 +28,7 @@ _READ_ATTEMPTS = 3  # a running node may delete old files while its journal is r
 
 
 @dataclass(frozen=True, slots=True)
-class FileFacts:
+class KnownFile:
     """What is known about the file from other evidence than the journals."""
 
     checked: int  # how many of its bytes are checked
@@ -51,7 +51,7 @@ class DecidedFile(NamedTuple):
 class JournalChecker:
     """Compares the journals of all nodes (their data directories) with one another and with the file."""
 
-    def __init__(self, file: BinaryIO, directories: Sequence[Path], facts: FileFacts) -> None:
+    def __init__(self, file: BinaryIO, directories: Sequence[Path], facts: KnownFile) -> None:
         self._file = file
         self._facts = facts
         self._findings = Violations()

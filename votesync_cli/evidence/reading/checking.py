@@ -35,7 +35,7 @@ from votesync_cli.verify.history import Histories, read_histories
 from votesync_cli.verify.own_votes import select_own_votes
 from votesync_cli.verify.promises import RULES, VOTES
 from votesync_cli.verify.reader import BlockBatch
-from votesync_cli.verify.rules_journal import FileFacts, JournalChecker, find_journal_dirs
+from votesync_cli.verify.rules_journal import JournalChecker, KnownFile, find_journal_dirs
 from votesync_cli.verify.unanswered import drop_written, find_unanswered
 from votesync_cli.verify.verdict import Report, Status, Verdict, add_notes, diagnose_violations
 from votesync_cli.verify.vote_evidence import VoteIndex, load_votes
@@ -119,7 +119,7 @@ def _drop_other_histories(run_evidence: RunEvidence, evidence: Evidence, report:
     if not _count_vote_violations(report) or not evidence.journals:
         return None
     with tempfile.TemporaryFile() as empty:
-        checker = JournalChecker(empty, evidence.journals, FileFacts(0))
+        checker = JournalChecker(empty, evidence.journals, KnownFile(0))
     if checker.log_end < report.size and not any(verdict.rule == "agreement" for verdict in report.failed):
         return None  # the logs may be the only evidence against the end of the file
     own = select_own_votes(_chain_vote_logs(run_evidence), checker.journals)

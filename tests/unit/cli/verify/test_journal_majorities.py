@@ -16,7 +16,7 @@ from tests.support.portable_storage import PortableStorage
 from tests.support.verify_builders import file_of, good_rounds, verdicts, write_output
 from tests.support.vote_builders import load_logs, logs_of
 from votesync_cli.verify.journal_evidence import NodeJournal
-from votesync_cli.verify.rules_journal import FileFacts, JournalChecker, find_journal_dirs
+from votesync_cli.verify.rules_journal import JournalChecker, KnownFile, find_journal_dirs
 
 ROWS = good_rounds(4, sessions=1)
 ROUNDS = chain(ROWS)
@@ -36,7 +36,7 @@ def read_decided(directory, data=b"", limit=10**6):
     """Return the decided file, and whether it is whole."""
     with write_output(directory, data).open("rb") as file:
         file.read()  # as the other rules have done
-        decided = JournalChecker(file, find_journal_dirs(directory), FileFacts(0)).write_decided_file(io.BytesIO(), limit)
+        decided = JournalChecker(file, find_journal_dirs(directory), KnownFile(0)).write_decided_file(io.BytesIO(), limit)
     return decided and (decided.file.getvalue(), decided.is_whole)
 
 
@@ -430,7 +430,7 @@ def test_the_longest_journal_knows_the_end_of_the_log_and_its_voters(tmp_path):
     write(tmp_path, 1, [ROUNDS[0], change_voters(ROUNDS[0], 3)], 2, nodes=2)
     assert describe(judge(tmp_path, file_of(ROWS[:1]))) == "NOT CHECKED: the journal of node 2"
     with (tmp_path / "output.txt").open("rb") as file:
-        checkers = [JournalChecker(file, journals, FileFacts(0)) for journals in ([], find_journal_dirs(tmp_path))]
+        checkers = [JournalChecker(file, journals, KnownFile(0)) for journals in ([], find_journal_dirs(tmp_path))]
         assert [each.log_end for each in checkers] == [0, SIZE]
         assert not checkers[1].write_decided_file(io.BytesIO(), SIZE).is_compacted
 
@@ -444,7 +444,7 @@ def test_a_line_that_shifts_the_rest_of_the_file_is_one_violation(tmp_path):
 def test_no_decided_file_is_made_from_a_journal_that_has_changed_meanwhile(tmp_path, change):
     place = write(tmp_path, 0, ROUNDS, 4, nodes=1)
     with write_output(tmp_path, b"").open("rb") as file:
-        checker = JournalChecker(file, [place], FileFacts(0))
+        checker = JournalChecker(file, [place], KnownFile(0))
         place.rename(tmp_path / "old")
         write_compacted(tmp_path) if change == "compacted" else write(tmp_path, 0, [], 0, nodes=1)
         assert checker.write_decided_file(io.BytesIO(), 10**6) is None
