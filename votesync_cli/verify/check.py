@@ -236,8 +236,7 @@ class _Checker:
     def _finish_rules(self, end: FileEnd, *, is_growing: bool) -> list[RuleResult]:
         """Return the results of all rules for which there is evidence."""
         evidence = self._evidence
-        results = [self._framing.finish(), self._order.finish(self._framing)]
-        self._notes += self._order.list_notes(self._framing)
+        results = [self._framing.finish(), self._order.finish(self._framing, self._notes)]
         recorded_size = evidence.recorded_size or 0
         hint = (evidence.unfinished_hint or STOP_HINT) if evidence.may_be_custom else RESTART_HINT
         results.append(self._framing.check_end(end, is_growing=is_growing, recorded_size=recorded_size, hint=hint))

@@ -21,7 +21,7 @@ from node_runtime.protocol.messages import MAX_MESSAGE, MAX_NODES
 CHUNK_SIZE = 64 * 1024
 MAX_LINE = 64 * 1024
 MAX_DIGITS = 19  # of a time, before the decimal point; so many has a Unix time in nanoseconds
-OTHER_SEPARATOR = b"?"  # in `gaps`, for a line that only resembles a separator
+_OTHER_SEPARATOR = b"?"  # in `gaps`, for a line that only resembles a separator
 LONE_HEADER = "a `Container` line without its `Mensagem` line"
 NO_TRAILING_SPACE = "the `Container` line lacks its trailing space"
 _QUOTED_BYTES = 200  # of a malformed line
@@ -290,7 +290,7 @@ class _Scanner:
                 reason = f"a separator has 56 #, but this line has {len(line)}"
             yield Malformed(self.line, line[:_QUOTED_BYTES], reason)
             if self.round_line and _WRONG_SEPARATOR.match(line):  # otherwise, `order` and `complete` would fail too
-                self._close_round(self.offset + len(line) + 1, OTHER_SEPARATOR)
+                self._close_round(self.offset + len(line) + 1, _OTHER_SEPARATOR)
 
     def _close_round(self, end: int, gap: bytes = SEPARATOR) -> None:
         self._batch.gaps[-1] = gap

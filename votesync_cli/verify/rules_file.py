@@ -24,7 +24,7 @@ from votesync_cli.verify.findings import (
     parse_number,
     printable_text,
 )
-from votesync_cli.verify.reader import LONE_HEADER, OTHER_SEPARATOR, BlockBatch, FileEnd, IndexedBlock, Malformed
+from votesync_cli.verify.reader import LONE_HEADER, BlockBatch, FileEnd, IndexedBlock, Malformed
 from votesync_cli.verify.verdict import Coverage, Place
 from votesync_cli.verify.wording import NEEDS_ALL_TIMES, NEEDS_BLOCK, NEEDS_ONE_TIME, capitalize, rename_blocks
 
@@ -49,8 +49,7 @@ class FramingChecker:
         self.findings = Violations()
         self.blocks = 0
         self.rounds = 0
-        self.other_separators = 0  # how many of the rounds end with a line that only resembles a separator
-        self.has_known_separator = False
+        self.separator_forms: set[bytes] = set()  # as in `BlockBatch.gaps`
         self.free_form_blocks = 0
         self.first_free_form: Place | None = None
         self.first_message: tuple[bytes, bytes, bytes] | None = None  # its session, time and text
@@ -64,9 +63,8 @@ class FramingChecker:
         self._last = batch or self._last
         self.blocks += len(batch)
         self.rounds += len(batch.round_starts)
-        self.has_known_separator |= SEPARATOR in batch.gaps
+        self.separator_forms.update(map(batch.gaps.__getitem__, batch.round_starts))
         if not batch.is_uniform:
-            self.other_separators += batch.gaps.count(OTHER_SEPARATOR)
             self.free_form_blocks += batch.times.count(b"")
             if self.first_free_form is None and b"" in batch.times:
                 self.first_free_form = locate_block(batch, batch.times.index(b""))
@@ -82,8 +80,9 @@ class FramingChecker:
     def add_malformed(self, malformed: Malformed) -> None:
         """Record malformed lines as violations."""
         self.has_zeros |= b"\0" in malformed.text
-        self.has_known_separator |= malformed.text == SEPARATOR.rstrip()
         self.has_unread_messages |= b"Mensagem" in malformed.text
+        if malformed.text == SEPARATOR.rstrip():  # one without a block before it
+            self.separator_forms.add(SEPARATOR)
         if malformed.reason == LONE_HEADER and len(self.lone_headers) < _MAX_LONE_HEADERS:
             self.lone_headers.append(malformed)
         place = Place(malformed.line, printable_text(malformed.text))
@@ -203,22 +202,18 @@ class RoundOrderChecker:
         what = f"line {below.line} comes after line {above.line} in the same round, but has a smaller {field}"
         (self._doubts if is_by_node else self.findings).add(what, above, below)
 
-    def list_notes(self, file: FramingChecker) -> list[Note]:
-        """Return a note on the first pair whose order depends on the author, if the result does."""
-        doubt = self._doubts.first
-        is_decisive = self._doubts.count and file.rounds and not self.findings.count
-        return [Note(f"{capitalize(doubt.what)}. {_WHOLE_PARTS_HINT}", quote=doubt.quote.lines)] if is_decisive else []
-
-    def finish(self, file: FramingChecker) -> RuleResult:
-        """Return the result of `order`."""
+    def finish(self, file: FramingChecker, notes: list[Note]) -> RuleResult:
+        """Return the result of `order`. If that depends on an unknown author, add the first such pair to the `notes`."""
         total = self._compared + self._skipped
         if self._compared and self._author != "built-in":
             unchecked = partial(RuleResult, "order", findings=Violations(), coverage=Coverage(0, total, "block"))
             if not file.rounds:
                 return unchecked("no round ends with a separator", needs="a separator, without which there are no rounds")
             if self._doubts.count and not self.findings.count:
+                doubt = self._doubts.first
+                notes.append(Note(f"{capitalize(doubt.what)}. {_WHOLE_PARTS_HINT}", quote=doubt.quote.lines))
                 return unchecked("only the whole parts of the times are sorted", needs="the project or the run of the file")
-            if file.has_known_separator and file.other_separators and not self.findings.count:
+            if len(file.separator_forms) > 1 and not self.findings.count:
                 return unchecked("some lines only resemble a separator, and may end no round", needs="separators of one form")
         parts = []
         if self.findings.count:
