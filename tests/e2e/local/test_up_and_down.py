@@ -36,6 +36,13 @@ def cluster(three):
     return three
 
 
+def test_the_first_up_suggests_a_command_that_explains_the_permission(make_cluster):
+    cluster = make_cluster("explained", 3)
+    (words,) = re.findall(r"votesync (explain \S+)", cluster.cli(*UP).stdout)
+    cluster.cli("wait")
+    assert "permission" in cluster.cli(*words.split()).stdout
+
+
 def test_a_second_up_only_starts_what_is_missing(cluster):
     before = cluster.processes()
     done = cluster.cli(*UP, "--json")
