@@ -1,15 +1,15 @@
 """An engine that keeps its services in memory and fails on request."""
 
+import contextlib
 from dataclasses import replace
 
 from node_runtime.net.faults.rules import FaultController, LinkFaults
-from votesync_cli.cluster.engines import swarm
-from votesync_cli.cluster.engines.base import Engine, LogLine, ServiceState
+from votesync_cli.cluster.engines.base import Containers, Engine, LogLine, Processes, RemoteHosts, ServiceState
 from votesync_cli.cluster.project.journal_place import SwarmFacts
 from votesync_cli.errors import CommandFailed
 
 
-class MemoryEngine(Engine):
+class MemoryEngine(Engine, Processes):
     """Starts with the services in `running`. Its nodes take faults with the code of real ones, and follow `leader`.
 
     `calls` lists what changed something; `faults` maps such a call (`create client_1`) to what is to be raised. `asked` has the
@@ -30,7 +30,7 @@ class MemoryEngine(Engine):
         self.prepared = False
         self.after_create = None
         self.lines = 20
-        self.ignoring_sigterm = set()
+        self.processes = self
         for service in running:
             self.create(project, service)
         self.calls.clear()
@@ -62,9 +62,6 @@ class MemoryEngine(Engine):
     def stop(self, project, name, timeout=10.0):
         self._call("stop", name, "exited", 0)
 
-    def can_skip_grace_period(self, project, name):
-        return name in self.ignoring_sigterm
-
     def kill(self, project, name):
         self._call("kill", name, "exited", 137)
 
@@ -78,18 +75,10 @@ class MemoryEngine(Engine):
         self._call("remove", name)
         self.services.pop(name, None)
 
-    def discard_remote_data(self, project, names=None):
-        self._call("discard", project.name)
-        return ()
-
     def teardown(self, project):
         self._call("teardown", project.name)
         self.prepared = False
         return []
-
-    def fetch_files(self, project):
-        self._call("fetch", project.name)
-        return ()
 
     def observe(self, project):
         return list(self.services.values())
@@ -105,6 +94,9 @@ class MemoryEngine(Engine):
 
     def run_command(self, project, name, command, stdin=b"", timeout=10.0):
         raise CommandFailed(f"{name} runs nothing.", "It is in memory only.")
+
+    def run_lease_holder(self, project, program):
+        raise CommandFailed(f"The {self.name} engine cannot delay a write.", "")
 
     def admin_request(self, project, name, request, timeout=5.0):
         running = {node.service: node.id for node in self.observe(project) if (node.role, node.state) == ("node", "running")}
@@ -137,20 +129,65 @@ class MemoryEngine(Engine):
         return {other for other, links in others if sender.plan_delays(other, 0) and not links.drops_from(node, 0)}
 
 
-class MemorySwarm(MemoryEngine):
+class MemoryContainers(Containers):
+    """The `containers` of a MemoryEngine. They need no images, and the programs of those in `ignoring_sigterm` do so."""
+
+    def __init__(self, engine, ignoring_sigterm=()):
+        self.engine = engine
+        self.ignoring_sigterm = ignoring_sigterm
+
+    def prepare_images(self, project, *, dry_run=False):
+        return {}
+
+    def prepare_next_cluster(self, project):
+        return contextlib.nullcontext()
+
+    def create_stopped(self, project, service):
+        self.engine.create(project, service)
+        self.engine.services[service.name] = replace(self.engine.services[service.name], state="created")
+
+    def remove_for_recreation(self, project, name):
+        self.engine.remove(project, name)
+
+    def can_skip_grace_period(self, project, name):
+        return name in self.ignoring_sigterm
+
+    def list_other_containers(self, project):
+        return ()
+
+    def list_sidecars(self, project, service):
+        return ()
+
+
+class MemorySwarm(MemoryEngine, RemoteHosts):
     """A swarm with these `services`. Its hosts have journals if `has_journals`, from before a recovery if `is_older`."""
 
     name = "swarm"
-    capabilities = swarm.CAPABILITIES
 
     def __init__(self, *, has_journals=False, services=(), is_older=False):
         super().__init__()
+        self.hosts = self
+        self.processes = None
         self.services = {each.service: each for each in services}
         self.has_journals = has_journals
         self.is_older = is_older
 
     def has_remote_journals(self, project):
         return self.has_journals
+
+    def describe_placement(self, project):
+        return {}
+
+    def discard_remote_data(self, project, names=None):
+        self._call("discard", project.name)
+        return ()
+
+    def fetch_files(self, project):
+        self._call("fetch", project.name)
+        return ()
+
+    def read_remote_output(self, project, offset, wait):
+        return b""
 
     def inspect_hosts(self, project):
         return SwarmFacts(

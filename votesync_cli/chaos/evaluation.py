@@ -107,7 +107,8 @@ def wait_for_recovery(
     statuses = partial(query_node_statuses, engine, project, 2.0, are_starting=only_listen)
 
     def file_size() -> int:
-        engine.fetch_files(project)
+        if engine.hosts:
+            engine.hosts.fetch_files(project)
         return read_file_stamp(project.output)[0]
 
     def is_healthy() -> bool:

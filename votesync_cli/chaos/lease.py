@@ -28,9 +28,13 @@ class Lease:
         self._connection: Any = None
 
     def _start_holder(self) -> None:
+        processes = self._engine.processes
+        if processes is None:
+            self.problem = f"The {self._engine.name} engine cannot delay a write."
+            return
         program = files("votesync_cli.chaos").joinpath("lease_holder.py").read_text("utf-8")
         try:
-            self._connection = self._cleanup.enter_context(self._engine.run_lease_holder(self._project, program))
+            self._connection = self._cleanup.enter_context(processes.run_lease_holder(self._project, program))
         except VotesyncError as error:
             self.problem = f"{error.message} {error.hint}".strip()
             return

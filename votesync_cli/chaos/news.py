@@ -32,7 +32,7 @@ class ChaosNews:
         self, global_options: GlobalOptions, engine: Engine, project: ComposeProject, leader: int | None = None
     ) -> None:
         self.held: list[tuple[float, str]] = []  # Unix time and text; a line waits a moment for its cause in another log
-        self._watches_file = not engine.capabilities.has_remote_files
+        self._watches_file = not engine.hosts
         self._reader = LogReader()
         self.started_at = now = time.time()
         self._stalls = StallDetector(tuple(node.id for node in project.nodes), leader, now)

@@ -176,7 +176,8 @@ class SlowRun(ChaosRun):
         """Check the services and the file, unless that has just been done."""
         if not self._has_finding and self.read_time() > self._checked_at + _CHECK_INTERVAL_S:
             self._check_services()
-            self.engine.fetch_files(self.project)
+            if self.engine.hosts:
+                self.engine.hosts.fetch_files(self.project)
             self._has_finding = bool(self.unexpected_exits) or self._has_file_finding()
             self._checked_at = self.read_time()
 

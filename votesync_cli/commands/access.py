@@ -47,7 +47,7 @@ def access(global_options: GlobalOptions, host: HostOption = None, here: HereOpt
     with open_project(_infer_project(global_options) if here else global_options) as (engine, project):
         if here:  # for `votesync.open()`
             project.require_protocol()
-        is_open = bool(project.exposed_services) and not engine.capabilities.is_loopback_only and not here
+        is_open = bool(project.exposed_services) and not engine.is_loopback_only and not here
         services = engine.observe(project)
         nodes = dict(list_access_addresses(project, services, host, is_open=is_open))
         if not services:
@@ -78,7 +78,7 @@ def access(global_options: GlobalOptions, host: HostOption = None, here: HereOpt
         facts |= read_client_keys(project)._asdict()
         _make_stdout_private()
     if here:
-        facts |= {} if engine.capabilities.has_remote_files else {"output": str(project.output)}
+        facts |= {} if engine.hosts else {"output": str(project.output)}
         facts["history"] = str(engine.find_history_dir(project))
     return CommandResult([FileContent(json.dumps(facts, indent=2))], [facts])
 

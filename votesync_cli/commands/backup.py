@@ -14,7 +14,7 @@ from node_runtime.protocol.layout import STATE_DIR_NAME
 from votesync_cli.advice import ProjectFlags, format_command
 from votesync_cli.cluster.engines.cluster_id import is_separate, read_cluster_id
 from votesync_cli.cluster.engines.context import compose_sources, open_engine, read_project
-from votesync_cli.cluster.engines.selection import exists_on_engine, find_capabilities
+from votesync_cli.cluster.engines.selection import REMOTE_ENGINES, exists_on_engine
 from votesync_cli.cluster.project.journals import timestamp
 from votesync_cli.cluster.project.project_files import translate_os_errors
 from votesync_cli.cluster.project.recovery import generation_hint
@@ -98,7 +98,7 @@ def restore(global_options: GlobalOptions, archive: ArchiveArgument, dry_run: Dr
         project = restore_backup(replace(global_options, engine=engine), archive, file)
     keeps_identity = read_cluster_id(project) is not None
     # On a swarm, only the nodes of a separate cluster check the identity in an access file.
-    accepts_old_clients = keeps_identity or (find_capabilities(engine).has_remote_files and not is_separate(project))
+    accepts_old_clients = keeps_identity or (engine in REMOTE_ENGINES and not is_separate(project))
     access = "This is a separate cluster, for which programs need a new access file."
     if accepts_old_clients and exists_on_engine(manifest.engine, replace(project, name=manifest.project)):
         access = escape_codes(f"{manifest.project} still exists on the {manifest.engine} engine, and keeps its clients.")

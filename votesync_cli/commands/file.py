@@ -16,7 +16,7 @@ from votesync.entries import Entry, EntryParser, LogReplaced
 from votesync.read_cursor import Cursor
 from votesync.read_file import read_chunk
 from votesync_cli.advice import ProjectFlags, format_command
-from votesync_cli.cluster.engines.base import Engine
+from votesync_cli.cluster.engines.base import RemoteHosts
 from votesync_cli.cluster.engines.context import is_remote, open_engine, read_project
 from votesync_cli.cluster.engines.log_files import lines_from_chunks
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL
@@ -163,7 +163,8 @@ def _read_project_file(global_options: GlobalOptions, project: ComposeProject, c
             if not hosts.is_other_log:
                 end = yield from _read_local_file(project, cursor, whole_lines=follow)
             if engine is not None:
-                yield from _read_from_hosts(engine, project, cursor, wait=1.0 if follow else 0.0)
+                if engine.hosts:
+                    yield from _read_from_hosts(engine.hosts, project, cursor, wait=1.0 if follow else 0.0)
                 end = cursor.position
             if end < hosts.size:
                 print_warning(f"The swarm's file has {hosts.size:,} bytes, but only {end:,} could be read.")
@@ -193,19 +194,19 @@ def _read_local_file(project: ComposeProject, cursor: Cursor, *, whole_lines: bo
         yield new
 
 
-def _read_from_hosts(engine: Engine, project: ComposeProject, cursor: Cursor, wait: float) -> Chunks:
+def _read_from_hosts(hosts: RemoteHosts, project: ComposeProject, cursor: Cursor, wait: float) -> Chunks:
     """Yield what is new in the copies on other hosts.
 
     A short chunk is the end of one copy, but another copy may be longer. This returns after one short chunk per
     node, because a cluster that is being written always has a little more.
     """
     ends_left = len(project.nodes)
-    while ends_left and (chunk := engine.read_remote_output(project, cursor.position, wait)):
+    while ends_left and (chunk := hosts.read_remote_output(project, cursor.position, wait)):
         if len(chunk) < FULL_CHUNK:
             ends_left -= 1
         overlap = cursor.position - cursor.start
         if overlap:  # read some known bytes again, to check that it is still the same log
-            cursor.accept(cursor.start, engine.read_remote_output(project, cursor.start, 0.0)[:overlap])
+            cursor.accept(cursor.start, hosts.read_remote_output(project, cursor.start, 0.0)[:overlap])
         yield cursor.accept(cursor.position, chunk)
 
 

@@ -96,16 +96,17 @@ def _read_recoverable(engine: Engine, project: ComposeProject) -> tuple[Remains,
 
     Raises: CheckFailed for any other cluster (invariant 112); VotesyncError.
     """
-    engine.restore_records(project)
+    if engine.hosts:
+        engine.hosts.restore_records(project)
     observed = engine.observe_with_hashes(project)
     diagnosis = diagnose_project(engine, project, observed=observed)
     diagnosis.require(Intent.DISCARD)
     if diagnosis.state is ProjectState.RECOVERY_UNFINISHED or diagnosis.is_serving:
         raise _refusal(diagnosis)
-    if not observed and engine.capabilities.has_remote_files:
+    if not observed and engine.hosts:
         if are_all_waiting(project):
             raise CheckFailed("The cluster is already recovered.", f"Start it with {format_command('up')}.")
-        if diagnosis.state not in RECOVERABLE_STATES and engine.has_remote_journals(project):
+        if diagnosis.state not in RECOVERABLE_STATES and engine.hosts.has_remote_journals(project):
             raise CheckFailed(
                 "The journals on other hosts can only be examined through their services, and there are none.",
                 f"Run {format_command('up --no-wait')}, then {format_command('recover')} again.",

@@ -49,7 +49,8 @@ def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutO
                 f"To start {service.display_name} again, run {format_command(f'restart {service.id}')}.",
             )
 
-        engine.restore_records(project)
+        if engine.hosts:
+            engine.hosts.restore_records(project)
         diagnose_project(engine, project).require(Intent.START)
         removal.plan_retirement(project, service.name)
         wait_until_replaceable(engine, project, service.id, min(timeout, SETTLE_SECONDS))
@@ -68,8 +69,9 @@ def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutO
                 return
             if any(current.service == service.name for current in engine.observe(project)):
                 recorder.save_final_log(engine, project, begun, service.name)
-            for line in engine.discard_remote_data(project, [service.name]):
-                print_progress(line)
+            if engine.hosts:
+                for line in engine.hosts.discard_remote_data(project, [service.name]):
+                    print_progress(line)
             engine.remove(project, service.name)
             removal.retire_journal(project, service.name, removed_id)
             create_mounted_directories(project, [service.data_dir])
@@ -79,7 +81,8 @@ def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutO
         with selection.project_lock(project):
             if any(current.cluster_id for current in services):  # the new node needs the same, even if its record was lost
                 record_cluster_id(project, services)
-            engine.restore_image(project, service)
+            if engine.containers:
+                engine.containers.restore_image(project, service)
             begun = recorder.prepare_run_start(
                 engine, project, [Operation("recreate", service.name, "node")], is_new_cluster=False
             )

@@ -148,7 +148,7 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float, idle
             return clients
         has_looked_again = not running  # the exit code of a process is known a moment after its end
         activity = f"Waiting for {len(running)} of {len(clients)} clients" if clients else f"Waiting for {_IDLE_FILE}"
-        can_count = is_showing_steps() and not engine.capabilities.has_remote_files
+        can_count = is_showing_steps() and not engine.hosts
         if can_count and (count := growth.count_messages()) is not None:
             activity += f"; the file has {plural(count, 'message')}"
         report_activity(activity, activity if len(running) != waiting else "")
@@ -180,8 +180,8 @@ def _find_clients(project: ComposeProject, observed: Sequence[ServiceState]) -> 
 
 def _measure_file(engine: Engine, project: ComposeProject) -> int | None:
     """Return the size of the longest copy of the file, or None if its hosts cannot be reached. Raises: OSError."""
-    if engine.capabilities.has_remote_files:
-        return engine.measure_remote_output(project)
+    if engine.hosts:
+        return engine.hosts.measure_remote_output(project)
     return project.output.stat().st_size if project.output.exists() else 0
 
 
@@ -212,7 +212,7 @@ def _timeout_error(
 
 def request_full_speed(engine: Engine, project: ComposeProject, names: Sequence[str]) -> None:
     """Ask running clients to send the rest of their messages at once, and report those that could not be asked."""
-    if not engine.capabilities.has_remote_files:
+    if not engine.hosts:
         names = [name for name in names if not _leave_request(project.service(name))]
     if not names:
         return

@@ -70,7 +70,8 @@ def run_chaos(global_options: GlobalOptions, settings: ChaosSettings) -> ChaosRe
     project = _ensure_cluster(global_options, settings.nodes)
     settings = settings._replace(kinds=_choose_kinds(project, settings.kinds))
     with context.open_engine(global_options, project) as engine:
-        engine.fetch_files(project)
+        if engine.hosts:
+            engine.hosts.fetch_files(project)
         statuses: Sequence[NodeStatus] = ()
         if project.node_protocol or evaluation.has_histories(project):  # other nodes might write a request into the file
             wait_for_client_ports(engine, project)

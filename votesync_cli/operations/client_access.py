@@ -76,7 +76,7 @@ def read_client_keys(project: ComposeProject) -> ClientKeys:
 def read_client_credentials(engine: Engine, project: ComposeProject, node: Service) -> Credentials:
     """Return the TLS context and the token that a client of this node needs. Raises: EnvironmentFault, CommandFailed."""
     try:
-        if engine.capabilities.has_remote_files:
+        if engine.hosts:
             keys = read_client_keys(project)
             return Credentials(tls=client_context(keys.authority), token=keys.token)
         credentials = NO_CREDENTIALS

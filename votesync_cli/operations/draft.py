@@ -176,7 +176,7 @@ def _gather_facts(
     global_options: GlobalOptions, options: Mapping[str, Any], *, force: bool, from_defaults: bool, fresh: bool
 ) -> DraftFacts:
     """Read the file. Look for what is left of a cluster only if that file is missing or not the cluster's."""
-    is_remote = selection.find_capabilities(global_options.engine).has_remote_files
+    is_remote = global_options.engine in selection.REMOTE_ENGINES
     requested = {**_REMOTE_OPTIONS, **options} if is_remote else dict(options)
     sources = compose_sources(global_options)
     old_text, stored = _read_existing(sources.main, force=force, from_defaults=from_defaults)
@@ -461,7 +461,7 @@ def _find_cluster_name(directory: Path) -> object:
 def warn_of_other_version(engine: Engine, project: ComposeProject) -> None:
     """Print a note if an edited file names another version's image, and the engine has only that name to compare."""
     named = find_shared_name(project.image)
-    if not engine.capabilities.builds_images and named is not None and named != (current := image_name(project.base_image)):
+    if not engine.containers and named is not None and named != (current := image_name(project.base_image)):
         print_note(
             f"{project.file.name} names the image of another votesync."
             f" To upgrade running nodes, replace each {named} in it with {current}."

@@ -27,7 +27,7 @@ def separate_hard_links(engine: Engine, project: ComposeProject, observed: Seque
 
     Raises: EnvironmentFault.
     """
-    if engine.capabilities.has_remote_files or not project.nodes:
+    if engine.hosts or not project.nodes:
         return
     running = {service.service for service in observed if service.state in ACTIVE_STATES}
     stopped = [service for service in project.services if service.name not in running]

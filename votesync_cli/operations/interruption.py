@@ -38,7 +38,7 @@ def _count_active_services(global_options: GlobalOptions) -> list[str]:
     with suppress_and_log(VotesyncError, OSError), redirect_progress(lambda _: None):  # the command has printed these notes
         project = read_project(global_options)
         name = selection.recorded_engine(project)
-        if name is not None and not selection.find_capabilities(name).has_remote_files:
+        if name is not None and name not in selection.REMOTE_ENGINES:
             with contextlib.closing(selection.select(name, project)) as engine:
                 roles = [service.role for service in engine.observe(project) if service.state in ACTIVE_STATES]
     return [plural(roles.count(role), role) for role in ("node", "client") if role in roles]

@@ -52,8 +52,8 @@ def remove_project(
     look_for_compose_early(project)
     lock = selection.project_lock(project, 10.0) if project.state_dir.is_dir() else contextlib.nullcontext()
     with lock, open_engine(global_options, project) as engine:
-        if project.nodes and not volumes:
-            engine.restore_records(project, takes_over=True)  # so that `up` can continue the journals, even with new keys
+        if engine.hosts and project.nodes and not volumes:
+            engine.hosts.restore_records(project, takes_over=True)  # so that `up` can continue, even with new keys
         return remove_cluster(engine, project, record=record, volumes=volumes)
 
 
@@ -62,10 +62,12 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
 
     Raises: VotesyncError.
     """
+    discards_hosts = False
     if volumes:
         require_own_data(project)
-        engine.check_discard(project)
-    discards_hosts = volumes and engine.has_remote_journals(project)
+        if engine.hosts:
+            engine.hosts.check_discard(project)
+            discards_hosts = engine.hosts.has_remote_journals(project)
     services = sort_for_removal(engine.observe(project))
     has_nodes = any(service.role == "node" for service in services)
     report_services(services, "waiting", "pending")
@@ -77,8 +79,8 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
         separate_runs(project)
         run = recorder.finish_run(engine, project, services)
         report_activity("")
-    if volumes:
-        for line in engine.discard_remote_data(project):
+    if volumes and engine.hosts:
+        for line in engine.hosts.discard_remote_data(project):
             print_progress(line)
     change_in_parallel(
         services,
@@ -93,10 +95,11 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
         others += removal.remove_journals(project)
     selection.record_engine(project, None)
     if has_nodes:
-        engine.release_remote_files(project, needs_copy=record)
+        if engine.hosts:
+            engine.hosts.release_remote_files(project, needs_copy=record)
         recorder.drop_run(project, engine.name)
         release_spare_copy(project)
-    other_containers = () if project.services else engine.list_other_containers(project)
+    other_containers = engine.containers.list_other_containers(project) if engine.containers and not project.services else ()
     return RemovalResult([service.service for service in services], others, run, other_containers, discards_hosts)
 
 

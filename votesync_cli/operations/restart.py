@@ -65,7 +65,8 @@ def prepare_start(
         return recreated
     with selection.project_lock(project, _LOCK_WAIT):
         choose_backend(StartMonitor(engine, project, math.inf, wait=False), before, project).recreate_services(steps)
-        engine.remove_replaced_images(project)
+        if engine.containers:
+            engine.containers.remove_replaced_images(project)
     return recreated
 
 
@@ -75,8 +76,9 @@ def _find_recreations(
     """Return why services have to be recreated, by name, when those with these `names` are about to be started."""
     # If Compose has created a container, only its image shows that a standalone project's source was edited since.
     has_composed = any(each.container_facts.is_from_compose for each in observed if each.service in names)
-    image_ids = engine.prepare_images(project, dry_run=True) if project.source_dir and has_composed else {}
-    return find_recreations(project, observed, image_ids)
+    if engine.containers and project.source_dir and has_composed:
+        return find_recreations(project, observed, engine.containers.prepare_images(project, dry_run=True))
+    return find_recreations(project, observed, {})
 
 
 def _plan_recreations(

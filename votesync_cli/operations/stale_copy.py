@@ -10,7 +10,7 @@ from typing import NamedTuple
 from node_runtime.file_system import file_size
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines import selection
-from votesync_cli.cluster.engines.base import Engine
+from votesync_cli.cluster.engines.base import Engine, RemoteHosts
 from votesync_cli.cluster.engines.journal_facts import find_journal_place
 from votesync_cli.cluster.project import journals, uploads
 from votesync_cli.cluster.project.journal_place import Place
@@ -60,10 +60,11 @@ def compare_with_hosts(project: ComposeProject, connect: Callable[[], Engine]) -
         require_own_state(project)
         with contextlib.closing(connect()) as engine:
             place = find_journal_place(project, engine)
-            if place.is_foreign or (place in {Place.HERE, Place.WAITING} and not journals.runs_on_swarm(project)):
+            is_here = place in {Place.HERE, Place.WAITING} and not journals.runs_on_swarm(project)
+            if engine.hosts is None or place.is_foreign or is_here:
                 return HostsFile()  # as after `down -v`: this machine has all that is left
-            size = engine.measure_remote_output(project)
-            if size and not _has_same_end(engine, project, min(size, copied)):
+            size = engine.hosts.measure_remote_output(project)
+            if size and not _has_same_end(engine.hosts, project, min(size, copied)):
                 print_warning(f"{copy} differs from the swarm's file, which is used instead. Was the cluster restored?")
                 return HostsFile(size, is_other_log=True)
         reason = f"See {format_command('ps')}."
@@ -77,10 +78,10 @@ def compare_with_hosts(project: ComposeProject, connect: Callable[[], Engine]) -
     return HostsFile(size or 0, is_copy_unconfirmed=size is None or size < copied)
 
 
-def _has_same_end(engine: Engine, project: ComposeProject, end: int) -> bool:
+def _has_same_end(hosts: RemoteHosts, project: ComposeProject, end: int) -> bool:
     """Return whether the copy here and the hosts have the same bytes just before `end`, as far as the hosts still answer."""
     offset = max(0, end - _COMPARED_BYTES)
-    while offset < end and (chunk := engine.read_remote_output(project, offset, 0.0)[: end - offset]):
+    while offset < end and (chunk := hosts.read_remote_output(project, offset, 0.0)[: end - offset]):
         with translate_os_errors(project.output), project.output.open("rb") as copy:
             copy.seek(offset)
             if copy.read(len(chunk)) != chunk:

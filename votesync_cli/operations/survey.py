@@ -71,7 +71,7 @@ def diagnose_project(
     survey = _survey_faults(survey, project, observed, statuses)
     if survey.foreign_data or survey.broken_link:
         return decide_state(survey)
-    if engine.capabilities.has_remote_files:
+    if engine.hosts:
         return decide_state(_survey_for_hosts(survey, engine, project, observed, remains))
     if not observed and project.node_kind.is_built_in:
         place = find_journal_place(project)
@@ -321,7 +321,7 @@ def _looks_incomplete(survey: Survey, project: ComposeProject) -> bool:
 
 def can_read_journals(engine: Engine, project: ComposeProject) -> bool:
     """Return whether the nodes are votesync's, and their journals are on this machine and belong to this user."""
-    if not project.node_kind.is_built_in or engine.capabilities.has_remote_files:
+    if not project.node_kind.is_built_in or engine.hosts:
         return False
     paths = [node.data_dir for node in project.nodes]
     return all(path is not None and (os.access(path, os.R_OK | os.W_OK) or not os.path.exists(path)) for path in paths)

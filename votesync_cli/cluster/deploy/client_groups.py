@@ -14,7 +14,7 @@ from votesync_cli.progress import print_note
 
 def announce_client_group(engine: Engine, project: ComposeProject, names: Collection[str]) -> None:
     """Leave the size of the group in a file for each client among these services, which are about to be started."""
-    if engine.capabilities.has_remote_files:
+    if engine.hosts:
         return  # clients on several hosts do not wait for each other
     group = [client for client in project.own_clients if client.name in names and "CLIENTS" in client.environment]
     paths = [find_group_file(client.shared_dir, client.id) for client in group if client.shared_dir is not None]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Protocol, runtime_checkable
+from typing import TYPE_CHECKING
 
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.engines.selection import recorded_engine
@@ -13,11 +13,6 @@ from votesync_cli.programs import find_compose
 
 if TYPE_CHECKING:
     from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool
-
-
-@runtime_checkable
-class _EngineWithCompose(Protocol):
-    def choose_compose(self, project: ComposeProject, *, has_composed: bool) -> ComposeTool | None: ...
 
 
 def look_for_compose_early(project: ComposeProject) -> None:
@@ -29,4 +24,4 @@ def look_for_compose_early(project: ComposeProject) -> None:
 def choose_compose(engine: Engine, project: ComposeProject, observed: Sequence[ServiceState]) -> ComposeTool | None:
     """Return Compose if it is in charge of the project's containers, which were just `observed`. Raises: VotesyncError."""
     has_composed = any(each.container_facts.is_from_compose for each in observed)
-    return engine.choose_compose(project, has_composed=has_composed) if isinstance(engine, _EngineWithCompose) else None
+    return engine.containers.choose_compose(project, has_composed=has_composed) if engine.containers else None

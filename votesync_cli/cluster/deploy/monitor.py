@@ -157,11 +157,12 @@ class StartMonitor:
 
     def _warn_of_loopback(self, nodes: Sequence[NodeStatus]) -> None:
         """Name the nodes of the user's that listen where other containers cannot reach them."""
-        if self.project.node_kind.is_built_in:
+        processes = self.engine.processes
+        if self.project.node_kind.is_built_in or processes is None:
             return
         hidden = {}
         for node in (each for each in nodes if each.state == "running"):
-            ports = node.ports or self.engine.read_open_ports(self.project, self.project.service(node.service))
+            ports = node.ports or processes.read_open_ports(self.project, self.project.service(node.service))
             if ports is not None and (addresses := list_hidden_addresses(ports)):
                 hidden[node.service] = addresses
         if hidden:

@@ -55,7 +55,7 @@ def plan(
 ) -> tuple[Operation, ...]:
     """Return the operations that turn the observed services into the project's.
 
-    `placement` is from the engine's `describe_placement`, and `image_ids` from its `prepare_images`.
+    `placement` is from `RemoteHosts.describe_placement`, and `image_ids` from `Containers.prepare_images`.
     """
     observed = list(observed)
     return list_steps(project, observed, find_recreations(project, observed, image_ids or {}), placement)

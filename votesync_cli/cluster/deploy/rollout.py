@@ -63,14 +63,14 @@ class Rollout:
         """Do the part of a step that starts nothing: remove the old service and, if the engine can, create the new one."""
         engine = self.monitor.engine
         project = self.monitor.project
-        if step.kind == "remove":
+        if step.kind == "recreate" and engine.containers:
+            engine.containers.remove_for_recreation(project, step.service)
+        elif step.kind in {"remove", "recreate"}:
             engine.remove(project, step.service)
-        elif step.kind == "recreate":
-            engine.remove_for_recreation(project, step.service)
         if step.kind in {"remove", "recreate", "create"}:
             self.done.append(step)  # recorded first, because a failed create can leave something to remove
-        if step.kind in {"recreate", "create"} and engine.parallel_limit > 1:
-            engine.create_stopped(project, project.service(step.service))
+        if step.kind in {"recreate", "create"} and engine.containers:
+            engine.containers.create_stopped(project, project.service(step.service))
 
     def _complete_step(self, step: Operation) -> None:
         """Do what `_prepare_step` has left of a step."""
@@ -79,10 +79,10 @@ class Rollout:
         name = step.service
         if step.kind not in {"create", "recreate"}:
             change_state(engine, project, step)
-        elif engine.parallel_limit == 1:
-            engine.create(project, project.service(name))
-        else:
+        elif engine.containers:
             engine.start(project, name)
+        else:
+            engine.create(project, project.service(name))
         if step not in self.done:
             self.done.append(step)
         self.after_step(step)

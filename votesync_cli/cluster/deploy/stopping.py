@@ -23,9 +23,12 @@ def stop_cluster(engine: Engine, project: ComposeProject, services: Sequence[Ser
     Raises: VotesyncError.
     """
     compose = choose_compose(engine, project, services)
-    configured = {service.name for service in project.services if service.has_stop_settings}
-    names = [each.service for each in services if each.state == "running" and each.service not in configured]
-    can_skip, _ = query_in_parallel(names, partial(engine.can_skip_grace_period, project), 8 * engine.parallel_limit)
+    can_skip: dict[str, bool] = {}
+    if engine.containers:
+        configured = {service.name for service in project.services if service.has_stop_settings}
+        names = [each.service for each in services if each.state == "running" and each.service not in configured]
+        ask = partial(engine.containers.can_skip_grace_period, project)
+        can_skip, _ = query_in_parallel(names, ask, 8 * engine.parallel_limit)
     clients = [each for each in services if each.role == "client"]
     others = [each for each in services if each.role != "client"]
     for group in [clients, others] if any(can_skip.values()) else [services]:  # a client may need its node while it stops

@@ -1,4 +1,4 @@
-"""The interface of an engine, which runs the services of a compose file.
+"""The interface of an engine, which runs the services of a compose file, and the three that only some engines have.
 
 Each method performs one action. `plan` and `rollout` decide which actions are needed, and in which order. An engine identifies
 the resources of a project by labels or by its own records, never by name.
@@ -15,7 +15,6 @@ from typing import Any, Literal, Protocol
 from node_runtime.protocol.config import HISTORY_DIR
 from node_runtime.protocol.faults import FaultRule
 from votesync_cli.advice import format_command, format_retry
-from votesync_cli.cluster.engines.capabilities import Capabilities
 from votesync_cli.cluster.engines.node_report import NodeReport, decode_report
 from votesync_cli.cluster.engines.open_ports import OpenPorts, PortWait
 from votesync_cli.cluster.project.journal_place import SwarmFacts
@@ -192,13 +191,16 @@ LineFilter = Callable[[bytes], bytes]
 class Engine(Protocol):
     """Runs services. Methods raise only the errors of `votesync_cli.errors`.
 
-    The parameter `name` is a service name. If the service does not exist or is in the wrong state, CommandFailed is raised. The
-    methods that deal with other hosts have defaults for engines that use only this machine.
+    The parameter `name` is a service name. If the service does not exist or is in the wrong state, CommandFailed is raised.
+    Both also hold for `hosts`, `containers` and `processes`, each of which is None if the engine lacks it.
     """
 
     name: str
-    parallel_limit: int = 1  # how many services may be changed at a time; above 1, the engine needs `create_stopped`
-    capabilities: Capabilities = Capabilities()
+    parallel_limit: int = 1  # how many services may be changed at a time
+    is_loopback_only: bool = False  # no other machine can reach its services, whatever the compose file says
+    hosts: RemoteHosts | None = None
+    containers: Containers | None = None
+    processes: Processes | None = None
 
     def close(self) -> None:
         """Release connections and locks. Services keep running."""
@@ -217,26 +219,6 @@ class Engine(Protocol):
     def prepare(self, project: ComposeProject) -> None:
         """Create what all services need, unless it exists: an image and a network, or ports."""
 
-    @contextlib.contextmanager
-    def prepare_next_cluster(self, project: ComposeProject) -> Iterator[None]:
-        """Build or pull the images for a new cluster, and return a context in which removing the old cluster keeps them."""
-        yield
-
-    def prepare_images(self, project: ComposeProject, *, dry_run: bool = False) -> Mapping[str, str]:
-        """Build or pull the images that are not up to date, and return the ID of each image by its name.
-
-        With `dry_run`, change nothing, and return a made-up ID for an image that would be new. Empty without any images.
-        """
-        return {}
-
-    def restore_image(self, project: ComposeProject, service: Service) -> None:
-        """Prepare the images if that of this service is missing. An existing one stays, even if it is outdated."""
-        return
-
-    def remove_replaced_images(self, project: ComposeProject) -> None:
-        """Remove the images that a newer build for this project has replaced, unless a container uses them."""
-        return
-
     def observe(self, project: ComposeProject) -> Sequence[ServiceState]:
         """Return all services of the project that exist, including those that the compose file no longer names."""
 
@@ -247,118 +229,23 @@ class Engine(Protocol):
         """
         return self.observe(project)
 
-    def list_other_containers(self, project: ComposeProject) -> Sequence[str]:
-        """Return the containers that run for the project in its directory, but are not known to be the cluster's."""
-        return ()
-
-    def list_sidecars(self, project: ComposeProject, service: ServiceState) -> Sequence[str]:
-        """Return the running services that have joined the network namespace of this one's container."""
-        return ()
-
-    def read_creation(self, project: ComposeProject, name: str) -> Creation | None:
-        """Return what an existing service was created with, or None if the engine cannot tell."""
-        return None
-
-    def describe_placement(self, project: ComposeProject) -> Mapping[str, str]:
-        """Return the host of each service with the reason, such as "vm1 has its volume".
-
-        Empty if there is only this machine.
-        """
-        return {}
-
-    def restore_records(self, project: ComposeProject, *, takes_over: bool = False) -> bool:
-        """Write what other hosts know of the cluster into its directory. Return True if the project has to be read again.
-
-        Raises an error if the directory's keys, tokens or nodes contradict the cluster's, unless it `takes_over`.
-        """
-        return False
-
-    def has_remote_journals(self, project: ComposeProject) -> bool:
-        """Return whether other hosts are recorded to have journals of the project, even if it has no services."""
-        return False
-
-    def inspect_hosts(self, project: ComposeProject) -> SwarmFacts | None:
-        """Return what other hosts have under the project's name, or None if the engine has only this machine."""
-        return None
-
-    def check_discard(self, project: ComposeProject, *, starts_over: bool = False) -> None:
-        """Copy the file from other hosts. Raise CheckFailed if the copy is incomplete, or their cluster is a later generation.
-
-        A directory needs no copy if it `starts_over`, which leaves the old data on the hosts.
-        """
-        return
-
-    def record_start(self, project: ComposeProject, *, are_nodes_ready: bool) -> None:
-        """Record for `check_discard` that `up` has succeeded in this directory, and that ready nodes may have new messages."""
-        return
-
-    def release_remote_files(self, project: ComposeProject, *, needs_copy: bool) -> None:
-        """Record for `check_discard` that the files of the removed nodes were copied here, or that the user wants no copy."""
-        return
-
-    def discard_remote_data(self, project: ComposeProject, names: Collection[str] | None = None) -> Sequence[str]:
-        """Erase the data that these services (default: all) have on other hosts, so that `create` starts them empty.
-
-        Nodes that are named must no longer be members. Returns a warning about what could not be erased.
-        """
-        return ()
-
     def teardown(self, project: ComposeProject) -> Sequence[str]:
         """Undo `prepare`, and remove any service that is left. Return the names of what was removed."""
-
-    def fetch_files(self, project: ComposeProject) -> Sequence[str]:
-        """Copy the services' files from other hosts to the local directories that the compose file mounts.
-
-        Histories are copied first, then journals, then the shared file, so that the file contains everything that they refer
-        to. Returns a warning for each service whose files could not be fetched.
-        """
-        return ()
 
     def find_history_dir(self, project: ComposeProject) -> Path:
         """Return where a client on this machine keeps its history, so that `verify` gets it."""
         return project.shared_dir / HISTORY_DIR
-
-    def fetch_states(self, project: ComposeProject, target: Path) -> Path | None:
-        """Copy the nodes' `state` and `promised` files from other machines to `target/<service>`, and return `target`.
-
-        Returns None if they are in the data directories on this machine.
-        """
-        return None
-
-    def measure_remote_output(self, project: ComposeProject) -> int | None:
-        """Return the size of the longest copy of the file on other hosts, or None if none can be reached."""
-        return None
-
-    def list_remote_files(self, project: ComposeProject, name: str) -> Mapping[str, int]:
-        """Return the sizes of the files that a service has on another host, by paths such as `data/state`."""
-        return {}
-
-    def read_remote_file(self, project: ComposeProject, name: str, path: str, offset: int, minimum: int) -> bytes:
-        """Return a service's file on another host from `offset` on: at least `minimum` bytes, unless the file ends before."""
-        return b""
-
-    def read_remote_output(self, project: ComposeProject, offset: int, wait: float) -> bytes:
-        """Return the shared file from byte `offset` on, if it is on other hosts. Wait up to `wait` seconds for new bytes."""
-        return b""
 
     # --- one service ---
 
     def create(self, project: ComposeProject, service: Service) -> None:
         """Create a service and start it."""
 
-    def create_stopped(self, project: ComposeProject, service: Service) -> None:
-        """Create a service, and leave it to `start` to start it."""
-        raise CommandFailed(f"The {self.name} engine cannot create {service.name} without starting it.", "Please report this.")
-
     def start(self, project: ComposeProject, name: str) -> None:
         """Start an exited service with its original configuration and data. Do nothing if it is running."""
 
     def stop(self, project: ComposeProject, name: str, timeout: float = 10.0) -> None:
         """Send SIGTERM to a service if it is running, and SIGKILL if it has not ended after `timeout` seconds."""
-
-    def can_skip_grace_period(self, project: ComposeProject, name: str) -> bool:
-        """Return whether a service is known to ignore SIGTERM, which it may get. False outside of `prepare_next_cluster`."""
-        return False
 
     def kill(self, project: ComposeProject, name: str) -> None:
         """Send SIGKILL, to a paused service too."""
@@ -371,10 +258,6 @@ class Engine(Protocol):
 
     def remove(self, project: ComposeProject, name: str) -> None:
         """Remove a service and its log, whether it is running or not. Do nothing if it does not exist."""
-
-    def remove_for_recreation(self, project: ComposeProject, name: str) -> None:
-        """Remove a service that is about to be created again, and then has to find its data."""
-        self.remove(project, name)
 
     # --- logs and requests ---
 
@@ -413,21 +296,122 @@ class Engine(Protocol):
         The type is not named, because pure modules import this one.
         """
 
+    def admin_request(
+        self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0
+    ) -> dict[str, object]:
+        """Send a request to a node's admin socket (docs/internals/node-protocols.md), and return its answer."""
+
+
+class RemoteHosts(Protocol):
+    """The other machines on which an engine runs the services, and the files that these keep there."""
+
+    def inspect_hosts(self, project: ComposeProject) -> SwarmFacts:
+        """Return what other hosts have under the project's name."""
+
+    def has_remote_journals(self, project: ComposeProject) -> bool:
+        """Return whether other hosts are recorded to have journals of the project, even if it has no services."""
+
+    def describe_placement(self, project: ComposeProject) -> Mapping[str, str]:
+        """Return the host of each service with the reason, such as "vm1 has its volume"."""
+
+    def restore_records(self, project: ComposeProject, *, takes_over: bool = False) -> bool:
+        """Write what other hosts know of the cluster into its directory. Return True if the project has to be read again.
+
+        Raises an error if the directory's keys, tokens or nodes contradict the cluster's, unless it `takes_over`.
+        """
+
+    def record_start(self, project: ComposeProject, *, are_nodes_ready: bool) -> None:
+        """Record for `check_discard` that `up` has succeeded in this directory, and that ready nodes may have new messages."""
+
+    def check_discard(self, project: ComposeProject, *, starts_over: bool = False) -> None:
+        """Copy the file from other hosts. Raise CheckFailed if the copy is incomplete, or their cluster is a later generation.
+
+        A directory needs no copy if it `starts_over`, which leaves the old data on the hosts.
+        """
+
+    def release_remote_files(self, project: ComposeProject, *, needs_copy: bool) -> None:
+        """Record for `check_discard` that the files of the removed nodes were copied here, or that the user wants no copy."""
+
+    def discard_remote_data(self, project: ComposeProject, names: Collection[str] | None = None) -> Sequence[str]:
+        """Erase the data that these services (default: all) have on other hosts, so that `create` starts them empty.
+
+        Nodes that are named must no longer be members. Returns a warning about what could not be erased.
+        """
+
+    def fetch_files(self, project: ComposeProject) -> Sequence[str]:
+        """Copy the services' files from other hosts to the local directories that the compose file mounts.
+
+        Histories are copied first, then journals, then the shared file, so that the file contains everything that they refer
+        to. Returns a warning for each service whose files could not be fetched.
+        """
+
+    def fetch_states(self, project: ComposeProject, target: Path) -> None:
+        """Copy the nodes' `state` and `promised` files from other hosts to `target/<service>`."""
+
+    def measure_remote_output(self, project: ComposeProject) -> int | None:
+        """Return the size of the longest copy of the file on other hosts, or None if none can be reached."""
+
+    def read_remote_output(self, project: ComposeProject, offset: int, wait: float) -> bytes:
+        """Return the shared file from byte `offset` on. Wait up to `wait` seconds for new bytes."""
+
+    def list_remote_files(self, project: ComposeProject, name: str) -> Mapping[str, int]:
+        """Return the sizes of the files that a service has on another host, by paths such as `data/state`."""
+
+    def read_remote_file(self, project: ComposeProject, name: str, path: str, offset: int, minimum: int) -> bytes:
+        """Return a service's file on another host from `offset` on: at least `minimum` bytes, unless the file ends before."""
+
+
+class Containers(Protocol):
+    """The images and containers of a single Docker Engine, which Compose may manage too."""
+
+    def choose_compose(self, project: ComposeProject, *, has_composed: bool) -> Any:
+        """Return the `ComposeTool` if that starts the project, or else None. Pure modules must not import its type."""
+
+    def prepare_images(self, project: ComposeProject, *, dry_run: bool = False) -> Mapping[str, str]:
+        """Build or pull the images that are not up to date, and return the ID of each image by its name.
+
+        With `dry_run`, change nothing, and return a made-up ID for an image that would be new.
+        """
+
+    def prepare_next_cluster(self, project: ComposeProject) -> contextlib.AbstractContextManager[None]:
+        """Build or pull the images for a new cluster, and return a context in which removing the old cluster keeps them."""
+
+    def restore_image(self, project: ComposeProject, service: Service) -> None:
+        """Prepare the images if that of this service is missing. An existing one stays, even if it is outdated."""
+
+    def remove_replaced_images(self, project: ComposeProject) -> None:
+        """Remove the images that a newer build for this project has replaced, unless a container uses them."""
+
+    def create_stopped(self, project: ComposeProject, service: Service) -> None:
+        """Create a service, and leave it to `start` to start it."""
+
+    def remove_for_recreation(self, project: ComposeProject, name: str) -> None:
+        """Remove a service that is about to be created again, and then has to find its data."""
+
+    def can_skip_grace_period(self, project: ComposeProject, name: str) -> bool:
+        """Return whether a service is known to ignore SIGTERM, which it may get. False outside of `prepare_next_cluster`."""
+
+    def list_other_containers(self, project: ComposeProject) -> Sequence[str]:
+        """Return the containers that run for the project in its directory, but are not known to be the cluster's."""
+
+    def list_sidecars(self, project: ComposeProject, service: ServiceState) -> Sequence[str]:
+        """Return the running services that have joined the network namespace of this one's container."""
+
+
+class Processes(Protocol):
+    """Direct access to the processes of the services, which an engine has if they all run on one machine."""
+
+    def read_creation(self, project: ComposeProject, name: str) -> Creation | None:
+        """Return what an existing service was created with, or None if the engine cannot tell."""
+
     def read_open_ports(self, project: ComposeProject, node: Service) -> OpenPorts | None:
         """Return the sockets of a running node, without connecting to it; None if they cannot be seen."""
-        return None
 
     def run_lease_holder(self, project: ComposeProject, program: str) -> contextlib.AbstractContextManager[Any]:
         """Run Python source where it may take a lease on the shared file, which is its argument, and sees the services' `pid`.
 
         The context has a `socket.socket` for its input and its output.
         """
-        raise CommandFailed(f"The {self.name} engine cannot delay a write.", "")
-
-    def admin_request(
-        self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0
-    ) -> dict[str, object]:
-        """Send a request to a node's admin socket (docs/internals/node-protocols.md), and return its answer."""
 
 
 def no_such_service_error(project: ComposeProject, name: str) -> CommandFailed:

@@ -197,7 +197,7 @@ def open_engine(
         print_progress(f"Project {project.name} has no cluster, but {others[0]} has one {advice}.")
     with contextlib.closing(selection.select(global_options.engine or "auto", project)) as engine:
         # The engines of this machine know from which directory each service was started, and see no others.
-        swarm = engine.inspect_hosts(project)
+        swarm = engine.hosts.inspect_hosts(project) if engine.hosts else None
         place = locate_journals(read_directory_facts(project), swarm) if swarm else Place.HERE
         if swarm and swarm.other_directory:
             _mention_other_directory(project, place, swarm.other_directory)
@@ -242,7 +242,7 @@ def open_project(global_options: GlobalOptions, *, only_reads: bool = False) -> 
     project = read_project(global_options)
     with open_engine(global_options, project, only_reads=only_reads) as engine:
         try:
-            if not project.paths.members.exists() and engine.restore_records(project):
+            if engine.hosts and not project.paths.members.exists() and engine.hosts.restore_records(project):
                 project = read_project(global_options)
         except VotesyncError as error:  # commands that create nodes refuse, but the others can go on
             print_note(f"{error.message} {error.hint}")
@@ -251,7 +251,7 @@ def open_project(global_options: GlobalOptions, *, only_reads: bool = False) -> 
 
 def is_remote(global_options: GlobalOptions, project: ComposeProject) -> bool:
     """Return whether the services may keep their files on other machines."""
-    return selection.find_capabilities(global_options.engine or selection.find_engine(project)).has_remote_files
+    return (global_options.engine or selection.find_engine(project)) in selection.REMOTE_ENGINES
 
 
 def running_nodes(engine: Engine, project: ComposeProject) -> list[Service]:

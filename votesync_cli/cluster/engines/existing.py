@@ -45,9 +45,12 @@ def find_existing_services(project: ComposeProject, requested_engine: str | None
             log_suppressed_error()
             continue
         with contextlib.closing(engine):
-            others += engine.list_other_containers(project)
+            if engine.containers:
+                others += engine.containers.list_other_containers(project)
             if services := engine.observe(project):
-                creations = {each.service: engine.read_creation(project, each.service) for each in services}
+                creations = {}
+                if engine.processes:
+                    creations = {each.service: engine.processes.read_creation(project, each.service) for each in services}
                 return ExistingServices(services, {name: each for name, each in creations.items() if each}, others)
     return ExistingServices(other_containers=others)
 

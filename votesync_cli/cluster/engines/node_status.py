@@ -54,7 +54,7 @@ def _ask_for_status(engine: Engine, project: ComposeProject, name: str, timeout:
     if project.node_protocol == "text":  # it would write a request into the file
         return _HEALTHY
     node = project.service(name)
-    ports = engine.read_open_ports(project, node)
+    ports = _read_ports(engine, project, node)
     hidden = [] if ports is None else list_hidden_addresses(ports)
     if any(address.endswith(f":{node.client_port}") for address in hidden):
         raise CommandFailed(f"It {describe_hidden(hidden)}. Let it listen on 0.0.0.0.", "")
@@ -64,6 +64,10 @@ def _ask_for_status(engine: Engine, project: ComposeProject, name: str, timeout:
     if answer.port_wait == "required" and not answer.status["healthy"]:
         raise CommandFailed(f"Cannot connect to {node.display_name}: {answer.status['why']}.", "")
     return _HEALTHY if answer.port_wait == "possible" else answer
+
+
+def _read_ports(engine: Engine, project: ComposeProject, node: Service) -> OpenPorts | None:
+    return engine.processes.read_open_ports(project, node) if engine.processes else None
 
 
 def _judge_by_ports(project: ComposeProject, node: Service, ports: OpenPorts | None) -> StatusAnswer:
@@ -88,7 +92,7 @@ def _ask_starting_node(engine: Engine, project: ComposeProject, name: str, timeo
     if project.node_protocol:
         return _ask_for_status(engine, project, name, timeout)
     node = project.service(name)
-    ports = engine.read_open_ports(project, node)
+    ports = _read_ports(engine, project, node)
     if ports is None:
         time.sleep(_UNSEEN_START_SECONDS)
     return _judge_by_ports(project, node, ports)._replace(ports=ports)
@@ -115,7 +119,7 @@ def _may_still_open_port(engine: Engine, project: ComposeProject, state: Service
     if state.state != "running" or not may_be_starting(time.time() - (state.started_at or 0)):
         return False
     node = project.service(state.service)
-    return _judge_by_ports(project, node, engine.read_open_ports(project, node)).port_wait == "possible"
+    return _judge_by_ports(project, node, _read_ports(engine, project, node)).port_wait == "possible"
 
 
 def no_links_error(project: ComposeProject) -> CommandFailed:

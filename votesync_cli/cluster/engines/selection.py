@@ -10,13 +10,11 @@ import contextlib
 import os
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
-from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from node_runtime import platform
 from votesync_cli.advice import format_command
-from votesync_cli.cluster.engines.capabilities import Capabilities
 from votesync_cli.cluster.engines.docker.podman import advise_on_podman
 from votesync_cli.cluster.project.project_files import (
     hold_lock,
@@ -64,16 +62,9 @@ def _connect_swarm() -> SwarmEngine:
 
 
 ENGINES: Mapping[str, Callable[[], Engine]] = {"docker": connect_docker, "local": _connect_local, "swarm": _connect_swarm}
+REMOTE_ENGINES = frozenset({"swarm"})  # those that have `hosts`, for callers that have only a name and must not connect
 
 AUTOMATIC = ("docker", "local") if platform.IS_POSIX else ("docker",)  # what `auto` tries, in this order
-
-
-def find_capabilities(name: str | None) -> Capabilities:
-    """Return what the engine of this name can do, without connecting to it. For any other name, return the defaults."""
-    if name not in ENGINES:
-        return Capabilities()
-    capabilities: Capabilities = import_module(f"{__package__}.{name}").CAPABILITIES
-    return capabilities
 
 
 def connect_engine(name: str) -> Engine:
@@ -148,7 +139,7 @@ def _select_automatically(project: ComposeProject) -> Engine:
         print_progress(f"Using the {selected.name} engine{reason}")
     elif selected.name != last:
         report_activity("", f"Using the {selected.name} engine.")  # on a terminal, the summary names the engine
-    if selected.name != last and find_capabilities(last).has_remote_files:
+    if selected.name != last and last in REMOTE_ENGINES:
         print_warning(
             f"This project has run on a swarm, but the {selected.name} engine has all nodes on this machine. For the swarm,"
             f" set DOCKER_HOST to one of its managers, and run {format_command('up --engine swarm')}."
@@ -231,7 +222,7 @@ def _may_have_services(project: ComposeProject) -> bool:
     engine_name = recorded_engine(project)
     if engine_name is None:
         return False
-    return find_capabilities(engine_name).has_remote_files or exists_on_engine(engine_name, project) is not False
+    return engine_name in REMOTE_ENGINES or exists_on_engine(engine_name, project) is not False
 
 
 def exists_on_engine(name: str, project: ComposeProject) -> bool | None:
@@ -262,7 +253,7 @@ def undo_engine_record(project: ComposeProject) -> None:
     Raises: EnvironmentFault.
     """
     last = _read_engine_name(project.paths.locate_last_engine_record(project.name))
-    if not find_capabilities(last).has_remote_files:
+    if last not in REMOTE_ENGINES:
         record_engine(project, None)
         return
     record = project.paths.locate_engine_record(project.name)

@@ -142,7 +142,7 @@ def find_project_evidence(
         run=store.current_run(project),
         project=project,
         engine=engine,
-        is_remote=engine is not None and engine.capabilities.has_remote_files,
+        is_remote=engine is not None and engine.hosts is not None,
         observed_at=time.time(),
         problems=extent.problems,
         file_stamps=stamps,

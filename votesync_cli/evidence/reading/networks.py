@@ -28,11 +28,13 @@ def read_networks(engine: Engine, project: ComposeProject, services: Sequence[Se
 def _read_own_ports(engine: Engine, project: ComposeProject, service: ServiceState) -> OpenPorts | None:
     """Return the sockets of a service, or None if they cannot be seen or if other programs use the same network."""
     declared = next((each for each in project.services if each.name == service.service), None)
-    if declared is None or service.state not in {"running", "paused"}:
+    if declared is None or engine.processes is None or service.state not in {"running", "paused"}:
         return None
     try:
-        ports = engine.read_open_ports(project, declared)
-        return None if ports is None or ports.scope == "shared" or engine.list_sidecars(project, service) else ports
+        ports = engine.processes.read_open_ports(project, declared)
+        if ports is None or ports.scope == "shared":
+            return None
+        return None if engine.containers and engine.containers.list_sidecars(project, service) else ports
     except VotesyncError:  # it was removed meanwhile
         log_suppressed_error()
         return None

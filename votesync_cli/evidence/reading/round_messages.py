@@ -34,7 +34,8 @@ def read_from_files(paths: Iterable[Path], offset: int, length: int) -> bytes:
 
 def read_from_project(engine: Engine, project: ComposeProject, offset: int, length: int) -> bytes:
     """Read a byte range of a cluster's file, from this machine or else from the hosts of its nodes."""
-    return read_from_files(project.outputs.values(), offset, length) or engine.read_remote_output(project, offset, 0.0)[:length]
+    data = read_from_files(project.outputs.values(), offset, length)
+    return engine.hosts.read_remote_output(project, offset, 0.0)[:length] if engine.hosts and not data else data
 
 
 def read_messages(read: ByteReader, view: RoundView, max_bytes: int = MAX_BYTES) -> list[Block] | None:

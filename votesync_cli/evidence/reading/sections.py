@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from itertools import chain
 
 from votesync_cli.advice import format_command
-from votesync_cli.cluster.engines.selection import find_capabilities
+from votesync_cli.cluster.engines.selection import REMOTE_ENGINES
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.earlier_runs import has_written, list_own_logs
 from votesync_cli.evidence.reading.evidence import RunEvidence
@@ -74,7 +74,7 @@ def _has_one_clock(run_evidence: RunEvidence) -> bool:
         return False
     is_known = run_evidence.is_original if run_evidence.is_live else run_evidence.run is not None
     runs = filter(None, (run_evidence.run, *run_evidence.earlier_runs))
-    return is_known and not any(find_capabilities(run.engine).has_remote_files for run in runs)
+    return is_known and not any(run.engine in REMOTE_ENGINES for run in runs)
 
 
 def _select_marker_lines(logs: LogFiles | ClusterLogs) -> dict[int, list[str]]:

@@ -117,7 +117,7 @@ class RunWatch:
 
     def _measure_quiet_seconds(self, services: Sequence[ServiceState], now: float) -> float:
         """Return for how long nothing has happened, or 0 if the file is not on this machine."""
-        if self._engine.capabilities.has_remote_files:
+        if self._engine.hosts:
             return 0.0
         return measure_quiet_seconds(self._project.output, services, now)
 

@@ -201,7 +201,7 @@ def open_run_afterwards(
 
 def _record_containers(engine: Engine, project: ComposeProject, run: store.Run, observed: Sequence[ServiceState]) -> None:
     """Record the nodes' containers, so that it shows if Compose replaces them. On other hosts, a log outlives its container."""
-    if engine.capabilities.has_remote_files:
+    if engine.hosts:
         return
     nodes = [each for each in observed or engine.observe(project) if each.role == "node"]
     if containers := {node.service: node.container for node in nodes if node.container}:

@@ -19,7 +19,7 @@ from node_runtime.recovery.remote_storage import RemoteStorage
 from node_runtime.recovery.survivors import LOCAL_DISK, OldJournal, count_voters, inspect_live_journal, locate_journal
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines import selection
-from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine
+from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, RemoteHosts
 from votesync_cli.cluster.engines.journal_facts import find_journal_place
 from votesync_cli.cluster.project.journal_place import Place
 from votesync_cli.cluster.project.journals import find_outputs, is_fresh
@@ -118,14 +118,15 @@ def _write_backup(
 
 def _locate_journals(engine: Engine, project: ComposeProject) -> list[OldJournal]:
     """Return the journals that the nodes use. Refuse a directory that does not lead to them, or has outdated keys."""
-    engine.restore_records(project)
+    if engine.hosts:
+        engine.hosts.restore_records(project)
     nodes = [service for service in engine.observe(project) if service.role == "node"]
     tag = read_node_config(project, project.nodes[0]).cluster_tag
-    if engine.capabilities.has_remote_files:
+    if engine.hosts:
         if not nodes:
             problem = "The journals on other hosts can only be read through their services, and there are none."
             raise CheckFailed(problem, f"Run {format_command('up')} first.")
-        volumes = {node.id: _open_volume(engine, project, node.service) for node in nodes}
+        volumes = {node.id: _open_volume(engine.hosts, project, node.service) for node in nodes}
         return [locate_journal(volume.as_storage(), tag, node, "data") for node, volume in volumes.items()]
     if find_journal_place(project) is Place.HOSTS:
         problem = f"Project {project.name} is on the swarm engine, so the journals on this machine may lack messages."
@@ -142,14 +143,14 @@ def _locate_journals(engine: Engine, project: ComposeProject) -> list[OldJournal
     return [locate_journal(LOCAL_DISK, tag, node, str(directory)) for node, directory in directories.items()]
 
 
-def _open_volume(engine: Engine, project: ComposeProject, name: str) -> RemoteStorage:
+def _open_volume(hosts: RemoteHosts, project: ComposeProject, name: str) -> RemoteStorage:
     def ask(method: Callable[..., Any], *arguments: object) -> Any:
         try:
             return method(project, name, *arguments)
         except VotesyncError as error:
             raise OSError(error.message.removesuffix(".")) from None
 
-    return RemoteStorage(partial(ask, engine.list_remote_files), partial(ask, engine.read_remote_file))
+    return RemoteStorage(partial(ask, hosts.list_remote_files), partial(ask, hosts.read_remote_file))
 
 
 def _find_end(engine: Engine, project: ComposeProject, journals: Sequence[OldJournal]) -> _LogEnd:
@@ -173,7 +174,7 @@ def _find_end(engine: Engine, project: ComposeProject, journals: Sequence[OldJou
 def _measure_files(engine: Engine, project: ComposeProject, journals: Sequence[OldJournal]) -> list[OldFile]:
     """Return the shared file, or those of its copies that can be reached."""
     places = [(LOCAL_DISK, str(path)) for path in find_outputs(project)]
-    if engine.capabilities.has_remote_files:
+    if engine.hosts:
         places = [(journal.storage, f"shared/{OUTPUT_FILE}") for journal in journals]
     files = []
     for storage, path in places:

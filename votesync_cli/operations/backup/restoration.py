@@ -169,7 +169,7 @@ def _prepare_project(global_options: GlobalOptions, manifest: Manifest, staging:
     if is_renamed:
         project.paths.cluster_id.unlink(missing_ok=True)
     original = replace(project, name=manifest.project)
-    was_on_hosts = selection.find_capabilities(manifest.engine).has_remote_files  # which may all be lost
+    was_on_hosts = manifest.engine in selection.REMOTE_ENGINES  # which may all be lost
     if is_renamed or (is_original_elsewhere and (not was_on_hosts or _has_cluster(manifest.engine, original))):
         mark_as_separate(project)
     elif identity and not was_on_hosts:
@@ -204,7 +204,7 @@ def _find_last_generation(engine_name: str, project: ComposeProject, manifest: M
     """Return the generation that the restored one follows. A swarm may have had later ones than the backup's."""
     swarm = None
     with suppress_and_log(VotesyncError), contextlib.closing(selection.connect_engine(engine_name)) as engine:
-        swarm = engine.inspect_hosts(project)
+        swarm = engine.hosts.inspect_hosts(project) if engine.hosts else None
     return max(manifest.generation, recovery.current_generation(project), swarm.discarded_generation if swarm else 0)
 
 
@@ -212,7 +212,7 @@ def _has_cluster(engine_name: str, project: ComposeProject, identity: str | None
     """Return whether an engine answers, and has journals or services with the project's name (and this `identity`, if any)."""
     with suppress_and_log(VotesyncError), contextlib.closing(selection.connect_engine(engine_name)) as engine:
         has_services = any(identity in {None, service.cluster_id} for service in engine.observe(project))
-        return has_services or engine.has_remote_journals(project)
+        return has_services or (engine.hosts is not None and engine.hosts.has_remote_journals(project))
     return False
 
 
@@ -221,7 +221,7 @@ def _require_free_name(engine_name: str, project: ComposeProject, identity: str 
         return
     flags = ProjectFlags(project.name, engine=engine_name)  # the directory may have lost its record of the engine
     removal = f"{format_command('down', flags)} in its directory. If you have moved that directory, move it back for this"
-    if selection.find_capabilities(engine_name).has_remote_files:
+    if engine_name in selection.REMOTE_ENGINES:
         removal = f"{format_command('down -v', flags)} in its directory. If that is lost, see docs/reference/swarm.md"
     raise _NameTaken(
         f"A cluster named {project.name} exists on the {engine_name} engine.",

@@ -103,7 +103,7 @@ def prepare_recovery(engine: Engine, project: ComposeProject, remains: Remains) 
     Raises: VotesyncError.
     """
     staging = RecoveryDir(project)
-    is_remote = engine.capabilities.has_remote_files
+    is_remote = engine.hosts is not None
     generation = recovery.current_generation(project) + 1
     old_keys = {node.name: authority_of(project).key_fingerprint(node.id) for node in project.nodes if project.is_secured}
     with convert_recovery_errors(project):
@@ -194,12 +194,13 @@ def install_recovery(
     is_requested = global_options.engine == plan.engine
     if next_engine := plan.engine if is_requested else selection.find_last_engine(project):
         selection.record_last_engine(project, next_engine)
-    for line in engine.discard_remote_data(project):  # with no service left, this only forgets the volumes on other hosts
-        print_progress(line)
+    if engine.hosts:
+        for line in engine.hosts.discard_remote_data(project):  # with no service left, this only forgets the volumes
+            print_progress(line)
     diagnose_project(engine, project).require(Intent.DISCARD)
     recovery.record_generation(project, plan.generation)
     with convert_recovery_errors(project):
-        journals.mark_recovered(project, {} if selection.find_capabilities(plan.engine).has_remote_files else plan.identities)
+        journals.mark_recovered(project, {} if plan.engine in selection.REMOTE_ENGINES else plan.identities)
         _install_journals(project, plan)
         for output in journals.find_outputs(project):
             if not file_starts_with(staging.output, output) and not (is_resumed and _continues(output, staging.output)):
@@ -302,7 +303,7 @@ def _install_histories(project: ComposeProject, plan: RecoveryPlan) -> None:
         _copy_durably(staged, history / staged.name)
         staged.unlink()
     # On other hosts, the clients get new volumes, whose histories would be copied over these.
-    if selection.find_capabilities(plan.engine).has_remote_files:
+    if plan.engine in selection.REMOTE_ENGINES:
         for path in history.glob("client_*.jsonl"):
             if path.suffixes == [".jsonl"]:
                 removal.move_data(project, path, path.with_suffix(f".generation-{plan.generation - 1}.jsonl"))

@@ -80,9 +80,13 @@ def read_remains(engine: Engine, project: ComposeProject, observed: Sequence[Ser
     configs = {node.id: read_node_config(project, node) for node in project.nodes}
     first_config = configs[project.nodes[0].id]
     with tempfile.TemporaryDirectory(prefix="votesync-recover-") as directory, convert_recovery_errors(project):
-        states = engine.fetch_states(project, Path(directory)) if observed else None
-        for problem in () if quick else engine.fetch_files(project):
-            print_progress(problem)
+        states = None
+        if engine.hosts:
+            if observed:
+                states = Path(directory)
+                engine.hosts.fetch_states(project, states)
+            for problem in () if quick else engine.hosts.fetch_files(project):
+                print_progress(problem)
         # The files are measured first, so that nodes which still write cannot make them look newer than the journals.
         files = [OldFile(LOCAL_DISK, str(path), path.stat().st_size) for path in find_outputs(project)]
         survivors = []

@@ -177,7 +177,7 @@ class ProjectRoute:
     def _open_route(self) -> Route:
         nodes = self._choose_nodes()
         wait_for_client_ports(self._engine, self._project)
-        if self._engine.capabilities.has_remote_files and not self._has_tunnels(nodes):
+        if self._engine.hosts and not self._has_tunnels(nodes):
             return CommandRoute(self._engine, self._project, self._choose_nodes, self._job)
         if self._project.node_kind.is_built_in:
             job = replace(self._job, timeout_hint=f"is a majority of the nodes running? See {format_command('status')}")
@@ -240,7 +240,7 @@ class ProjectRoute:
     def _locate_nodes(self, nodes: Sequence[Service]) -> ClusterLocation:
         """Return how this machine reaches these nodes. Raises: EnvironmentFault if their keys cannot be read."""
         project = self._project
-        is_remote = self._engine.capabilities.has_remote_files
+        is_remote = self._engine.hosts is not None
         states = {} if is_remote else {state.service: state for state in self._engine.observe(project)}
         first = states.get(nodes[0].name)
         credentials = read_client_credentials(self._engine, project, nodes[0])

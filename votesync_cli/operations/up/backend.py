@@ -98,6 +98,11 @@ class Backend(ABC):
         self.prepare_resources()
         stop_all(self.engine, self.project, find_misplaced_nodes(self.before))
 
+    def find_image_ids(self, *, dry_run: bool) -> Mapping[str, str]:
+        """Return the images that existing containers are compared with. Except in a `dry_run`, they are built first."""
+        containers = self.engine.containers
+        return containers.prepare_images(self.project, dry_run=dry_run) if containers and self.before else {}
+
     @abstractmethod
     def plan_steps(self) -> None:
         """Set `steps` to what has to happen to each service, after building the images that it is compared with."""

@@ -74,7 +74,7 @@ class ComposeBackend(Backend):
 
     def _ask_for_steps(self, *, dry_run: bool) -> Sequence[Operation]:
         """Find out what is going to happen, and return it. In a `dry_run`, the images have not been built."""
-        image_ids = self.engine.prepare_images(self.project, dry_run=dry_run) if self.before else {}
+        image_ids = self.find_image_ids(dry_run=dry_run)
         forecast = self.compose.forecast() if self.before else None
         self._is_guess = bool(self.before) and forecast is None
         if self._is_guess and dry_run:

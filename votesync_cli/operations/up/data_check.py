@@ -22,7 +22,7 @@ def choose_intent(engine: Engine, *, fresh: bool, wait: bool) -> Intent:
     """Return what `up` does with these options. Journals that are missing here cannot be replaced on other hosts."""
     if fresh:
         return Intent.DISCARD
-    return Intent.WAIT if wait or engine.capabilities.has_remote_files else Intent.APPLY
+    return Intent.WAIT if wait or engine.hosts else Intent.APPLY
 
 
 def check_data(engine: Engine, project: ComposeProject, before: Sequence[ServiceState], intent: Intent) -> list[removal.Move]:

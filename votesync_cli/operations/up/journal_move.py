@@ -24,16 +24,16 @@ def move_journals(engine: Engine, project: ComposeProject) -> Iterator[None]:
     If the block fails before any host has a journal, they stay on this machine and its engine. Raises: VotesyncError.
     """
     uploads.discard_draft(project)
-    is_remote = engine.capabilities.has_remote_files
+    hosts = engine.hosts
     has_journals = bool(uploads.find_local_journals(project))
-    is_leaving = is_remote and has_journals and find_journal_place(project, engine) in {Place.HERE, Place.WAITING}
-    if (is_leaving or not is_remote) and uploads.are_all_waiting(project):
+    is_leaving = hosts and has_journals and find_journal_place(project, engine) in {Place.HERE, Place.WAITING}
+    if (is_leaving or not hosts) and uploads.are_all_waiting(project):
         uploads.take_back_journals(project)
-    if not is_leaving:
+    if not (hosts and is_leaving):
         yield
         return
     print_progress(f"Moving the journals of {plural(len(uploads.find_local_journals(project)), 'node')} to the swarm's hosts")
-    for line in engine.discard_remote_data(project):  # an earlier attempt may have left older journals in the volumes
+    for line in hosts.discard_remote_data(project):  # an earlier attempt may have left older journals in the volumes
         print_progress(line)
     last_engine = selection.find_last_engine(project) or "docker"  # plain Compose records nothing
     uploads.stage_journals(project)

@@ -59,7 +59,7 @@ class PlannedBackend(Backend):
     """The steps of `up`, if votesync decides what to recreate. Working nodes are replaced one at a time."""
 
     def __init__(self, monitor: StartMonitor, before: Sequence[ServiceState], previous: ComposeProject) -> None:
-        self._is_deleted = not monitor.engine.capabilities.has_remote_files and _is_cluster_deleted(previous, before)
+        self._is_deleted = not monitor.engine.hosts and _is_cluster_deleted(previous, before)
         if self._is_deleted:  # its nodes still have their logs, and its finished clients would send nothing
             before = [replace(service, is_misplaced=True) for service in before]
         super().__init__(monitor, before, previous)
@@ -76,7 +76,7 @@ class PlannedBackend(Backend):
     def plan_steps(self) -> None:
         warn_of_other_version(self.engine, self.project)
         with self.monitor.pause_deadline():  # the images of a new cluster wait until the display shows its services
-            image_ids = self.engine.prepare_images(self.project) if self.before else None
+            image_ids = self.find_image_ids(dry_run=False)
         self.steps = plan(self.project, self.before, image_ids=image_ids)
         refuse_takeover(self.project, self.steps, self.before)
         has_same_security = self.previous.is_secured == self.project.is_secured
@@ -142,8 +142,9 @@ class PlannedBackend(Backend):
     def _retire_node(self, leaving: Sequence[Operation], node: int) -> None:
         """Remove a node that is no longer a member, and move its journal aside so that no node starts with it again."""
         service = node_service_name(node)
-        for line in self.engine.discard_remote_data(self.project, [service]):
-            print_progress(line)
+        if self.engine.hosts:
+            for line in self.engine.hosts.discard_remote_data(self.project, [service]):
+                print_progress(line)
         self._rollout.execute([step for step in leaving if step.service == service])
         removal.retire_journal(self.project, service, node)
 
@@ -167,8 +168,9 @@ class PlannedBackend(Backend):
 
     def predict_steps(self) -> Sequence[Operation]:
         warn_of_other_version(self.engine, self.project)
-        image_ids = self.engine.prepare_images(self.project, dry_run=True) if self.before else None
-        return plan(self.project, self.before, self.engine.describe_placement(self.project), image_ids)
+        image_ids = self.find_image_ids(dry_run=True)
+        placement = self.engine.hosts.describe_placement(self.project) if self.engine.hosts else {}
+        return plan(self.project, self.before, placement, image_ids)
 
     def recreate_services(self, steps: Sequence[Operation]) -> None:
         self.steps = steps

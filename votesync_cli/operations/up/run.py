@@ -64,14 +64,15 @@ class UpRun:
 
         The images are built and the ports are reserved first. So the data stays in place if a build fails or a port is taken.
         """
-        if not self._engine.capabilities.has_remote_files:  # other hosts are prepared for the data that they have
+        if not self._engine.hosts:  # other hosts are prepared for the data that they have
             with self.undo_on_failure():
                 self._backend.prepare_resources()
         release_spare_copy(self._project)
         removal.start_fresh(self._project, moves)
         self._moves = moves
-        for line in self._engine.discard_remote_data(self._project):
-            print_progress(line)
+        if self._engine.hosts:
+            for line in self._engine.hosts.discard_remote_data(self._project):
+                print_progress(line)
         create_mounted_directories(self._project, [source for source, target in moves if target.is_dir()])
 
     def plan_steps(self) -> None:
@@ -148,7 +149,7 @@ class UpRun:
             self._roll_back()
             if not self._backend.before:
                 selection.undo_engine_record(self._project)
-                if not self._engine.capabilities.has_remote_files:
+                if not self._engine.hosts:
                     removal.clear_member_count(self._project)
         except KeyboardInterrupt:
             raise Interrupted(
@@ -180,7 +181,7 @@ class UpRun:
     def _restore_files(self) -> None:
         """Undo `write_files`. The data that `--fresh` has moved stays aside if the nodes have written any, or are elsewhere."""
         is_fresh_start = self._moves is not None and (
-            self._engine.capabilities.has_remote_files or not removal.undo_fresh_start(self._project, self._moves)
+            self._engine.hosts or not removal.undo_fresh_start(self._project, self._moves)
         )
         if self._restore_compose_files is not None:
             self._restore_compose_files(is_fresh_start=is_fresh_start)

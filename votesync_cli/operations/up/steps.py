@@ -88,13 +88,13 @@ def start_cluster(
         except UsageError:
             record_update(draft.project, has_failed=True)
             raise
-        if not fresh and engine.restore_records(draft.project):
+        if not fresh and engine.hosts and engine.hosts.restore_records(draft.project):
             draft = draft_compose_file(global_options, options, force=force)
         backend = _begin_start(engine, global_options, draft, up_options)
-        if fresh:
-            engine.check_discard(backend.previous, starts_over=True)
-        else:
+        if not fresh:
             backend.check_update(up_options)
+        elif engine.hosts:
+            engine.hosts.check_discard(backend.previous, starts_over=True)
         moves = check_data(engine, draft.project, backend.before, choose_intent(engine, fresh=fresh, wait=wait))
         is_first = not backend.before and not store.project_runs(draft.project)
         if fresh and backend.before:
@@ -106,8 +106,10 @@ def start_cluster(
         with move_journals(engine, draft.project):
             run.plan_steps()
             nodes = run.start_services(draft.old_text)
-        engine.record_start(draft.project, are_nodes_ready=wait)
-        engine.remove_replaced_images(draft.project)
+        if engine.hosts:
+            engine.hosts.record_start(draft.project, are_nodes_ready=wait)
+        if engine.containers:
+            engine.containers.remove_replaced_images(draft.project)
         return _report_result(backend, nodes, run.file_watch, is_first=is_first)
 
 
@@ -117,7 +119,8 @@ def _remove_old_cluster(backend: Backend) -> None:
         try:
             with record_failed_update(backend.project):
                 create_mounted_directories(backend.project)  # the engine checks that it sees them
-                stack.enter_context(backend.engine.prepare_next_cluster(backend.project))
+                if backend.engine.containers:
+                    stack.enter_context(backend.engine.containers.prepare_next_cluster(backend.project))
         except VotesyncError:
             print_progress("Nothing was stopped or moved. The services and the file are still those of the old code.")
             raise
@@ -164,7 +167,8 @@ def predict_fresh_start(engine: Engine, global_options: GlobalOptions, draft: Co
     """
     backend = _begin_start(engine, global_options, draft, UpOptions())
     try:
-        engine.check_discard(backend.previous, starts_over=True)
+        if engine.hosts:
+            engine.hosts.check_discard(backend.previous, starts_over=True)
         moves = check_data(engine, draft.project, backend.before, Intent.DISCARD)
     except VotesyncError as error:
         print_note(f"`up` would refuse. {error.message} {error.hint}")
@@ -173,7 +177,7 @@ def predict_fresh_start(engine: Engine, global_options: GlobalOptions, draft: Co
         print_progress(f"Would stop and start {', '.join(dependencies)}, which the cluster depends on.")
     for move in moves:
         print_progress(f"Would move {describe_move(draft.project, *move)}.")
-    if engine.capabilities.has_remote_files:
+    if engine.hosts:
         print_progress("Would move the nodes' data aside on their hosts.")
     removals = [Operation("remove", each.service, each.role, "--fresh") for each in sort_for_removal(backend.before)]
     return [*removals, *choose_backend(backend.monitor, (), backend.previous).predict_steps()]

@@ -99,7 +99,9 @@ def test_a_client_may_wait_while_the_file_grows(tmp_path):
             project.output.write_text(next(contents, "abcd"))
 
     contents = iter(["a"])
-    assert WritingCluster(tmp_path, UP_TO_DATE).list_failures(event("invoke")) == []
+    cluster = WritingCluster(tmp_path, UP_TO_DATE)
+    cluster.hosts = cluster
+    assert cluster.list_failures(event("invoke")) == []
 
 
 def test_a_killed_client_waits_for_no_answer(tmp_path):

@@ -31,12 +31,15 @@ class Solution(Nodes):
         self.text = b""
         self.exits = {}
 
-    def fetch_files(self, project):
-        if any(call.startswith(("unpause", "start")) for call in self.calls):
+    def observe(self, project):
+        self.write_file(project)
+        return super().observe(project)
+
+    def write_file(self, project):
+        if any(call.startswith(("unpause", "start node")) for call in self.calls):
             project.output.write_bytes(self.text)
             for name, code in self.exits.items():
                 self._call("exit", name, "exited", code)
-        return ()
 
     def connect_to_node(self, *_):
         pytest.fail("such a node might write a request into the file")
@@ -242,9 +245,8 @@ def test_nodes_that_write_on_without_a_separator_are_not_called_stuck(solution):
     def append_message(project):
         solution.text += OPEN_ROUND
         project.output.write_bytes(solution.text)
-        return ()
 
-    solution.fetch_files = append_message
+    solution.write_file = append_message
     verdict = solution.judge("--drain", "5.5s", code=None)
     assert verdict["stalled"] is False
     assert verdict["doubts"][-1].startswith("the file still grew, but no round ended after the last pause.")

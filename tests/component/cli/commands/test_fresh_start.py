@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from tests.support.cli import votesync
+from tests.support.memory_engine import MemoryContainers, MemorySwarm
 from tests.support.other_disk import mount_again
 from tests.support.printing_nodes import NODE, ROUNDS, start_project
 from tests.support.verify_builders import file_of
@@ -50,7 +51,7 @@ def test_nothing_stops_if_the_file_cannot_be_moved(lab):
 def test_a_program_that_ignores_sigterm_is_killed_unless_the_compose_file_gives_it_time(lab, keys, call):
     """Waiting for such a program only delays the start, unless the user has asked for the time or for a hook."""
     lab.project.file.write_text(COMPOSE.replace("x-votesync", f"{keys} x-votesync"), "utf-8")
-    lab.ignoring_sigterm = {"client0"}
+    lab.containers = MemoryContainers(lab, ignoring_sigterm={"client0"})
     lab.run("up", "--fresh", "--no-wait")
     assert lab.calls[0] == call
 
@@ -172,7 +173,8 @@ def test_tail_marks_the_rounds_that_verify_calls_unsorted(lab, first, second, ve
 
 
 def test_down_takes_the_engine_s_records_over_before_it_stops_anything(lab):
-    lab.restore_records = lambda _, takes_over=False: lab.calls.append(f"restore the records, {takes_over=}")
+    lab.hosts = MemorySwarm()
+    lab.hosts.restore_records = lambda _, takes_over=False: lab.calls.append(f"restore the records, {takes_over=}")
     lab.run("down")
     assert lab.calls[:2] == ["restore the records, takes_over=True", "stop client0"]
 

@@ -9,6 +9,7 @@ from dataclasses import replace
 import pytest
 
 from tests.support.cli import votesync
+from tests.support.memory_engine import MemoryContainers
 from tests.support.printing_nodes import NODE, ROUNDS, TRACEBACK, start_project
 from tests.support.verify_builders import blocks, file_of
 from votesync_cli.errors import CommandFailed, UsageError
@@ -279,9 +280,10 @@ def test_after_a_failed_build_nothing_is_tested_until_one_succeeds(lab, command,
     if is_removed:
         lab.run("down")
     piped = votesync(lab.project.directory, "verify").stdout
-    lab.prepare = lab.prepare_images = lab.prepare_next_cluster = fail
+    lab.containers = MemoryContainers(lab)
+    lab.prepare = lab.containers.prepare_images = lab.containers.prepare_next_cluster = fail
     assert "The build has failed." in lab.run(*command.split(), code=1)
-    del lab.prepare, lab.prepare_images, lab.prepare_next_cluster
+    del lab.prepare, lab.containers.prepare_images, lab.containers.prepare_next_cluster
     assert read_totals(lab)["outcome"] == "not-tested"
     assert show(lab).startswith("Not tested. The last start failed before any new code ran")
     assert "Not tested. The last start failed" in show(lab, "wait", code=None)

@@ -6,6 +6,7 @@ import time
 
 import pytest
 
+from tests.support.memory_engine import MemoryContainers
 from tests.support.printing_nodes import NODE, ROUNDS, start_project
 from tests.support.verify_builders import file_of
 from votesync_cli.cluster.deploy.exits import save_output
@@ -98,7 +99,8 @@ def test_nobody_is_blamed_for_not_reaching_a_node_that_does_not_run(lab, fields)
 @pytest.mark.parametrize(("scope", "sidecars"), [("shared", []), ("container", ["proxy"])])
 def test_the_counters_of_a_shared_network_are_left_out(lab, scope, sidecars):
     let_node1_fail(lab, scope)
-    lab.list_sidecars = lambda *_: sidecars
+    lab.containers = MemoryContainers(lab)
+    lab.containers.list_sidecars = lambda *_: sidecars
     said = lab.run("verify", code=3)
     assert "SERVICE STATE LAST LINE" in said
     assert "failing" not in said

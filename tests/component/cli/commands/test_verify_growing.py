@@ -5,7 +5,7 @@ import threading
 import pytest
 
 from tests.support.local_projects import node, project
-from tests.support.memory_engine import MemoryEngine
+from tests.support.memory_engine import MemorySwarm
 from tests.support.verify_builders import file_of, good_rounds, write_histories
 from tests.support.waiting import LIMIT
 from votesync_cli.evidence.reading.checking import read_for_checker
@@ -41,7 +41,7 @@ def write(project, node, rounds):
 
 def test_the_copy_is_chosen_after_the_histories_are_measured(copies):
     """Otherwise, the furthest copy may have fallen behind what was acknowledged."""
-    engine, steps = MemoryEngine(), iter([(0, 5), (1, 6)])
+    engine, steps = MemorySwarm(), iter([(0, 5), (1, 6)])
 
     def fetch(_):
         node, rounds = next(steps)

@@ -6,7 +6,7 @@ import pytest
 
 from node_runtime import platform
 from node_runtime.net.faults.store import save_faults
-from tests.support.memory_engine import MemoryEngine
+from tests.support.memory_engine import MemoryEngine, MemorySwarm
 from tests.support.sketches import (
     DATA,
     FILE,
@@ -17,7 +17,6 @@ from tests.support.sketches import (
     node_state,
     sketch_project,
 )
-from votesync_cli.cluster.engines import swarm
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.project.node_kinds import EDITED, LINKED
 from votesync_cli.cluster.project.services import BUILT_IN, Build
@@ -108,9 +107,7 @@ def test_the_options_decide_what_up_needs_of_the_data(options, intent):
 
 
 def test_on_a_swarm_no_wait_skips_no_check():
-    engine = MemoryEngine()
-    engine.capabilities = swarm.CAPABILITIES
-    assert choose_intent(engine, fresh=False, wait=False) is Intent.WAIT
+    assert choose_intent(MemorySwarm(), fresh=False, wait=False) is Intent.WAIT
 
 
 def test_a_new_cluster_is_refused_on_a_file_system_without_pwrite(tmp_path, monkeypatch):

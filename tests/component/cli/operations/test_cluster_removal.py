@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.support.memory_engine import MemoryEngine
+from tests.support.memory_engine import MemoryContainers, MemoryEngine, MemorySwarm
 from tests.support.sketches import (
     DATA,
     FILE,
@@ -58,13 +58,13 @@ def list_signals(engine):
 )
 def test_clients_end_before_nodes_and_only_a_program_that_ignores_sigterm_is_killed(engine, project, ignoring, calls):
     """A client may need its node while it stops, and waiting for a program that ignores the signal gains nothing."""
-    engine.ignoring_sigterm = ignoring
+    engine.containers = MemoryContainers(engine, ignoring_sigterm=ignoring)
     remove_cluster(engine, project)
     assert list_signals(engine) == calls
 
 
 def test_a_service_that_cannot_be_killed_is_stopped(engine, project):
-    engine.ignoring_sigterm = {"client_1"}
+    engine.containers = MemoryContainers(engine, ignoring_sigterm={"client_1"})
     engine.faults["kill client_1"] = CommandFailed("client_1 is restarting.", "Try again.")
     remove_cluster(engine, project)
     assert list_signals(engine) == ["kill client_1", "stop client_1", "stop cluster_sync_1"]
@@ -94,15 +94,17 @@ def test_down_without_nodes_records_no_run(project):
 
 
 def test_down_keeps_the_data_of_the_nodes(engine, project, tmp_path):
+    engine.hosts = MemorySwarm()
     remove_cluster(engine, project)
     assert (tmp_path / FIRST / "term").exists()
-    assert "discard lab" not in engine.calls
+    assert "discard lab" not in engine.hosts.calls
 
 
 def test_down_with_volumes_deletes_the_data_here_and_on_other_hosts(engine, project, tmp_path):
+    engine.hosts = MemorySwarm()
     remove_cluster(engine, project, volumes=True)
     assert not (tmp_path / FIRST).exists()
-    assert "discard lab" in engine.calls
+    assert "discard lab" in engine.hosts.calls
 
 
 def test_down_with_volumes_deletes_nothing_without_a_compose_file(tmp_path):
@@ -132,9 +134,9 @@ def test_down_separates_the_run_from_a_backup_that_was_made_with_hard_links(engi
     assert (tmp_path / "settings.json").stat().st_nlink == 1
 
 
-class EngineWithCompose(MemoryEngine):
+class ComposedContainers(MemoryContainers):
     def choose_compose(self, project, *, has_composed):
-        return SimpleNamespace(stop=lambda names: self.calls.append(f"stop {' '.join(names)} through Compose"))
+        return SimpleNamespace(stop=lambda names: self.engine.calls.append(f"stop {' '.join(names)} through Compose"))
 
 
 @pytest.mark.parametrize(
@@ -151,7 +153,8 @@ class EngineWithCompose(MemoryEngine):
 def test_down_stops_a_dependency_only_together_with_a_cluster(tmp_path, existing, calls):
     graph = DependencyGraph({"cluster_sync_1": {"db": STARTED}})
     project = sketch_project(tmp_path, 1, WITHOUT_PEERS, dependencies=graph, other_services=("db",))
-    engine = EngineWithCompose()
+    engine = MemoryEngine()
+    engine.containers = ComposedContainers(engine)
     engine.services.update(existing)
     remove_cluster(engine, project, record=False)
     assert list_signals(engine) == calls

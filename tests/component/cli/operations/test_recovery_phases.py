@@ -189,7 +189,7 @@ def test_a_recovery_is_refused_before_it_begins_if_the_data_belongs_to_root():
 def test_on_a_swarm_the_state_files_of_the_hosts_say_who_can_vote(tmp_path):
     class Hosts(MemorySwarm):
         def fetch_states(self, project, target):
-            return volumes
+            shutil.copytree(volumes, target, dirs_exist_ok=True)
 
     project = make_four_nodes(tmp_path / "lab")
     volumes = shutil.copytree(project.paths.data, tmp_path / "volumes")

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from tests.support.cli import votesync
-from tests.support.memory_engine import MemoryEngine
+from tests.support.memory_engine import MemoryContainers, MemoryEngine
 from votesync_cli.advice import ProjectFlags, advise_for, format_retry
 from votesync_cli.chaos.inject import inject_fault
 from votesync_cli.cluster.engines.base import ServiceState
@@ -46,12 +46,13 @@ class MemoryCompose:
             self.engine.create(self.project, self.project.service(name))
 
 
+class ComposedContainers(MemoryContainers):
+    def choose_compose(self, project, has_composed):
+        return MemoryCompose(self.engine, project)
+
+
 class DockerInMemory(MemoryEngine):
     name = "docker"
-    is_composed = False
-
-    def choose_compose(self, project, has_composed):
-        return MemoryCompose(self, project) if self.is_composed else None
 
     def make_outdated(self):
         self.services = {name: replace(service, config_hash="old") for name, service in self.services.items()}
@@ -60,7 +61,7 @@ class DockerInMemory(MemoryEngine):
 @pytest.fixture
 def engine(tmp_path, monkeypatch, is_composed):
     engine = DockerInMemory()
-    engine.is_composed = is_composed
+    engine.containers = ComposedContainers(engine) if is_composed else None
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(steps, "open_engine", lambda *_: contextlib.nullcontext(engine))
     return engine

@@ -20,15 +20,17 @@ from docker.api.client import APIClient
 
 from votesync_cli.advice import ProjectFlags, format_command, format_retry
 from votesync_cli.cluster.engines.base import (
+    Containers,
     Creation,
     Engine,
     ExecResult,
     LineFilter,
     LogLine,
+    Processes,
     ServiceState,
     already_exists_error,
 )
-from votesync_cli.cluster.engines.docker import CAPABILITIES, labels
+from votesync_cli.cluster.engines.docker import labels
 from votesync_cli.cluster.engines.docker.compose_refusal import blame_on_refusal
 from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool, find_compose_tool
 from votesync_cli.cluster.engines.docker.config_hash import ComposeHashes
@@ -100,15 +102,16 @@ def _has_composed(containers: Sequence[Summary]) -> bool:
     return any(labels.HASH not in each["Labels"] for each in containers)
 
 
-class DockerEngine(Engine):
+class DockerEngine(Engine, Containers, Processes):
     """`Engine` for a Docker Engine; use `DockerEngine.connect()` to get one."""
 
     name = "docker"
-    capabilities = CAPABILITIES
     parallel_limit = 8
 
     def __init__(self, api: APIClient, isolation: Isolation, *, shares_kernel: bool) -> None:
         """`shares_kernel`: containers run directly on this machine, not in a virtual machine or elsewhere."""
+        self.containers = self
+        self.processes = self
         self._isolation = isolation
         self._api: Any = api  # the stubs have no types for much of it
         self._prepared_images: tuple[ComposeProject, Mapping[str, str]] | None = None
@@ -116,7 +119,7 @@ class DockerEngine(Engine):
         self._shares_kernel = shares_kernel
         # The containers whose admin socket was reached without `docker exec`. That depends on each one's user and group.
         self._reached_directly: set[str] = set()
-        self._containers = ContainerFinder(api)
+        self._finder = ContainerFinder(api)
         self._custom_nodes = CustomNodeConnector(api, may_have_route=shares_kernel and not isolation.rootless)
         self._compose_hashes: ComposeHashes | None = None
         self._hashes_lock = threading.Lock()
@@ -154,7 +157,7 @@ class DockerEngine(Engine):
 
     def check_start(self, project: ComposeProject, *, needs_hashes: bool = True) -> None:
         with ThreadPoolExecutor() as pool:  # Docker's tools need a moment to start, so those for later steps run meanwhile
-            listing = pool.submit(self._containers.list_labelled, project)
+            listing = pool.submit(self._finder.list_labelled, project)
             early: list[Future[Any]] = [pool.submit(self._ask_for_hashes, project, listing.result)] if needs_hashes else []
             if project.node_kind.is_hand_written and any(service.build for service in project.services):
                 early.append(pool.submit(has_buildkit, self._api))
@@ -164,7 +167,7 @@ class DockerEngine(Engine):
             answer.result()
         if refusal is not None and project.start_obstacle is not None:
             raise blame_on_refusal(project.start_obstacle, refusal)
-        ours = self._containers.select_ours(project, listing.result())
+        ours = self._finder.select_ours(project, listing.result())
         if self.choose_compose(project, has_composed=_has_composed(ours)) is None:
             if refusal is not None:
                 print_warning(f"{refusal.message} So votesync creates the containers, from the keys that it knows.")
@@ -191,7 +194,7 @@ class DockerEngine(Engine):
         if compose is None or project.start_obstacle is not None:
             return compose
         if compose not in self._is_starter:
-            has_composed = has_composed or _has_composed(self._containers.list_ours(project))
+            has_composed = has_composed or _has_composed(self._finder.list_ours(project))
             # `refusal` runs Compose, so it is read only if the answer depends on it.
             is_suited = has_composed or (not self.needs_own_containers(project) and compose.refusal is None)
             self._is_starter[compose] = is_suited and not self._needs_takeover(project)
@@ -211,7 +214,7 @@ class DockerEngine(Engine):
 
     def _find_compose_tool(self, project: ComposeProject) -> ComposeTool | None:
         if self._compose_tool is None or self._compose_tool[0] is not project:
-            self._compose_tool = project, find_compose_tool(project, self._containers)
+            self._compose_tool = project, find_compose_tool(project, self._finder)
         return self._compose_tool[1]
 
     def prepare(self, project: ComposeProject) -> None:
@@ -254,10 +257,10 @@ class DockerEngine(Engine):
         if dry_run:
             return predict_images(self._api, project)
         if self._prepared_images is None or self._prepared_images[0] is not project:
-            labelled = self._containers.list_labelled(project)
+            labelled = self._finder.list_labelled(project)
             _check_name_conflict(project, labelled)
             check_mounts(self._api, project, is_snap=self._isolation.is_snap)
-            existing = [] if self._is_replacing_cluster else self._containers.select_ours(project, labelled)
+            existing = [] if self._is_replacing_cluster else self._finder.select_ours(project, labelled)
             compose = self._find_compose_tool(project)  # it also builds for the containers that votesync creates
             if compose is None or compose.refusal is not None:
                 self._prepared_images = project, ensure_images(self._api, project, existing)
@@ -311,10 +314,10 @@ class DockerEngine(Engine):
             with translate_sdk_errors(f"create {service.name}"):
                 container = str(self._api.create_container_from_config(request, name)["Id"])
         except EnvironmentFault:
-            if self._containers.list_ours(project, [service.name]):  # it has taken the name
+            if self._finder.list_ours(project, [service.name]):  # it has taken the name
                 raise already_exists_error(service.name) from None
             raise
-        self._containers.add_created(project, service.name, container)
+        self._finder.add_created(project, service.name, container)
         return container
 
     def start(self, project: ComposeProject, name: str) -> None:
@@ -325,9 +328,9 @@ class DockerEngine(Engine):
 
     def can_skip_grace_period(self, project: ComposeProject, name: str) -> bool:
         with suppress_and_log(CommandFailed, EnvironmentFault), translate_sdk_errors(f"list the processes of {name}"):
-            replicas = self._containers.find_replicas(project, name) if self._is_replacing_cluster else []
+            replicas = self._finder.find_replicas(project, name) if self._is_replacing_cluster else []
             if len(replicas) == 1:
-                inspected = self._containers.inspect(replicas[0])
+                inspected = self._finder.inspect(replicas[0])
                 if ignores_sigterm(self._api, inspected):
                     return True
                 watch_node_js(self._api, inspected)  # only the stop itself shows whether Node.js ignores it
@@ -348,26 +351,26 @@ class DockerEngine(Engine):
         self._call_sdk("unpause", project, name)
 
     def remove(self, project: ComposeProject, name: str) -> None:
-        listed = self._containers.get_listed_id(project, name)
+        listed = self._finder.get_listed_id(project, name)
         if listed and self._remove(project, listed, name):
             return
-        for summary in self._containers.find_replicas(project, name):
+        for summary in self._finder.find_replicas(project, name):
             self._remove(project, str(summary["Id"]), name)
 
     def remove_for_recreation(self, project: ComposeProject, name: str) -> None:
         """Remove a service's container, and keep its volumes for the next one, as Compose does."""
-        for summary in self._containers.find_replicas(project, name):
+        for summary in self._finder.find_replicas(project, name):
             with translate_sdk_errors(f"remove {name}", ignore=GONE_STATUSES):
                 mounts = self._api.inspect_container(summary["Id"]).get("Mounts") or ()
                 self._kept_volumes[name] = {each["Destination"]: each["Name"] for each in mounts if each["Type"] == "volume"}
-                self._containers.remove(project, summary["Id"], self.remove_for_recreation, with_volumes=False)
+                self._finder.remove(project, summary["Id"], self.remove_for_recreation, with_volumes=False)
 
     def remove_replaced_images(self, project: ComposeProject) -> None:
         remove_replaced_images(self._api, project)
 
     def teardown(self, project: ComposeProject) -> Sequence[str]:
         """Remove what is left: jobs, one-off containers, the image's tags, and the networks unless somebody else uses them."""
-        containers = self._containers.list_labelled(project)
+        containers = self._finder.list_labelled(project)
         ours = [each for each in containers if labels.is_ours(project, each) or labels.is_started_job(project, each)]
         removed = [get_container_name(summary) for summary in ours]
         for summary in ours:
@@ -391,7 +394,7 @@ class DockerEngine(Engine):
         """Remove the project's networks that no other container uses, and return their names."""
         removed = []
         for network in self._list_networks(project, only_default=not project.node_kind.is_hand_written):
-            users = {get_container_name(summary) for summary in self._containers.list_on_network(network["Name"])}
+            users = {get_container_name(summary) for summary in self._finder.list_on_network(network["Name"])}
             if guests := sorted(users.difference(removed_containers)):
                 print_note(f"The network {network['Name']} was kept, because it is used by {', '.join(guests)}.")
                 continue
@@ -408,14 +411,14 @@ class DockerEngine(Engine):
         return self._observe(project, asks_compose=True)
 
     def list_other_containers(self, project: ComposeProject) -> Sequence[str]:
-        return sorted(map(get_container_name, self._containers.list_others_running(project)))
+        return sorted(map(get_container_name, self._finder.list_others_running(project)))
 
     def list_sidecars(self, project: ComposeProject, service: ServiceState) -> Sequence[str]:
-        modes = self._containers.list_running_services(project)
+        modes = self._finder.list_running_services(project)
         return sorted(name for name, mode in modes.items() if mode.startswith(f"container:{service.container}"))
 
     def read_creation(self, project: ComposeProject, name: str) -> Creation:
-        inspected = self._containers.inspect(self._containers.find(project, name))
+        inspected = self._finder.inspect(self._finder.find(project, name))
         environment = container_environment(inspected)
         target = environment.get("PORT", "")
         bindings = ((inspected.get("HostConfig") or {}).get("PortBindings") or {}).get(f"{target}/tcp") or ()
@@ -425,7 +428,7 @@ class DockerEngine(Engine):
 
     def _observe(self, project: ComposeProject, *, asks_compose: bool) -> Sequence[ServiceState]:
         network = labels.network_name(project)
-        by_service = self._containers.list_by_service(project)
+        by_service = self._finder.list_by_service(project)
         with translate_sdk_errors("list the networks"):
             network_ids = [each["Id"] for each in self._api.networks(names=[network]) if each["Name"] == network]
         services = []
@@ -461,28 +464,28 @@ class DockerEngine(Engine):
     ) -> Iterator[LogLine]:
         def list_containers() -> Mapping[LogSource, bool]:
             if len(names) == 1 and not follow:  # a recording reads the services one by one
-                summaries = self._containers.find_replicas(project, names[0])
+                summaries = self._finder.find_replicas(project, names[0])
             else:
-                summaries = self._containers.list_ours(project, names)
+                summaries = self._finder.list_ours(project, names)
             return {LogSource.of(each): each.get("State") in {"running", "paused", "restarting"} for each in summaries}
 
         logs = ContainerLogs(self._api, list_containers, self._find_kept_logs(project, names), line_filter)
         yield from logs.follow(since, on_caught_up) if follow else logs.history(since)
 
     def last_lines(self, project: ComposeProject, name: str, count: int) -> Sequence[str]:
-        return [line.line for line in read_log(self._api, LogSource.of(self._containers.find(project, name)), tail=count)]
+        return [line.line for line in read_log(self._api, LogSource.of(self._finder.find(project, name)), tail=count)]
 
     def raw_log(self, project: ComposeProject, name: str) -> Iterator[bytes]:
         if kept := self._find_kept_logs(project, [name]):
             return read_log_file(kept[name])
-        return raw_log(name, lambda: self._containers.act_on(project, name, partial(request_log, self._api)))
+        return raw_log(name, lambda: self._finder.act_on(project, name, partial(request_log, self._api)))
 
     def _find_kept_logs(self, project: ComposeProject, names: Sequence[str]) -> dict[str, Path]:
         """Return the files in which those of these services that print sentences keep their vote logs."""
         if not may_keep_logs(project):
             return {}
         environments = {}
-        for summary in (each for name in names for each in self._containers.find_replicas(project, name)):
+        for summary in (each for name in names for each in self._finder.find_replicas(project, name)):
             with translate_sdk_errors(f"inspect {labelled_service(summary)}", ignore=[404]):  # removed meanwhile
                 environments[labelled_service(summary)] = container_environment(self._api.inspect_container(summary["Id"]))
         return {name: path for name in names if (path := find_kept_log(project, name, environments.get(name)))}
@@ -490,14 +493,14 @@ class DockerEngine(Engine):
     def run_command(
         self, project: ComposeProject, name: str, command: Sequence[str], stdin: bytes = b"", timeout: float = 10.0
     ) -> ExecResult:
-        container = str(self._containers.find(project, name)["Id"])
+        container = str(self._finder.find(project, name)["Id"])
         return exec_in_container(self._api, container, name, command, stdin, timeout)
 
     def connect_to_node(self, project: ComposeProject, node: Service) -> socket.socket:
-        summary = self._containers.find(project, node.name)
+        summary = self._finder.find(project, node.name)
         if project.node_kind.is_built_in:
             return connect_through_exec(self._api, str(summary["Id"]), node, node.client_address)
-        links = self._containers.find_replicas(project, project.links.name) if project.links else []
+        links = self._finder.find_replicas(project, project.links.name) if project.links else []
         running_links = next((str(each["Id"]) for each in links if each.get("State") == "running"), None)
         ports = self.read_open_ports(project, node) if project.node_kind.is_hand_written else None
         return self._custom_nodes.connect(project, node, summary, running_links, ports)
@@ -506,7 +509,7 @@ class DockerEngine(Engine):
         if not self._shares_kernel:
             return None
         with translate_sdk_errors(f"inspect {node.name}"):
-            return read_container_ports(self._containers.inspect(self._containers.find(project, node.name)), node)
+            return read_container_ports(self._finder.inspect(self._finder.find(project, node.name)), node)
 
     def run_lease_holder(self, project: ComposeProject, program: str) -> contextlib.AbstractContextManager[socket.socket]:
         return run_lease_container(self._api, project, self._isolation, program)
@@ -518,12 +521,12 @@ class DockerEngine(Engine):
 
         Raises: CommandFailed if the node does not run or does not answer, TimedOut, EnvironmentFault.
         """
-        summary = self._containers.find(project, name)
+        summary = self._finder.find(project, name)
         if summary.get("State") == "paused":
             raise error_from_text("is paused", f"query {name}")
         container = str(summary["Id"])
         if self._shares_kernel and summary.get("State") == "running":
-            inspected = self._containers.inspect(summary)
+            inspected = self._finder.inspect(summary)
             environment = container_environment(inspected)
             answer = ask_directly(inspected["State"]["Pid"], environment.get("DATA_DIR", "/data"), name, request, timeout)
             if answer is not None:
@@ -539,7 +542,7 @@ class DockerEngine(Engine):
     def _call_sdk(self, method: str, project: ComposeProject, name: str, **options: object) -> None:
         """Call the SDK's method of this name for a service's container."""
         with translate_sdk_errors(f"{method} {name}"):
-            self._containers.act_on(project, name, partial(getattr(self._api, method), **options))
+            self._finder.act_on(project, name, partial(getattr(self._api, method), **options))
 
     def _find_compose_hashes(self, project: ComposeProject, name: str) -> Iterator[str]:
         """Yield the hashes that the installed versions of Compose give a service."""
@@ -568,7 +571,7 @@ class DockerEngine(Engine):
         """Remove a container, or return False if it is gone. Its anonymous volumes go only if the file is votesync's."""
         is_generated = bool(project.services) and not project.node_kind.is_hand_written
         with translate_sdk_errors(f"remove {service}", ignore=GONE_STATUSES):
-            self._containers.remove(project, container, self.remove, with_volumes=is_generated)
+            self._finder.remove(project, container, self.remove, with_volumes=is_generated)
             return True
         return False
 

@@ -62,7 +62,7 @@ def _remove_helper(api: Any, container: str, name: str) -> None:
 
 @contextlib.contextmanager
 def run_lease_container(api: Any, project: ComposeProject, isolation: Isolation, program: str) -> Iterator[socket.socket]:
-    """Implement `Engine.run_lease_holder`. The file usually belongs to root, so the user cannot take a lease on it."""
+    """Implement `Processes.run_lease_holder`. The file usually belongs to root, so the user cannot take a lease on it."""
     mount = {"Type": "bind", "Source": engine_path(project, project.output.parent), "Target": "/shared", "ReadOnly": True}
     settings = {
         "Entrypoint": [*ANY_PYTHON, "-I", "-S", "-c", program, f"/shared/{project.output.name}"],

@@ -35,12 +35,13 @@ from votesync_cli.cluster.engines.base import (
     ExecResult,
     LineFilter,
     LogLine,
+    Processes,
     ServiceState,
     already_exists_error,
     no_response_error,
 )
 from votesync_cli.cluster.engines.kept_logs import find_kept_log, read_log_file
-from votesync_cli.cluster.engines.local import CAPABILITIES, services
+from votesync_cli.cluster.engines.local import services
 from votesync_cli.cluster.engines.local.lifecycle import Lifecycle, as_user
 from votesync_cli.cluster.engines.local.links import separate_links
 from votesync_cli.cluster.engines.local.listening import read_process_ports
@@ -75,13 +76,14 @@ _LOCK_WAIT = 10.0  # seconds that a command waits for another one to finish its 
 _HEALTH_TIMEOUT = 1.0  # seconds; a healthy node answers in a few milliseconds
 
 
-class LocalEngine(Engine):
+class LocalEngine(Engine, Processes):
     """`Engine` for processes on loopback. It keeps the ports that it chose reserved until `close`."""
 
     name = "local"
-    capabilities = CAPABILITIES
+    is_loopback_only = True
 
     def __init__(self) -> None:
+        self.processes = self
         self._reservations = PortReservations()
 
     def close(self) -> None:

@@ -4,7 +4,3 @@
 project can run, `placement` where, and `first_start` when a node may start with an empty journal. `mirror` and `logs` copy
 files and logs to this machine.
 """
-
-from votesync_cli.cluster.engines.capabilities import Capabilities
-
-CAPABILITIES = Capabilities(has_remote_files=True)

@@ -25,11 +25,12 @@ from votesync_cli.cluster.engines.base import (
     ExecResult,
     LineFilter,
     LogLine,
+    RemoteHosts,
     ServiceState,
     already_exists_error,
 )
 from votesync_cli.cluster.engines.polling import query_in_parallel
-from votesync_cli.cluster.engines.swarm import CAPABILITIES, labels, mirror, placement, preflight, recovery
+from votesync_cli.cluster.engines.swarm import labels, mirror, placement, preflight, recovery
 from votesync_cli.cluster.engines.swarm.create import (
     CODE_PATH,
     SECRETS_DIR,
@@ -64,13 +65,13 @@ _CLIENT_PORT_OFFSET = 100  # between the supervisor ports of node 0 and client 0
 _HOST_DOWN = "its host {} is down, or cut off from the swarm."
 
 
-class SwarmEngine(Engine):
+class SwarmEngine(Engine, RemoteHosts):
     """`Engine` for the hosts of a Docker Swarm."""
 
     name = "swarm"
-    capabilities = CAPABILITIES
 
     def __init__(self, manager: SwarmManager) -> None:
+        self.hosts = self
         self.manager = manager
         self.supervisors = Supervisors(manager)
         self.first_starts = FirstStarts(manager, self.supervisors)
@@ -221,9 +222,8 @@ class SwarmEngine(Engine):
         """Return a directory that `fetch_files` copies like those of the hosts. A history must not be newer than the file."""
         return local_directory(project).with_name(f"{project.name}.history")
 
-    def fetch_states(self, project: ComposeProject, target: Path) -> Path | None:
+    def fetch_states(self, project: ComposeProject, target: Path) -> None:
         recovery.fetch_states(self.supervisors, project, target)
-        return target
 
     def measure_remote_output(self, project: ComposeProject) -> int | None:
         names = self.supervisors.list_services(project).keys() & {node.name for node in project.nodes}

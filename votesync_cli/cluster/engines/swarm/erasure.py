@@ -42,7 +42,7 @@ class ErasureGuard:
         self._volumes = volumes
 
     def check_discard(self, project: ComposeProject, *, starts_over: bool) -> None:
-        """See `Engine.check_discard`. A majority of the nodes has every acknowledged message, so the others may be silent."""
+        """See `RemoteHosts.check_discard`. A majority has every acknowledged message, so the other nodes may be silent."""
         nodes = self._manager.list_markers(project)
         if not nodes:
             return  # none has ever had a journal
@@ -101,7 +101,7 @@ class ErasureGuard:
             self._replace_markers(project, names, _RUNNING)
 
     def release_files(self, project: ComposeProject, *, needs_copy: bool) -> None:
-        """See `Engine.release_remote_files`."""
+        """See `RemoteHosts.release_remote_files`."""
         fingerprints = set(self._read_recorded(project).values()) - {_UNREAD, _RUNNING}
         if released := [each for each in fingerprints if not needs_copy or _has_file(project, each)]:
             with suppress_and_log(VotesyncError):  # `down` works on a full disk, and `down -v` then asks for a copy

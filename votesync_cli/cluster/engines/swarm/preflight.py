@@ -52,7 +52,7 @@ def read_records(manager: SwarmManager, project: ComposeProject, services: Itera
 
 
 def inspect_hosts(manager: SwarmManager, project: ComposeProject, services: Collection[SwarmService]) -> SwarmFacts:
-    """See `Engine.inspect_hosts`. Markers are read only if the nodes do not tell, since the managers may have no majority."""
+    """See `RemoteHosts.inspect_hosts`. Markers are read only if no node tells, since the managers may have no majority."""
     records: list[Mapping[str, str]] = [each.record for each in services if each.role == "node"]
     if not records or cluster_id.is_other_identity(project, _find_identity(records)):
         records = [*read_records(manager, project, services)]
@@ -86,7 +86,7 @@ def _find_identity(records: Iterable[Mapping[str, str]]) -> str | None:
 
 
 def restore_records(manager: SwarmManager, supervisors: Supervisors, project: ComposeProject, *, takes_over: bool) -> bool:
-    """See `Engine.restore_records`."""
+    """See `RemoteHosts.restore_records`."""
     nodes = [service for service in supervisors.list_services(project).values() if service.role == "node"]
     records = read_records(manager, project, nodes)
     if not records:

@@ -3,13 +3,12 @@
 import os
 import signal
 import threading
-from dataclasses import replace
 
 import pytest
 
 from node_runtime.load.common_start import take_group_size
 from node_runtime.protocol.config import LoadConfig
-from tests.support.memory_engine import MemoryEngine
+from tests.support.memory_engine import MemoryContainers, MemoryEngine
 from tests.support.projects import generated
 from tests.support.rollouts import make_rollout, up
 from tests.support.waiting import LIMIT
@@ -22,13 +21,16 @@ from votesync_cli.operations.restart import prepare_start
 class ParallelEngine(MemoryEngine):
     parallel_limit = 3
 
+    def __init__(self, *arguments):
+        super().__init__(*arguments)
+        self.containers = MemoryContainers(self)
+
     def before_create(self, service):
         """Tests replace this."""
 
-    def create_stopped(self, project, service):
+    def create(self, project, service):
         self.before_create(service)
-        self.create(project, service)
-        self.services[service.name] = replace(self.services[service.name], state="created")
+        super().create(project, service)
 
 
 @pytest.fixture

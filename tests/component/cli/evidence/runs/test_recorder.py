@@ -12,7 +12,7 @@ from functools import partial
 import pytest
 
 from tests.support.local_projects import node, project, service
-from tests.support.memory_engine import MemoryEngine
+from tests.support.memory_engine import MemoryEngine, MemorySwarm
 from tests.support.rollouts import make_rollout
 from votesync_cli.chaos.inject import FaultDone, heal_nodes
 from votesync_cli.cluster.deploy.plan import Operation
@@ -203,7 +203,8 @@ def test_a_failing_engine_costs_only_its_log(lab, engine):
 
 @pytest.mark.smoke
 def test_files_that_cannot_be_fetched_are_listed_and_the_rest_is_kept(lab, engine):
-    engine.faults["fetch lab"] = EnvironmentFault("No host answers.", "")
+    engine.hosts = MemorySwarm()
+    engine.hosts.faults["fetch lab"] = EnvironmentFault("No host answers.", "")
     run = recorder.record_run(engine, lab, end=True)
     assert run.missing == ("The files on other hosts were not fetched: No host answers.",)
     assert (run.state, run.messages) == ("kept", 3)

@@ -17,7 +17,7 @@ from node_runtime import platform
 from node_runtime.output_lock import is_locked
 from node_runtime.protocol.blocks import SEPARATOR
 from tests.support.journal_builders import chain, write
-from tests.support.memory_engine import MemoryEngine
+from tests.support.memory_engine import MemoryEngine, MemorySwarm
 from tests.support.sketches import (
     DATA,
     FILE,
@@ -31,7 +31,6 @@ from tests.support.sketches import (
 )
 from tests.support.verify_builders import good_rounds
 from votesync_cli.cluster.deploy.plan import Operation
-from votesync_cli.cluster.engines import swarm
 from votesync_cli.cluster.project.node_kinds import EDITED, HAND_WRITTEN, LINKED
 from votesync_cli.cluster.project.services import BUILT_IN
 from votesync_cli.errors import EnvironmentFault
@@ -147,20 +146,19 @@ def test_a_first_start_that_fails_opens_no_run(lab):
 
 
 @pytest.mark.parametrize(
-    ("capabilities", "containers"),
+    ("make_engine", "containers"),
     [
-        pytest.param(MemoryEngine.capabilities, {"cluster_sync_1": "a"}, id="on this machine"),
-        pytest.param(swarm.CAPABILITIES, {}, id="on a swarm"),
+        pytest.param(MemoryEngine, {"cluster_sync_1": "a"}, id="on this machine"),
+        pytest.param(MemorySwarm, {}, id="on a swarm"),
     ],
 )
-def test_a_run_records_the_containers_of_its_nodes_only_on_this_machine(lab, capabilities, containers):
+def test_a_run_records_the_containers_of_its_nodes_only_on_this_machine(lab, make_engine, containers):
     """A different container later shows that Compose has replaced a node, whose log then lacks the beginning of the run.
 
     On a swarm, a log outlives its container, so there is nothing to notice.
     """
-    engine = MemoryEngine()
+    engine = make_engine()
     engine.services = {"cluster_sync_1": node_state(0, container="a"), "client_1": client_state(0, container="b")}
-    engine.capabilities = capabilities
     with recorder.open_run_afterwards(engine, lab, {}, RunStart(NOW)):
         pass
     assert store.current_run(lab).containers == containers
@@ -424,7 +422,7 @@ def test_a_run_takes_at_most_a_quarter_of_the_free_space_and_one_gib(tmp_path, m
 
 
 def test_the_files_of_other_hosts_are_fetched_before_and_after_they_are_measured(lab, tmp_path):
-    engine = MemoryEngine()
+    engine = MemorySwarm()
     extent.measure_extent(lab, engine, tmp_path / "history", lab.output)
     assert engine.calls == ["fetch lab", "fetch lab"]
 
