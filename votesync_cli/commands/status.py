@@ -11,7 +11,7 @@ from votesync_cli.cluster.engines.base import NodeStatus, name_nodes
 from votesync_cli.cluster.project.kept_files import describe_kept_files
 from votesync_cli.cluster.project.state import ORDINARY_STATES, Intent, ProjectState
 from votesync_cli.commands.options import TimeoutOption
-from votesync_cli.evidence.cluster_advice import advise_on_cluster
+from votesync_cli.evidence.cluster_advice import advise_on_cluster, describe_ability_to_write
 from votesync_cli.evidence.lag import count_lag
 from votesync_cli.evidence.votelog.text import describe_damaged_part, describe_role, format_nodes
 from votesync_cli.global_options import GlobalOptions
@@ -26,7 +26,7 @@ _UNITS = "DECIDED and LAG count rounds, WRITTEN counts bytes, and QUEUE counts m
 
 
 def status(global_options: GlobalOptions, timeout: TimeoutOption = STATUS_TIMEOUT) -> CommandResult:
-    """Show what each node reports. The exit code is 1 unless a majority of nodes is healthy.
+    """Show whether the cluster can write. The exit code is 1 unless a majority of nodes is healthy.
 
     A node is healthy if a message sent to it would be written.
 
@@ -44,7 +44,7 @@ def status(global_options: GlobalOptions, timeout: TimeoutOption = STATUS_TIMEOU
         problem = str(diagnosis)
     elif diagnosis.state not in ORDINARY_STATES:
         warnings.append(str(diagnosis))
-    return status_table(project.name, nodes, "\n".join(filter(None, warnings)), problem)
+    return status_table(project.name, nodes, "\n".join(filter(None, warnings)), problem, is_for_terminal=sys.stdout.isatty())
 
 
 def describe_unlisted_members(file: str, nodes: Sequence[NodeStatus]) -> str:
@@ -63,9 +63,16 @@ def describe_unlisted_members(file: str, nodes: Sequence[NodeStatus]) -> str:
     )
 
 
-def status_table(project: str, nodes: Sequence[NodeStatus], warning: str = "", problem: str = "") -> CommandResult:
-    """Return a row for each node, a line for each unhealthy node and each fault, and the `problem` and `warning`."""
+def status_table(
+    project: str, nodes: Sequence[NodeStatus], warning: str = "", problem: str = "", *, is_for_terminal: bool = False
+) -> CommandResult:
+    """Return whether the cluster can write, the table, the unhealthy nodes, the faults, and the `problem` and `warning`.
+
+    In a pipe, the table comes first, because programs expect its header in the first line.
+    """
     table = _tabulate_nodes(nodes)
+    answer = describe_ability_to_write(nodes)
+    head = (answer, table) if is_for_terminal else (table, answer)
     notes = [_UNITS] if any(node.report.decided is not None for node in nodes) else []
     for node in nodes:
         problems = list(_node_problems(node))
@@ -85,7 +92,7 @@ def status_table(project: str, nodes: Sequence[NodeStatus], warning: str = "", p
     if warning:
         notes.append(warning)
     rows = [build_status_row(project, node) for node in nodes]
-    return CommandResult((table, *notes), rows, exit_code=0 if has_majority else 1)
+    return CommandResult((*head, *notes), rows, exit_code=0 if has_majority else 1)
 
 
 def _tabulate_nodes(nodes: Sequence[NodeStatus]) -> Table:

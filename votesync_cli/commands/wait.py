@@ -162,9 +162,7 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float, idle
         reported = idle_reasons
     for statement in watch.take_news(observed, time.time(), is_last=True):
         print_progress(str(statement))
-    raise _timeout_error(
-        project, running, [*sorted(idle_reasons), *watch.summarize(observed, time.time())], is_stalled=watch.is_stalled
-    )
+    raise _timeout_error(project, running, [*sorted(idle_reasons), *watch.summarize(observed, time.time())], watch)
 
 
 def _find_clients(project: ComposeProject, observed: Sequence[ServiceState]) -> list[ServiceState]:
@@ -199,15 +197,15 @@ def _is_reachable(client: ServiceState) -> bool:
 
 
 def _timeout_error(
-    project: ComposeProject, running: Sequence[ServiceState], reasons: Sequence[str], *, is_stalled: bool
+    project: ComposeProject, running: Sequence[ServiceState], reasons: Sequence[str], watch: RunWatch
 ) -> TimedOut:
     names = ", ".join(f"{client.service} ({client.state})" for client in running[:4])
     if len(running) > 4:
         names += " …"
     hint = f"See {format_command(project.node_kind.progress_command)}, or wait longer with --timeout."
-    if is_stalled and not project.node_kind.is_built_in:  # that command would repeat what was just printed
+    if watch.is_stalled and not project.node_kind.is_built_in:  # that command would repeat what was just printed
         hint = "See above for how the services stand. If they are only slow, wait longer with --timeout."
-    return TimedOut("\n".join([f"Timed out waiting for {names or _IDLE_FILE}.", *reasons]), hint)
+    return TimedOut("\n".join([f"Timed out waiting for {names or _IDLE_FILE}.", *reasons]), watch.explain_outage() or hint)
 
 
 def request_full_speed(engine: Engine, project: ComposeProject, names: Sequence[str]) -> None:

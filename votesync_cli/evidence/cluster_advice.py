@@ -1,4 +1,4 @@
-"""What `status`, `top`, `tail` and `chaos` say about a cluster that cannot write, from the answers of all nodes.
+"""What every command says about a cluster that cannot write, from the answers of all nodes.
 
 A node that knows no leader cannot tell whether it is cut off or the others are gone, so its own advice is left out.
 This module does no I/O.
@@ -9,8 +9,9 @@ from __future__ import annotations
 from collections.abc import Container, Iterator, Sequence
 
 from node_runtime.errors import RECOVER_HINT
+from node_runtime.protocol.formatting import plural
 from votesync_cli.advice import add_project_flags, format_command
-from votesync_cli.cluster.engines.base import EXITED_STATES, NodeStatus, State
+from votesync_cli.cluster.engines.base import NodeStatus, advise_on_idle_nodes
 from votesync_cli.evidence.lag import find_leader
 from votesync_cli.majority import is_majority
 
@@ -27,6 +28,25 @@ def _may_work(node: NodeStatus) -> bool:
     return node.is_healthy or (node.state == "running" and not node.kind.is_built_in and node.report.role_name is None)
 
 
+def describe_ability_to_write(nodes: Sequence[NodeStatus]) -> str:
+    """Say whether the cluster can write. The sentence names no role, because programs search the table for those."""
+    healthy = sum(node.is_healthy for node in nodes)
+    running = sum(node.state == "running" for node in nodes)
+    if running and not any(node.kind.is_built_in or node.report.role_name for node in nodes):  # they may need all, or only one
+        return f"Your nodes do not report whether the cluster can write. Ready: {healthy} of {len(nodes)}."
+    if is_majority(healthy, len(nodes)):
+        return f"The cluster can write: {_count_nodes(healthy, nodes)} healthy."
+    if not is_majority(running, len(nodes)):
+        return f"The cluster cannot write: {_count_nodes(running, nodes)} running, which is no majority."
+    silent = sum(node.state == "running" and not node.has_answered for node in nodes)
+    verdict = "cannot" if lacks_majority(nodes) and not is_majority(healthy + silent, len(nodes)) else "may be unable to"
+    return f"The cluster {verdict} write: {_count_nodes(healthy, nodes)} healthy, which is no majority."
+
+
+def _count_nodes(count: int, nodes: Sequence[NodeStatus]) -> str:
+    return f"{count} of {plural(len(nodes), 'node')} {'is' if 1 in (count, len(nodes)) else 'are'}"
+
+
 def explain_missing_majority(nodes: Sequence[NodeStatus]) -> str:
     """Say that no majority works, with the advice of `status`. Return nothing if a majority may work."""
     if not lacks_majority(nodes):
@@ -40,21 +60,22 @@ def advise_on_cluster(nodes: Sequence[NodeStatus]) -> str:
     leader, _ = find_leader(nodes)
     if not nodes or leader is not None or is_majority(sum(node.is_healthy for node in nodes), len(nodes)):
         return ""
-    rules = [rule for node in nodes for rule in node.faults]
-    cuts = {frozenset(link) for rule in rules if rule.kind == "cut" for link in rule.links}
-    can_elect = is_majority(sum(_reaches_majority(node, nodes, cuts) for node in nodes), len(nodes))
-    steps = [] if can_elect else list(_advise_on_idle_nodes({node.state for node in nodes}))
-    steps += _advise_on_faults({rule.kind for rule in rules})
-    if steps or can_elect or not _may_need_recovery(nodes):
-        return " ".join(steps)
+    steps = advise_on_obstacles(nodes)
+    if steps or _can_elect(nodes) or not _may_need_recovery(nodes):
+        return steps
     return add_project_flags(RECOVER_HINT)
 
 
-def _advise_on_idle_nodes(states: set[State]) -> Iterator[str]:
-    if states & {*EXITED_STATES, "absent"}:
-        yield f"Start the nodes with {format_command('up')}."
-    if "paused" in states:
-        yield f"Resume the nodes with {format_command('unpause all')}."
+def advise_on_obstacles(nodes: Sequence[NodeStatus]) -> str:
+    """Return the commands that undo what may keep a message from being written: idle nodes, and faults."""
+    states = {node.node: "unreachable" if node.has_host_problem else node.state for node in nodes}
+    idle = "" if _can_elect(nodes) else advise_on_idle_nodes(states)
+    return " ".join([idle, *_advise_on_faults({rule.kind for node in nodes for rule in node.faults})]).strip()
+
+
+def _can_elect(nodes: Sequence[NodeStatus]) -> bool:
+    cuts = {frozenset(link) for node in nodes for rule in node.faults if rule.kind == "cut" for link in rule.links}
+    return is_majority(sum(_reaches_majority(node, nodes, cuts) for node in nodes), len(nodes))
 
 
 def _advise_on_faults(kinds: set[str]) -> Iterator[str]:

@@ -63,12 +63,12 @@ def test_status_shows_why_a_node_does_not_respond():
     dead = NodeStatus("cluster_sync_2", 1, "exited", None, "not running")
     silent = NodeStatus("cluster_sync_3", 2, "running", None, "it did not answer within 2 s")
     shown = status.status_table("p", (node(0), dead, silent))
-    table, *notes = shown.page
+    table, _, *notes = shown.page
     assert isinstance(table, Table)
     assert [row[1] for row in table.rows] == ["follower", "exited", "unreachable"]
     assert "WRITTEN counts bytes" in notes[0]
     assert notes[1:3] == ["node 1: not running.", "node 2: it did not answer within 2 s."]
-    assert notes[3:] == ["Start the nodes with `votesync up`."]
+    assert notes[3:] == ["Start what has stopped with `votesync start 1`."]
     assert [row["reachable"] for row in shown.rows] == [True, False, False]
     assert shown.rows[0]["decided"] == 7
     assert table.rows[0][table.columns.index("lag")] == "-", "no leader answers"

@@ -127,6 +127,7 @@ class NodeStatus:
     kind: NodeKind = BUILT_IN
     port_wait: PortWait = "required"
     ports: OpenPorts | None = field(default=None, repr=False, compare=False)
+    has_host_problem: bool = False  # then no command can start it
     report: NodeReport = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
@@ -151,6 +152,23 @@ class NodeStatus:
     def faults(self) -> tuple[FaultRule, ...]:
         """The node's active faults."""
         return self.report.faults
+
+
+def advise_on_idle_nodes(states: Mapping[int, State]) -> str:
+    """Return the commands that bring back the nodes that do not run, from the states by id. Empty if all run.
+
+    If all have stopped, the other services may have too, which only `up` starts.
+    """
+    stopped = [str(node) for node, state in states.items() if state in EXITED_STATES]
+    paused = " ".join(str(node) for node, state in states.items() if state == "paused")
+    if not {"absent", "created"}.isdisjoint(states.values()) or 0 < len(stopped) == len(states):
+        return f"Start the nodes with {format_command('up')}."  # which also resumes the paused ones
+    steps = []
+    if stopped:
+        steps.append(f"Start what has stopped with {format_command(' '.join(['start', *stopped]))}.")
+    if paused:
+        steps.append(f"Resume what is paused with {format_command(f'unpause {paused}')}.")
+    return " ".join(steps)
 
 
 def name_nodes(nodes: Sequence[NodeStatus]) -> NodeNames:

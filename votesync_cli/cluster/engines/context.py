@@ -10,7 +10,7 @@ from pathlib import Path
 
 from votesync_cli.advice import ProjectFlags, format_command
 from votesync_cli.cluster.engines import selection
-from votesync_cli.cluster.engines.base import Engine, ServiceState, no_such_service_error
+from votesync_cli.cluster.engines.base import Engine, ServiceState, advise_on_idle_nodes, no_such_service_error
 from votesync_cli.cluster.engines.existing import describe_other_containers, find_existing_services
 from votesync_cli.cluster.engines.journal_facts import find_journal_place, read_directory_facts
 from votesync_cli.cluster.engines.log_files import lines_from_chunks
@@ -259,12 +259,13 @@ def running_nodes(engine: Engine, project: ComposeProject) -> list[Service]:
 
     Raises: CommandFailed if none is.
     """
-    running = {service.service for service in engine.observe(project) if service.state == "running"}
-    nodes = [node for node in project.nodes if node.name in running]
+    observed = {service.service: service.state for service in engine.observe(project)}
+    states = {node.id: observed.get(node.name, "absent") for node in project.nodes}
+    nodes = [node for node in project.nodes if states[node.id] == "running"]
     if not nodes:
         raise CommandFailed(
             f"Project {project.name} has no running nodes on the {engine.name} engine.",
-            f"Start them with {format_command('up')}.",
+            advise_on_idle_nodes(states) or f"See {format_command('status')}.",
         )
     return nodes
 

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from votesync_cli.advice import format_command, format_retry
-from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, NodeStatus, ServiceState, State
+from votesync_cli.cluster.engines.base import Engine, NodeStatus, ServiceState, State
 from votesync_cli.cluster.engines.node_probe import StatusAnswer, probe_status
 from votesync_cli.cluster.engines.node_report import NodeReport, decode_report
 from votesync_cli.cluster.engines.open_ports import (
@@ -164,6 +164,13 @@ def query_node_statuses(
     return tuple(_mark_healthy(node) if node.service in redirecting else node for node in nodes)
 
 
+def look_at_nodes(engine: Engine, project: ComposeProject, timeout: float = 1.0) -> Sequence[NodeStatus]:
+    """Return the status of votesync's nodes, and only the state of the user's, which get no request. Raises: CommandFailed."""
+    if project.node_kind.is_built_in:
+        return query_node_statuses(engine, project, timeout)
+    return [_build_status(node, None, None, project.node_kind) for node in observe_nodes(engine, project)]
+
+
 def _build_status(node: ServiceState, answer: StatusAnswer | None, error: VotesyncError | None, kind: NodeKind) -> NodeStatus:
     """Return the answer of a node that runs, or why there is none."""
     if node.state == "running" and answer is not None:
@@ -176,7 +183,7 @@ def _build_status(node: ServiceState, answer: StatusAnswer | None, error: Votesy
         problem = "killed for lack of memory; raise its `mem_limit` in the compose file, or free some memory"
     else:
         problem = f"{node.problem} {node.remedy}".strip() or no_response_reason(node.state)
-    return NodeStatus(node.service, node.id, node.state, None, problem, kind)
+    return NodeStatus(node.service, node.id, node.state, None, problem, kind, has_host_problem=bool(node.problem))
 
 
 def _mark_healthy(node: NodeStatus) -> NodeStatus:
@@ -217,24 +224,6 @@ def not_working_reason(service: ServiceState) -> str:
         return reason
     where = f" on {service.host}" if service.host else ""
     return f"{service.service}{where} does not run: {reason.removesuffix('.')}."
-
-
-def advise_on_idle_nodes(nodes: Sequence[ServiceState]) -> str:
-    """Return the commands that bring back those of these nodes that do not run. Empty if there are none.
-
-    A node on a host with a problem is left out, because these commands would fail for it.
-    """
-    nodes = [node for node in nodes if not node.problem]
-    stopped = " ".join(str(node.id) for node in nodes if node.state in EXITED_STATES)
-    paused = " ".join(str(node.id) for node in nodes if node.state == "paused")
-    steps = []
-    if any(node.state in {"absent", "created"} for node in nodes):
-        steps.append(f"Start the missing nodes with {format_command('up')}.")
-    elif stopped:
-        steps.append(f"Start what has stopped with {format_command(f'start {stopped}')}.")
-    if paused:
-        steps.append(f"Resume what is paused with {format_command(f'unpause {paused}')}.")
-    return " ".join(steps)
 
 
 def no_response_reason(state: State) -> str:

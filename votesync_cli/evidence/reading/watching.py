@@ -9,9 +9,13 @@ from functools import cache, partial
 from votesync_cli.cluster.deploy.exits import await_cause, read_failures, read_output
 from votesync_cli.cluster.deploy.failures import Failure, has_ended, has_finished, may_lack_cause
 from votesync_cli.cluster.engines.base import Engine, ServiceState
+from votesync_cli.cluster.engines.node_status import look_at_nodes
 from votesync_cli.cluster.project.node_names import NodeNames
 from votesync_cli.cluster.project.project_files import HISTORY_DIR
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import suppress_and_log
+from votesync_cli.errors import VotesyncError
+from votesync_cli.evidence.cluster_advice import explain_missing_majority
 from votesync_cli.evidence.reading.open_messages import find_open_messages
 from votesync_cli.evidence.reading.stall import (
     STALL_SECONDS,
@@ -86,6 +90,8 @@ class RunWatch:
         if is_due and (self._reports_stalls or is_unwritten):
             self._stall = self._describe_stall(services, now)
             news += self._stall
+            if self._stall and (outage := self.explain_outage()):
+                news.append(make_run_note(outage))
         return news
 
     def summarize(self, services: Sequence[ServiceState], now: float) -> list[str]:
@@ -103,6 +109,13 @@ class RunWatch:
             self._patience = min(2 * earlier_seconds, _MAX_PATIENCE)
         self._stall = ()
         return False
+
+    def explain_outage(self) -> str:
+        """Return the advice of `status` if votesync's nodes lack a majority. Return nothing if the engine cannot tell."""
+        if self._project.node_kind.is_built_in:
+            with suppress_and_log(VotesyncError):
+                return explain_missing_majority(look_at_nodes(self._engine, self._project))
+        return ""
 
     def _has_changed(self, ended: Mapping[_Identity, ServiceState]) -> bool:
         """Return whether a service runs again, or has ended in another way than a client that finishes without an error."""

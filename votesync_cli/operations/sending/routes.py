@@ -24,15 +24,16 @@ from node_runtime.load.sender import LineBatch, Replies, Sender, SendJob
 from votesync_cli.advice import format_command
 from votesync_cli.chaos.fault_parser import ROLES
 from votesync_cli.chaos.inject import resolve_role
-from votesync_cli.cluster.engines.base import Engine, ServiceState
+from votesync_cli.cluster.engines.base import Engine, ServiceState, advise_on_idle_nodes
 from votesync_cli.cluster.engines.cluster_id import do_nodes_tell_id, read_cluster_id
 from votesync_cli.cluster.engines.context import running_nodes
-from votesync_cli.cluster.engines.node_status import advise_on_idle_nodes, observe_nodes, wait_for_client_ports
+from votesync_cli.cluster.engines.node_status import look_at_nodes, observe_nodes, wait_for_client_ports
 from votesync_cli.cluster.engines.tunnels import NoTunnel
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, make_directory
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import CommandFailed, EnvironmentFault, UsageError, VotesyncError
+from votesync_cli.evidence.cluster_advice import advise_on_obstacles
 from votesync_cli.operations.client_access import find_client_addresses, read_client_credentials
 from votesync_cli.operations.sending.access_file import load_access
 from votesync_cli.operations.sending.by_command import CommandRoute
@@ -142,9 +143,9 @@ class ProjectRoute:
         return replace(failure, hint=self._advise_on_nodes() or problem)
 
     def _advise_on_nodes(self) -> str:
-        """Return how to bring back the nodes that do not run. The failure matters more than an engine that cannot tell."""
+        """Return the advice of `status` on nodes and faults. The failure matters more than an engine that cannot tell."""
         try:
-            return advise_on_idle_nodes(observe_nodes(self._engine, self._project))
+            return advise_on_obstacles(look_at_nodes(self._engine, self._project))
         except VotesyncError as error:
             return f"{error.message} {error.hint}".strip()
 
@@ -231,7 +232,7 @@ class ProjectRoute:
             if nodes[0].name != preferred.name:
                 if not self._failover:
                     observed = observe_nodes(self._engine, self._project)
-                    hint = advise_on_idle_nodes([node for node in observed if node.service == preferred.name])
+                    hint = advise_on_idle_nodes({node.id: node.state for node in observed if not node.problem})
                     raise CommandFailed(f"{preferred.display_name} is not running.", hint or f"See {format_command('status')}.")
                 print_progress(f"{preferred.display_name} is not running. Sending through {nodes[0].display_name}.")
         self._preferred = nodes[0]

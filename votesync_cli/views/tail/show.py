@@ -14,7 +14,7 @@ from votesync_cli import system
 from votesync_cli.advice import format_command_line
 from votesync_cli.cluster.engines.base import Engine, NodeStatus
 from votesync_cli.cluster.engines.idle_clients import idle_clients_hint, idle_clients_reason
-from votesync_cli.cluster.engines.node_status import ask_node, observe_nodes, query_node_statuses
+from votesync_cli.cluster.engines.node_status import ask_node, look_at_nodes
 from votesync_cli.cluster.engines.polling import poll_for
 from votesync_cli.cluster.project.node_kinds import WITHOUT_PEERS
 from votesync_cli.cluster.project.node_names import NodeNames
@@ -146,7 +146,7 @@ def _warn_of_edited_line_form(project: ComposeProject) -> None:
 
 def _show_cluster(engine: Engine, project: ComposeProject, display: DisplayOptions) -> int:
     """Print the last rounds of a cluster and, with --follow, new ones as they come. Return the exit code."""
-    nodes = _look_at_nodes(engine, project)
+    nodes = look_at_nodes(engine, project)
     global_options = display.global_options
     if not cluster_logs_votes(engine, project):
         _note_other_runs(open_earlier_logs(engine, project, display.selection.since), display)
@@ -192,22 +192,13 @@ def _show_cluster(engine: Engine, project: ComposeProject, display: DisplayOptio
 
 
 def explain_silence(engine: Engine, project: ComposeProject) -> str:
-    """Return how to get more rounds, once no client runs. Sending helps only if a majority works."""
+    """Return how to get more rounds: restore the majority, or else send messages if no client runs."""
     hint = idle_clients_hint(engine, project)
-    if not hint:
+    if not hint and not project.node_kind.is_built_in:
         return ""
     with suppress_and_log(VotesyncError):  # the follower reports an engine that does not answer, and nodes that are gone
-        return explain_missing_majority(_look_at_nodes(engine, project, STATUS_TIMEOUT)) or hint
+        return explain_missing_majority(look_at_nodes(engine, project, STATUS_TIMEOUT)) or hint
     return ""
-
-
-def _look_at_nodes(engine: Engine, project: ComposeProject, timeout: float = 1.0) -> Sequence[NodeStatus]:
-    """Return the status of votesync's nodes, and only the state of the user's, which must not get a request from `tail`."""
-    if project.node_kind.is_built_in:
-        return query_node_statuses(engine, project, timeout)
-    return [
-        NodeStatus(each.service, each.id, each.state, None, kind=project.node_kind) for each in observe_nodes(engine, project)
-    ]
 
 
 @contextlib.contextmanager
@@ -320,7 +311,7 @@ def _last_written_round(nodes: Iterable[NodeStatus]) -> int:
 def _wait_for_written_round(engine: Engine, project: ComposeProject, last: int) -> int:
     """Return the last round that the cluster has written. Wait briefly for round `last`, unless no node is running."""
     for _ in poll_for(WRITE_TIMEOUT):
-        nodes = _look_at_nodes(engine, project)
+        nodes = look_at_nodes(engine, project)
         if _last_written_round(nodes) >= last or not any(node.has_answered for node in nodes):
             break
     return _last_written_round(nodes)

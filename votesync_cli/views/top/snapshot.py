@@ -217,6 +217,8 @@ def build_who_result(snapshot: ClusterSnapshot) -> CommandResult:
         lines.append(f"Messages not written yet: {queued}.")
     elif snapshot.leader is not None:  # otherwise, the nodes refuse messages, and these wait at their clients
         lines.append("No messages are waiting.")
+    if snapshot.advice:
+        lines.append(snapshot.advice)
     row = pick_attributes(snapshot, "project", "term", "leader") | snapshot.turn_json() | {"queues": queues}
     return CommandResult(lines, [row], 0 if snapshot.leader is not None else 1)
 

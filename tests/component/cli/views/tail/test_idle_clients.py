@@ -11,9 +11,12 @@ from tests.support.projects import generated
 from tests.support.tail_pipeline import Kept, made, show_to
 from tests.support.waiting import LIMIT
 from votesync_cli.advice import ProjectFlags, advise_for
+from votesync_cli.cluster.engines.context import running_nodes
 from votesync_cli.cluster.engines.idle_clients import idle_clients_hint, idle_clients_line, idle_clients_reason
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.commands.status import status_table
+from votesync_cli.commands.wait import await_clients
+from votesync_cli.errors import CommandFailed, TimedOut
 from votesync_cli.evidence.votelog.sampling import Sampler
 from votesync_cli.views.tail.follow import follow_logs
 from votesync_cli.views.tail.show import explain_silence
@@ -68,12 +71,13 @@ def test_the_reason_for_a_silence_is_said_after_each_last_round(capsys):
 @pytest.mark.parametrize(
     ("action", "advice"),
     [
-        pytest.param(MemoryEngine.kill, "Start the nodes with `votesync up`.", id="two of four nodes are killed"),
-        pytest.param(MemoryEngine.pause, "Resume the nodes with `votesync unpause all`.", id="two of four nodes are paused"),
+        pytest.param(MemoryEngine.kill, "Start what has stopped with `votesync start 0 1`.", id="two of four are killed"),
+        pytest.param(MemoryEngine.pause, "Resume what is paused with `votesync unpause 0 1`.", id="two of four are paused"),
     ],
 )
-def test_without_a_majority_tail_advises_what_status_does_and_top_does_not_advise_sending(tmp_path, action, advice):
-    project = generated(tmp_path, 4, clients=0)
+@pytest.mark.parametrize("clients", [0, 1])
+def test_without_a_majority_tail_advises_what_status_does_and_top_does_not_advise_sending(tmp_path, action, advice, clients):
+    project = generated(tmp_path, 4, clients=clients)
     engine = MemoryEngine(project, project.services, healthy=False)
     for node in project.nodes[:2]:
         action(engine, project, node.name)
@@ -81,6 +85,20 @@ def test_without_a_majority_tail_advises_what_status_does_and_top_does_not_advis
     assert status_table("p", nodes).page[-1] == advice
     assert explain_silence(engine, project) == f"No majority of the nodes is healthy. {advice}"
     assert build_snapshot("p", nodes, RoundMeter(), 0.0, "Send more.").idle_hint == ""
+
+
+def test_wait_and_send_advise_what_status_does_if_all_nodes_are_paused(tmp_path):
+    project = generated(tmp_path, 3, clients=1)
+    engine = MemoryEngine(project, project.services)
+    for node in project.nodes:
+        engine.pause(project, node.name)
+    advice = "Resume what is paused with `votesync unpause 0 1 2`."
+    with pytest.raises(TimedOut) as waited:
+        await_clients(engine, project, deadline=0)
+    assert waited.value.hint == f"No majority of the nodes is healthy. {advice}"
+    with pytest.raises(CommandFailed) as sent:
+        running_nodes(engine, project)
+    assert sent.value.hint == advice
 
 
 def test_with_three_of_four_nodes_tail_and_top_advise_sending(tmp_path):
@@ -97,5 +115,5 @@ def test_nodes_of_the_user_that_were_not_asked_count_while_they_run(tmp_path, mo
     nodes = open_nodes(tmp_path, monkeypatch)
     assert explain_silence(nodes, nodes.project) == "This cluster has no clients."
     nodes.end(0, 1)
-    assert explain_silence(nodes, nodes.project).endswith("Start the nodes with `votesync up`.")
+    assert explain_silence(nodes, nodes.project).endswith("Start what has stopped with `votesync start 0`.")
     assert nodes.asked == []
