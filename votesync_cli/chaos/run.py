@@ -20,6 +20,7 @@ from votesync_cli.chaos.inject import add_identity, nodes_with_role, send_to_all
 from votesync_cli.chaos.news import ChaosNews
 from votesync_cli.chaos.plan import TARGET_ROLES, PlannedFault, fault_requests, schedule_table, select_targets, starts_and_ends
 from votesync_cli.chaos.results import MIN_MESSAGES, FaultRecord
+from votesync_cli.cluster.deploy.failures import describe_signal
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.engines.polling import poll_for, query_in_parallel
@@ -443,7 +444,9 @@ class ChaosRun:
                 continue  # a node of the user's may exit after its last round
             if observed.role == "node" and observed.service not in self.unexpected_exits:
                 message = f"{observed.service} exited unexpectedly"
-                if observed.exit_code is not None:
+                if observed.exit_code and (cause := describe_signal(observed, is_ours=self.project.node_kind.is_built_in)):
+                    message += f": it was {cause}"
+                elif observed.exit_code is not None:
                     message += f" with exit code {observed.exit_code}"
                 self.unexpected_exits[observed.service] = message
                 self.print_step(f"{message}!")

@@ -15,6 +15,7 @@ from votesync_cli.cluster.deploy.failures import (
     QUOTED_LINES,
     Failure,
     describe_doubt,
+    describe_signal,
     excerpt_from_offset,
     excerpt_last_start,
     find_failures,
@@ -122,7 +123,8 @@ def read_failures(
     """Return the failures of those services that the compose file names, the earliest first."""
     names = {service.name for service in project.services}
     services = [each for each in observed if each.service in names]
-    return find_failures(services, partial(read_output, engine, project), is_hanging=is_hanging)
+    read = partial(read_output, engine, project)
+    return find_failures(services, read, is_hanging=is_hanging, are_nodes_ours=project.node_kind.is_built_in)
 
 
 def await_cause(engine: Engine, project: ComposeProject, observed: Sequence[ServiceState]) -> list[Failure]:
@@ -201,14 +203,17 @@ def _describe_failures(failures: Sequence[Failure]) -> str:
     for group in group_failures(failures):
         service = group[0].service
         quote = format_quote(quote_group(group, is_first=not parts)) or " (none)"
+        cause = describe_signal(service, is_ours=group[0].is_ours)
         if has_ended(service):
             code = "" if service.exit_code is None else f" with exit code {service.exit_code}"
-            parts.append(f"{service.service} exited{code}. Its last lines:{quote}")
+            outcome = f"was {cause}" if cause else f"exited{code}"
+            parts.append(f"{service.service} {outcome}. Its last lines:{quote}")
         else:
             outcome = "was restarted" if service.restarts else "kept running"
             parts.append(f"{service.service} printed an error, and {outcome}:{quote}")
         if group[1:]:
-            parts.append(f"So did {name_services(group[1:])}.")
+            verb = "were" if group[2:] else "was"
+            parts.append(f"So {verb if cause else 'did'} {name_services(group[1:])}.")
     return "\n".join(filter(None, [*parts, describe_doubt(failures)]))
 
 

@@ -23,6 +23,7 @@ class Failure(NamedTuple):
     service: ServiceState
     error: PrintedError | None
     last_lines: Sequence[str]
+    is_ours: bool = False  # it is a node of votesync's
 
     @property
     def lines(self) -> Sequence[str]:
@@ -36,6 +37,19 @@ class Failure(NamedTuple):
         if is_explained or has_later_error or not has_crashed(self.service):
             return self.error.lines
         return (*self.error.lines, "…", last)
+
+
+def describe_signal(service: ServiceState, *, is_ours: bool) -> str:
+    """Return how a signal has ended a service, such as "killed", or "" if none has.
+
+    A program of the user's may choose a signal's exit code itself. votesync's node exits with 0 only when it is stopped.
+    """
+    if service.oom_killed:
+        return "killed for lack of memory"
+    if is_ours and service.exit_code == 0:
+        return "stopped"
+    cause = SIGNAL_EXIT_CODES.get(service.exit_code or 0, "")
+    return f"{cause}, judging by exit code {service.exit_code}" if cause and not is_ours else cause
 
 
 def has_ended(service: ServiceState) -> bool:
@@ -82,7 +96,11 @@ def excerpt_from_offset(lines: Iterable[bytes], offset: int) -> Sequence[str]:
 
 
 def find_failures(
-    services: Iterable[ServiceState], read_output: Callable[[ServiceState], Sequence[str]], *, is_hanging: bool = False
+    services: Iterable[ServiceState],
+    read_output: Callable[[ServiceState], Sequence[str]],
+    *,
+    is_hanging: bool = False,
+    are_nodes_ours: bool = False,
 ) -> list[Failure]:
     """Return the failures among these services, the earliest first. If the run `is_hanging`, every traceback counts."""
     failures = []
@@ -90,7 +108,7 @@ def find_failures(
         lines = read_output(service)
         error = _choose_error(service, lines, is_hanging=is_hanging)
         if error is not None or (has_ended(service) and not has_finished(service)):
-            failures.append(Failure(service, error, lines[-QUOTED_LINES:]))
+            failures.append(Failure(service, error, lines[-QUOTED_LINES:], are_nodes_ours and service.role == "node"))
     return _sort_failures(failures)
 
 
@@ -132,7 +150,7 @@ def describe_doubt(failures: Sequence[Failure]) -> str:
     if not failures or failures[0].service.role != "node" or failures[0].error is None:
         return ""
     node = failures[0].service
-    for client, error, _ in failures:
+    for client, error, *_ in failures:
         is_close = (client.ended_at or 0) < (node.ended_at or inf) + EXIT_SECONDS
         if client.role == "client" and error is not None and not error.is_harmless and is_close:
             return f"It is not known whether {node.service} or {client.service} failed first, so read both errors."

@@ -22,6 +22,7 @@ from votesync_cli.cluster.deploy.failures import (
     SIGNAL_EXIT_CODES,
     Failure,
     describe_doubt,
+    describe_signal,
     find_failures,
     group_failures,
     has_crashed,
@@ -91,7 +92,9 @@ def describe_run(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessa
     has_trouble = unanswered or any(each.restarts or (has_ended(each) and not has_finished(each)) for each in services)
     # If histories show that no message waits, a dead thread has done no harm: it may have served a request for `status`.
     may_have_trouble = has_trouble or not (are_ours or files_in(run_evidence.history, "*.jsonl"))
-    failures = find_failures(services if may_have_trouble else filter(has_finished, services), read_output)
+    failures = find_failures(
+        services if may_have_trouble else filter(has_finished, services), read_output, are_nodes_ours=are_ours
+    )
     # To stop the clients is the usual way to end a generated load, or a run of `chaos`.
     if not run_evidence.node_kind.is_hand_written or (failures and run_evidence.read_chaos_verdict()):
         failures = [each for each in failures if each.service.role != "client" or each.error or has_crashed(each.service)]
@@ -168,7 +171,7 @@ def _describe_messages(messages: Sequence[UnansweredMessage], noun: str) -> str:
 def describe_failures(failures: Sequence[Failure], names: NodeNames, *, is_news: bool = False) -> Iterator[Note]:
     """Yield how these services have ended and what they printed, in their order. As news, a stop gets no exit code."""
     for index, group in enumerate(group_failures(failures)):
-        service, error, _ = group[0]
+        service, error, *_ = group[0]
         subject = _name_subject(group, names)
         name = names.name(*sorted(each.service.id for each in group)) if service.role == "node" else subject
         was = "were" if group[1:] else "was"
@@ -177,9 +180,6 @@ def describe_failures(failures: Sequence[Failure], names: NodeNames, *, is_news:
             continue
         is_detail = service.role != "node"
         notes = list(_describe_end(group, group if is_detail or is_news else failures, names))
-        if cause := SIGNAL_EXIT_CODES.get(service.exit_code or 0):
-            reason = " for lack of memory" if service.oom_killed else ""
-            notes.append(make_run_note(f"Exit code {service.exit_code} means that {name} {was} {cause}{reason}."))
         if service.restarts:
             notes.append(make_run_note(f"{subject} {was} started again by the `restart` policy."))
         elif error is not None and error.is_uncaught and not has_ended(service):
@@ -211,12 +211,14 @@ def _describe_end(group: Sequence[Failure], others: Sequence[Failure], names: No
     """Yield one sentence for a group and the `others` that have ended with its exit code, if the group is the first of them."""
     service = group[0].service
     ended = [each for each in others if has_ended(each.service) and each.service.role == service.role]
-    same = [each for each in ended if each.service.exit_code == service.exit_code]
+    ending = service.exit_code, service.oom_killed
+    same = [each for each in ended if (each.service.exit_code, each.service.oom_killed) == ending]
     if same and same[0] is group[0]:
         code = "" if service.exit_code is None else f" with exit code {service.exit_code}"
-        yield make_run_note(
-            f"{_name_subject(same, names)} {'have' if same[1:] else 'has'} ended{code}.", is_detail=service.role != "node"
-        )
+        outcome = f"{'have' if same[1:] else 'has'} ended{code}"
+        if cause := describe_signal(service, is_ours=group[0].is_ours):
+            outcome = f"{'were' if same[1:] else 'was'} {cause}"
+        yield make_run_note(f"{_name_subject(same, names)} {outcome}.", is_detail=service.role != "node")
 
 
 def _name_subject(group: Sequence[Failure], names: NodeNames) -> str:

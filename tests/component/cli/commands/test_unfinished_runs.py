@@ -27,7 +27,7 @@ def test_the_waiting_messages_and_the_ended_nodes_are_named(nodes, command):
 
     nodes.printed["node1"] = TRACEBACK
     nodes.end(1, 137)
-    assert "Node 1 has ended with exit code 137." in nodes.run(command)
+    assert "Node 1 was killed, judging by exit code 137." in nodes.run(command)
     assert "NameError" not in nodes.run(command)
     nodes.end(1, 1)
     assert "exit code 1. Node 1 printed NameError: name 'x' is not defined" in nodes.run(command)
@@ -69,7 +69,7 @@ def test_a_recorded_run_has_the_nodes_that_had_ended_before_it_did(nodes):
     nodes.end(1, 137)
     nodes.remove_all()
     for said in nodes.run("verify", "--run", "latest"), nodes.run("verify"), nodes.run("report"):
-        assert "sent to node 1, got no answer for 3.00s. Node 1 has ended with exit code 137." in said
+        assert "sent to node 1, got no answer for 3.00s. Node 1 was killed, judging by exit code 137." in said
         assert "143" not in said
 
 
@@ -89,7 +89,7 @@ def test_the_built_in_nodes_without_a_majority(tmp_path, monkeypatch):
     nodes.end(2, 137)
     for said in nodes.run("verify"), nodes.run("report"), nodes.run("who", code=1):
         assert "Message 3 of session 0, sent to node 0, has had no answer for" in said
-        assert "Nodes 1 and 2 have ended with exit code 137." in said
+        assert "Nodes 1 and 2 were killed." in said
         assert "No messages are waiting" not in said
 
 

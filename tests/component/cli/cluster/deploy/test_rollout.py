@@ -349,7 +349,7 @@ def test_a_change_of_members_does_not_wait_for_a_node_that_has_ended(monkeypatch
     run.check_alive("node")  # that one is to go anyway
     engine.kill(project, "cluster_sync_4")
     monkeypatch.setattr(membership, "_fetch_members", lambda *_: None)
-    with pytest.raises(CommandFailed, match="cluster_sync_4 exited with exit code 137"):
+    with pytest.raises(CommandFailed, match="cluster_sync_4 was killed"):
         membership.change_members(engine, project, run.poll(), lambda _: None, check=partial(run.check_alive, "node"))
 
 
