@@ -254,7 +254,8 @@ class ComposeTool:
             unknown = EnvironmentFault(f"Compose could not {action}: {output.last_line}.", hint)
             if "bind source path" in output.last_line:  # `check_mounts` has shown that the engine sees this machine's files
                 raise unknown
-            raise known_error(output.last_line, action) or unknown
+            fixed_names = [service["container_name"] for service in self.services.values() if "container_name" in service]
+            raise known_error(output.last_line, action, fixed_names) or unknown
 
     def _print_warnings(self, output: ToolOutput) -> ToolOutput:
         for warning in output.list_warnings():

@@ -85,7 +85,7 @@ _TRANSLATIONS = (
     _Translation(
         r"port is already allocated|address already in use",
         "A published port is already in use.",
-        "Publish another one (--publish PORT), or none: `send` and `status` do not need it.",
+        "Publish another one (--publish PORT, or in `ports` if you wrote that), or none: `send` and `status` do not need it.",
     ),
     _Translation(
         r"non-overlapping IPv4 address pool|address pools have been fully subnetted",
@@ -100,7 +100,7 @@ _TRANSLATIONS = (
     _Translation(
         r'container name "/?(?P<name>[^"]+)" is already in use by (?:container )?"?(?P<id>[0-9a-f]{12})',
         "The container name {name} is taken by container {id}, which is not part of this project.",
-        "Remove it (docker rm -f {id}), or give the project another name (-p NAME).",
+        "Remove it (docker rm -f {id}), or {rename}.",
     ),
     _Translation(
         r"network (?:with )?name (?P<name>\S+) already (?:exists|used)",
@@ -178,12 +178,15 @@ _TRANSLATIONS = (
 )
 
 
-def known_error(text: str, action: str) -> VotesyncError | None:
-    """Return the error for a known error text of the engine, or None for any other text."""
+def known_error(text: str, action: str, fixed_names: Collection[str] = ()) -> VotesyncError | None:
+    """Return the error for a known error text of the engine, or None. `fixed_names` are the values of `container_name`."""
     for translation in _TRANSLATIONS:
         match = re.search(translation.pattern, text, re.IGNORECASE | re.DOTALL)
         if match:
             groups = {name: value or "" for name, value in match.groupdict().items()}
+            groups["rename"] = "give the project another name (-p NAME)"
+            if groups.get("name") in fixed_names:
+                groups["rename"] = "change or delete that `container_name` in the compose file"
             if "port" in groups:
                 groups["port_hint"] = advise_on_taken_port(int(groups["port"]))
             message = translation.message.format(**groups)

@@ -7,7 +7,7 @@ from votesync_cli.cluster.engines.docker.container_facts import read_container_f
 from votesync_cli.cluster.engines.docker.images.build_output import explain_failed_build, split_steps
 from votesync_cli.cluster.engines.docker.images.identity import choose_manifest, identify_container_image
 from votesync_cli.cluster.engines.docker.images.pull import PullProgress
-from votesync_cli.cluster.engines.docker.sdk_errors import error_from_text
+from votesync_cli.cluster.engines.docker.sdk_errors import error_from_text, known_error
 from votesync_cli.cluster.project.services import Build
 
 # --- pulls ---
@@ -195,3 +195,15 @@ def test_a_disconnected_container_is_recognized_on_podman(creator, mode, network
     }
     facts = read_container_facts(inspected, replicas=1, network="lab_default", network_ids=["n1"], mounts=[])
     assert facts.connection == expected
+
+
+@pytest.mark.parametrize(
+    ("name", "remedy"),
+    [
+        pytest.param("lab-node-1", "give the project another name (-p NAME)", id="a name that Compose has made"),
+        pytest.param("lab-peer-1", "change or delete that `container_name` in the compose file", id="the user's own name"),
+    ],
+)
+def test_another_project_name_is_advised_only_if_it_changes_the_taken_name(name, remedy):
+    text = f'Conflict. The container name "/{name}" is already in use by container "0123456789abcdef".'
+    assert known_error(text, "start node", ["lab-peer-1"]).hint == f"Remove it (docker rm -f 0123456789ab), or {remedy}."
