@@ -54,7 +54,7 @@
  * @property {number} writtenAt in an exchange: the time after its start
  * @property {number | null} fileRound in an exchange: the round of the file
  * @property {number} index in an exchange: how many messages of that round are before it
- * @property {string} timestamp in an exchange: as the file has it
+ * @property {string} timestamp as the file has it
  * @property {boolean} isMisplaced in an exchange: whether it belongs before the previous message
  */
 
@@ -215,8 +215,8 @@ function decodeHold([lane, start, duration, _turn, lastTurn, attempt, isExact]) 
  * @param {any[]} row
  * @returns {Line}
  */
-function decodeLine([number, node, session, text, ...ofExchange]) {
-  const [writtenAt = 0, fileRound = null, index = 0, timestamp = "", isMisplaced = false] = ofExchange;
+function decodeLine([number, node, session, text, timestamp, ...ofExchange]) {
+  const [writtenAt = 0, fileRound = null, index = 0, isMisplaced = false] = ofExchange;
   return { number, node, session, text, writtenAt, fileRound, index, timestamp, isMisplaced };
 }
 

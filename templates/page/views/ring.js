@@ -28,6 +28,7 @@ import { sides } from "./sides.js";
 
 const MAX_ENVELOPE_DELAY_MS = 20000; // the messages that wait now are not drawn into an older picture
 const MIN_TEXT_RADIUS = 13; // pixels; a smaller node has only its number
+const MIN_NAME_SIZE = 13; // pixels
 const reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
 
 /**
@@ -58,7 +59,7 @@ function buildNode(id, parent, signs) {
     body: createShape("circle", { class: "body" }, g),
     timer: createShape("circle", { class: "timer", pathLength: 1, transform: "rotate(-90)" }, g),
     crown: createShape("path", { class: "crown", d: CROWN }, g),
-    id: createShape("text", { class: "id" }, g, data.services[id] ? "" : id),
+    id: createShape("text", { class: "id" }, g),
     role: createShape("text", { class: "role" }, g),
     term: createShape("text", { class: "term" }, g),
     timeout: createShape("text", { class: "timeout" }, g),
@@ -74,6 +75,18 @@ function buildNode(id, parent, signs) {
   for (const text of [shapes.id, shapes.role, shapes.term]) text.after(" "); // so that they are separate words
   drawIcon(shapes.envelope, "send");
   return shapes;
+}
+
+/**
+ * Return the text inside a node, and its font size. Of a name that is too long, the end is kept, where services tend to differ.
+ * @param {string} name
+ * @param {number} radius
+ */
+function fitName(name, radius) {
+  const width = 2.4 * radius; // the number of bold characters that fit, times their font size
+  const maxLength = Math.max(3, Math.floor(width / MIN_NAME_SIZE));
+  const text = name.length > maxLength ? `…${name.slice(1 - maxLength)}` : name;
+  return { text, size: Math.min(radius * 0.74, width / text.length) };
 }
 
 /**
@@ -203,7 +216,9 @@ export const ring = {
     const termSize = Math.max(9, r * 0.33);
     const termY = Math.max(9, r * 0.62);
     const isAlone = data.isCustom || r < MIN_TEXT_RADIUS; // the number has no term below it
-    setAttributes(node.id, { y: isAlone ? r * 0.26 : termY - Math.max(termSize, r * 0.4), "font-size": r * 0.74 });
+    const { text, size } = fitName(data.services[id] ?? String(id), r);
+    setText(node.id, text);
+    setAttributes(node.id, { y: isAlone ? size * 0.35 : termY - Math.max(termSize, r * 0.4), "font-size": size });
     setAttributes(node.term, { y: termY, "font-size": termSize });
     setAttributes(node.timeout, { y: r * -0.48, "font-size": r * 0.29 });
     setAttributes(node.role, { y: r * 1.15 + this.fontSize + 2, "font-size": this.fontSize });
@@ -308,8 +323,8 @@ export const ring = {
     setVisible(node.crown, leads);
     setVisible(node.halo, writes);
     const isTiny = this.radius < MIN_TEXT_RADIUS;
-    const isLabelInside = label === "wrote last" && id in data.services; // the name of a service fills the line below
-    node.role.textContent = joinWords(data.services[id], !isTiny && !isLabelInside && label);
+    const wholeName = node.id.textContent === data.services[id] ? "" : (data.services[id] ?? "");
+    node.role.textContent = (!isTiny && label) || wholeName;
     const prefix = this.radius < 24 || (term ?? 0) > 999 ? "t" : "term ";
     const hidesTerm = isTiny || data.isCustom || (term === null && data.live?.isForeign);
     node.term.textContent = hidesTerm ? "" : `${prefix}${term ?? "?"}`;
@@ -319,7 +334,6 @@ export const ring = {
     const termText = node.term.textContent || (data.isCustom ? "" : `term ${term ?? "unknown"}`);
     const words = [data.services[id] ?? `Node ${id}`, label || "running", termText, node.timeout.textContent];
     node.g.setAttribute("aria-label", words.filter(Boolean).join(", "));
-    if (isLabelInside && !isTiny) node.term.textContent = label;
     node.fault.textContent = (fault ? "⚡" : "") + (isHeld ? "❚❚" : "");
     node.badge.replaceChildren();
     if (badge) drawIcon(node.badge, badge);

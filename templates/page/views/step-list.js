@@ -33,6 +33,8 @@ function listEarlierLines(scene) {
 function createStepItem(step, scene) {
   if ("node" in step)
     return createElement("li", `${nameSubject([step.node])} enters the critical section`, { class: "enters" });
+  if (step.kind === "printed")
+    return createElement("li", [createElement("strong", nameSubject([step.from])), ` ${step.content}`], { class: "printed" });
   if (step.kind !== "message") return createElement("li", describeArrow(step));
   const content = [
     createElement("span", `${step.from} → ${step.to}`),

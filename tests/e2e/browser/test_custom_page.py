@@ -17,6 +17,7 @@ from tests.support.link_records import NOW, message_record, record
 from tests.support.memory_engine import MemoryEngine
 from tests.support.pages import NO_SERVER
 from votesync_cli import Cluster
+from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.cluster.engines.context import read_project
 from votesync_cli.evidence.votelog.blocks import parse_file_rounds
 from votesync_cli.global_options import GlobalOptions
@@ -91,9 +92,12 @@ def test_a_students_page_shows_the_rounds_and_the_last_writer_and_nothing_that_n
     file = native_block(1, "0", 90, "a") + native_block(2, "1", 80, "b") + SEPARATOR + native_block(1, "0", 95, "c")
     options = GlobalOptions(file=tmp_path / "compose.yml")
     watcher = ClusterWatcher(options, MemoryEngine(), read_project(options), EventHub())
+    sentence = "has the lock, and appends the message of its client to the shared file before it releases the lock again"
+    watcher.feed.exchanges.add_line(LogLine("cluster_sync_1", sentence, watcher.feed.exchanges.origin / 10**6))
     for seconds in (0, 5):
         watcher.feed.exchanges.add_file_rounds(list(parse_file_rounds(io.BytesIO(file))), int(time.time() + seconds) * 10**6)
     watcher.feed.record_processes({0: "running", 1: "running"}, now_mono(), time.time(), 0.0)
+    watcher.feed.take_update(4.0)  # after an old line, the feed waits once for the other logs
     watcher.feed.take_update(5.0)
     (tmp_path / "live.html").write_text(render_live_page(MemoryEngine(), watcher, EventHub()), "utf-8")
     page = open_page("about:blank")
@@ -104,6 +108,10 @@ def test_a_students_page_shows_the_rounds_and_the_last_writer_and_nothing_that_n
     expect(page.locator("#entries h3")).to_have_text(["Round 1 is not sorted", "Round 2"])
     expect(page.locator("#entries .broken code")).to_have_text("80")
     expect(page.locator("#ring .last-writer")).to_have_attribute("aria-label", "sync1, wrote last")
+    expect(page.locator("#ring .id")).to_have_text(["sync1", "sync2"])
+    printed = page.locator("#steps .printed")
+    expect(printed).to_have_text(f"sync1 {sentence}")
+    assert printed.evaluate("(item) => item.scrollWidth <= item.clientWidth"), "the line is not cut off"
     for selector in ("#as-lanes", "#write", "#about"):
         expect(page.locator(selector)).to_be_hidden()
 

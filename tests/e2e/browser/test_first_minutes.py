@@ -1,6 +1,7 @@
 """What a class sees first: the quiet start, heartbeats and timers, and a page that keeps up with the clients."""
 
 import os
+import re
 
 import pytest
 from playwright.sync_api import expect
@@ -60,11 +61,14 @@ def test_the_page_starts_quietly_and_offers_the_first_lesson(open_page, tmp_path
         expect(page.locator("#entries button").nth(3)).to_be_visible()
         expect(page.locator("#say")).to_have_text("One node votes on what goes into one file, and node 0 leads the vote.")
         expect(page.locator("#raft")).to_be_hidden()
+        expect(page.locator("#entries code").last).to_have_text(re.compile(r"^\d+$"))
+        toolbar = page.locator("#orders").bounding_box()
         page.get_by_role("button", name="Start the first lesson").click()
         expect(page.locator("#say")).to_contain_text("A lesson needs at least three nodes.")
         page.get_by_role("button", name="Just watch").click()
         expect(page.locator("#raft")).to_be_visible()
         expect(page.locator("#say")).to_contain_text("proposes round")
+        assert page.locator("#orders").bounding_box() == toolbar
 
 
 def test_tab_reaches_the_message_box_while_the_file_grows(open_page, server):

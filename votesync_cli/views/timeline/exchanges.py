@@ -97,4 +97,4 @@ def _describe_lines(step: Written, start: int) -> Iterator[tuple[Any, ...]]:
     for index, block in enumerate(blocks[step.first :], step.first):
         if index < MAX_SHOWN_MESSAGES or block is blocks[-1] or misplaced & {block.line, blocks[index + 1].line}:
             (message,) = list_shown_messages(replace(step.round, blocks=(block,)))
-            yield *message, step.t - start, step.round.ordinal, index, block.time, block.line in misplaced
+            yield *message, step.t - start, step.round.ordinal, index, block.line in misplaced

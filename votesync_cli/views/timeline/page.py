@@ -38,13 +38,17 @@ class ShownMessage(NamedTuple):
     node: int
     session: str
     text: str
+    timestamp: str = ""
 
 
 def list_shown_messages(round_: FileRound, keep: str | None = None) -> list[ShownMessage]:
     """Return the first messages of a round. A later message with the text `keep` is included too."""
     kept = [block for block in round_.blocks[MAX_SHOWN_MESSAGES:] if block.text == keep]
     blocks = [*round_.blocks[:MAX_SHOWN_MESSAGES], *kept[:1]]
-    return [ShownMessage(block.line, block.node, block.session, shorten_text(block.text, MAX_SHOWN_CHARS)) for block in blocks]
+    return [
+        ShownMessage(block.line, block.node, block.session, shorten_text(block.text, MAX_SHOWN_CHARS), block.time)
+        for block in blocks
+    ]
 
 
 def build_round_rows(diagram: Timeline, lines: Mapping[int, Sequence[ShownMessage]]) -> list[list[Any]]:

@@ -29,7 +29,7 @@ def test_an_exchange_waits_for_late_logs_and_has_the_entry_of_its_critical_secti
     (row,) = take_rows_at(feed, 1500)
     assert row[:3] == [1, 10_000, 15_000]
     assert row[8][:3] == [1, 10_000, 5000]
-    assert row[10] == [(1, 1, "c0", "a", 15_000, 1, 0, "7", False)]
+    assert row[10] == [(1, 1, "c0", "a", "7", 15_000, 1, 0, False)]
     assert [message[4] for message in row[13]] == ["ask"]
 
 
@@ -48,7 +48,12 @@ def test_a_long_round_shows_where_it_is_not_sorted_and_how_it_ends():
     feed = ExchangeFeed(NOW * 10**6)
     add_round(feed, [*range(20), 5, 30, 31, 32])
     (row,) = take_rows_at(feed, 1500)
-    assert [line[6:] for line in row[10][11:]] == [(11, "11", False), (19, "19", False), (20, "5", True), (23, "32", False)]
+    assert [(line[7], line[4], line[8]) for line in row[10][11:]] == [
+        (11, "11", False),
+        (19, "19", False),
+        (20, "5", True),
+        (23, "32", False),
+    ]
 
 
 def test_each_message_is_shown_once_and_whole_without_waiting_for_its_separator(tmp_path):
@@ -60,9 +65,9 @@ def test_each_message_is_shown_once_and_whole_without_waiting_for_its_separator(
         feed.add_file_rounds(reader.read_new_rounds(), NOW * 10**6)
     (row,) = take_rows_at(feed, 1500)
     assert row[10] == [
-        (1, 0, "c0", "one", 0, 1, 0, "9", False),
-        (3, 1, "c1", "two", 0, 1, 1, "8", True),
-        (6, 0, "c0", "three", 0, 2, 0, "7", False),
+        (1, 0, "c0", "one", "9", 0, 1, 0, False),
+        (3, 1, "c1", "two", "8", 0, 1, 1, True),
+        (6, 0, "c0", "three", "7", 0, 2, 0, False),
     ]
 
 

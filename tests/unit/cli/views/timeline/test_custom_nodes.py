@@ -63,7 +63,7 @@ def test_the_timeline_can_be_limited_to_rounds_of_the_file(run):
 def test_the_page_has_the_rounds_of_the_file_and_the_overlap(run):
     page = render_recorded_page(GlobalOptions(), run)
     assert "node 1 entered the critical section while node 0 was in it" in page
-    assert '[4,1,"c0","a",40000,2,0,"7",false]' in page
+    assert '[4,1,"c0","a","7",40000,2,0,false]' in page
 
 
 def test_explain_names_what_went_wrong_with_a_message(run):
