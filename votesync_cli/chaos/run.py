@@ -98,6 +98,7 @@ class ChaosRun:
     news: ChaosNews | None = None  # for a terminal
     has_saved_schedule: bool = False  # otherwise the cluster's run still counts as calm
     started_at: float = 0.0  # the Unix time from which the schedule counts
+    is_healed: bool = False  # `undo` has ended every fault
     have_clients_ended: bool = False
     has_repeated_clients: bool = False  # it has started clients without histories again, since all had finished before it
     growth: FileGrowth = field(init=False)
@@ -182,7 +183,9 @@ class ChaosRun:
                 self.undo()
                 self._print_last_news()
                 show_status_line("")
-        state = f"{', '.join(self._down)} could not be resumed" if self._down else "the faults are healed"
+        state = "the faults are healed" if self.is_healed else "not all faults are healed"
+        if self._down:
+            state = f"{', '.join(self._down)} could not be resumed"
         hint = f"Run {format_command('verify')} to check what it wrote."
         raise Interrupted(f"Interrupted: {state}, and the cluster keeps running.", hint)
 
@@ -306,6 +309,7 @@ class ChaosRun:
             self._record_end(number)
         try:
             send_to_all_nodes(self.engine, self.project, [{"op": "heal"}])
+            self.is_healed = not self._down
         except VotesyncError as error:
             print_progress(f"Some faults could not be healed: {error.message} Run {format_command('fault heal')}.")
 

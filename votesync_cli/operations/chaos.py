@@ -209,7 +209,7 @@ def _wait_for_nodes(
     run: ChaosRun, traffic: evaluation.ClientTraffic, limit: float, before: Sequence[NodeStatus]
 ) -> tuple[Ending, list[str]]:
     """Wait for the nodes after the faults. Return how the run has ended, and a sentence for each failure of a node."""
-    run.print_step("All faults are healed. Waiting for the nodes to write everything.")
+    run.print_step(f"{'All' if run.is_healed else 'Not all'} faults are healed. Waiting for the nodes to write everything.")
     ending: Ending = "writing" if evaluation.has_histories(run.project) else run.wait_for_round(limit)
     undrained = []
     if run.controls_clients:

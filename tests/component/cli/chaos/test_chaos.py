@@ -284,3 +284,11 @@ def test_a_node_that_cannot_be_unpaused_is_reported(project, monkeypatch, capsys
     chaos.execute()
     assert chaos.start_errors == {"cluster_sync_5": "The engine refuses."}
     assert "cluster_sync_5 is still paused. Run `votesync unpause cluster_sync_5`." in capsys.readouterr().err
+
+
+def test_an_interrupted_run_does_not_call_links_healed_if_a_node_refuses(project):
+    chaos, engine = run(project, step(1, "client", "one"))
+    engine.faults["kill client_5"] = KeyboardInterrupt()
+    engine.admin_request = lambda *_: {"ok": False, "error": "no"}
+    with pytest.raises(Interrupted, match="not all faults are healed"):
+        chaos.execute()

@@ -12,6 +12,7 @@ from tests.support.printing_nodes import NODE, Nodes
 from tests.support.verify_builders import blocks, closed_round, file_of, good_rounds
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.context import read_project
+from votesync_cli.errors import CommandFailed
 from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.global_options import GlobalOptions
 
@@ -310,3 +311,17 @@ def test_a_failure_after_a_kill_suggests_slow_nodes(solution):
     solution.text = TEN_MESSAGES + UNSORTED_ROUND
     advice = "The assignment may not require surviving a node's death. To test only slow nodes, use --kinds slow."
     assert advice in solution.judge("--kinds", "kill", code=1)["explanation"]
+
+
+@pytest.mark.parametrize(
+    ("refused", "words"),
+    [
+        pytest.param("unpause", [], id="a node stays paused"),
+        pytest.param("start", ["--kinds", "kill"], id="a node stays down"),
+    ],
+)
+def test_faults_that_could_not_be_undone_are_not_called_healed(solution, monkeypatch, refused, words):
+    monkeypatch.setattr("votesync_cli.chaos.run._UNDO_TIMEOUT_S", 0)
+    solution.faults = {f"{refused} node{node}": CommandFailed("The engine refuses.", "") for node in range(2)}
+    said = solution.run("chaos", "--kinds", "pause", "--for", "0.5s", "--seed", "1", "--drain", "0.1s", *words, code=3)
+    assert "Not all faults are healed. Waiting" in said
