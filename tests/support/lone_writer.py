@@ -1,4 +1,7 @@
-"""A node without clients, which writes messages of its own. STYLE says how it keeps other nodes out of the file."""
+"""A node without clients, which writes messages of its own. STYLE says how it keeps other nodes out of the file.
+
+Before each write, it prints PRINTS, if that is set.
+"""
 
 import contextlib
 import fcntl
@@ -14,6 +17,8 @@ OUTPUT = Path(os.environ["SHARED_DIR"], "output.txt")
 
 
 def write_message(number):
+    if greeting := os.environ.get("PRINTS"):
+        print(f"{greeting} {number}\n", flush=True)
     with OUTPUT.with_name("lock").open("a") as lock:
         if STYLE in ("lock", "open file"):
             fcntl.flock(lock, fcntl.LOCK_EX)

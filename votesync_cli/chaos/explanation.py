@@ -23,11 +23,19 @@ _RECENT_S = 4.0  # for which another pause may have held a node back after its o
 
 
 def show_violation(run: ChaosRun, report: Report, evidence: Evidence, facts: ChaosFacts) -> Iterator[PagePart]:
-    """Yield the first violation of a rule, its lines, and the two writers or the fault before it. Raises: OSError."""
+    """Yield what has gone wrong, what led to it, and what two writers had printed. Raises: OSError."""
     # What follows from a crash or a hang would be a false lead.
     if not report.causes or run.unexpected_exits or report.outcome == Outcome.NOT_FINISHED:
         yield from _show_sign(run, report, facts)
-        return
+    else:
+        yield from _show_broken_rule(run, report, evidence, facts)
+    if run.writers_lines:
+        yield "When two nodes opened the file at once, their last lines were:"
+        yield Quote(tuple(run.writers_lines))
+
+
+def _show_broken_rule(run: ChaosRun, report: Report, evidence: Evidence, facts: ChaosFacts) -> Iterator[PagePart]:
+    """Yield the first violation of a rule, its lines, and the two writers or the fault before it."""
     cause = report.causes[0]
     verdict = next((each for each in report.failed if each.rule == cause.cause), report.failed[0])
     places = verdict.counterexample.places if verdict.counterexample else ()

@@ -15,19 +15,24 @@ from votesync_cli.chaos.lease import Lease
 from votesync_cli.chaos.plan import PlannedFault
 from votesync_cli.chaos.run import ActiveFault, ChaosRun
 from votesync_cli.chaos.slow_plan import SLOW_KIND, SlowPlan, Write
+from votesync_cli.cluster.engines.context import last_lines
 from votesync_cli.cluster.engines.polling import poll_for
 from votesync_cli.cluster.project.project_files import make_directory
+from votesync_cli.cluster.project.services import Service
+from votesync_cli.escapes import escape_codes
 from votesync_cli.evidence.reading.stall import IDLE_SECONDS, STALL_SECONDS
 from votesync_cli.result import PagePart, plural
 from votesync_cli.sections.reader import CriticalSection
 from votesync_cli.verify.check import Evidence, check
-from votesync_cli.verify.findings import join_names
+from votesync_cli.verify.findings import join_names, printable_text
 from votesync_cli.verify.run_facts import ChaosFacts, Ending, FileFacts, summarize_file
 from votesync_cli.verify.verdict import Report
 
 _POLL_S = 0.01
 _CHECK_INTERVAL_S = 1.0  # between two checks of the services and the file
 _HEAD_START_S = 3.0  # in which a second writer can write before the first one
+_AFTERMATH_S = 1.0  # after a delay, in which the nodes catch up
+_QUOTED_LINES = 4  # of each of two writers
 
 
 class TwoWriters(NamedTuple):
@@ -217,7 +222,7 @@ class SlowRun(ChaosRun):
         first = self.project.nodes[node]
         active = ActiveFault((first,), self.read_time(), now_mono(), f"hold a write of {first.display_name}")
         self._active[fault.number] = active
-        self._print_fault(active.begun, f"{active.title}, for {seconds:g} s")
+        self._print_fault(active.begun, f"{active.title}, for up to {seconds:g} s")
         for _ in poll_for(seconds, _POLL_S):
             waiting = self._list_waiting_nodes()
             if node not in waiting or waiting[1:]:
@@ -228,13 +233,31 @@ class SlowRun(ChaosRun):
             self.lease.send_request("take")
             return now
         second = next(self.project.nodes[index] for index in waiting if index != node)
+        text = self._describe_two_writers(first, second)
+        lines = [*self._quote_output(first), *self._quote_output(second)]  # both are still held
         size = self.growth.sizes[-1]
         resumed_at = self._pause(node, _HEAD_START_S, ends_at_write=True)  # the file then shows a wrong order too
         if self.growth.find_size(now) == size:  # otherwise the second node has only just started, and has emptied the file
-            text = f"while a write of {first.display_name} was delayed by {max(_POLL_S, now - active.begun):.2f} s"
-            self.two_writers = TwoWriters(now, f"{text}, {second.display_name} opened the file for writing too")
+            self.two_writers = TwoWriters(now, text)
+            self.writers_lines = lines
             self._has_finding = True
         return resumed_at
+
+    def _describe_two_writers(self, first: Service, second: Service) -> str:
+        """Return a clause with the write that has just been held, or with a longer delay that has brought them together."""
+        hold = self.outcomes[-1]
+        recent = [fault for fault in self.injected if fault.ended > hold.begun - _AFTERMATH_S]
+        longest = max(recent, key=lambda fault: fault.ended - fault.begun)
+        length = f"{max(_POLL_S, longest.ended - longest.begun):.2f} s"
+        arrival = f"{second.display_name} opened the file for writing too"
+        if longest is hold:
+            return f"while a write of {first.display_name} was delayed by {length}, {arrival}"
+        return f"just after a delay of {length} ({longest.title}), {first.display_name} was about to write, and {arrival}"
+
+    def _quote_output(self, node: Service) -> list[tuple[str, str]]:
+        """Return the last lines that a node has printed, each with its name."""
+        lines = [escape_codes(line).strip() for line in last_lines(self.engine, self.project, node.name, 5 * _QUOTED_LINES)]
+        return [(node.display_name, printable_text(line.encode())) for line in lines if line][-_QUOTED_LINES:]
 
 
 def _list_signs(report: Report) -> set[str]:

@@ -17,6 +17,7 @@ from votesync_cli.cluster.engines.local.engine import LocalEngine
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has leases")
 VARIABLES = {"BIND": "0.0.0.0", "PORT": "5000", "CLUSTER_PORT": "6000", "SHARED_DIR": "/shared", "PEERS": "0=a:6000,1=b:6000"}
+VARIABLES["PRINTS"] = "\x1b[31m[bold]my `turn`\x1b[0m\x1b[2J"
 
 
 @pytest.fixture
@@ -73,6 +74,16 @@ def test_two_nodes_that_open_the_file_at_once_are_only_a_possible_mistake(tmp_pa
     assert verdict["outcome"] == "possible-mistake"
     assert "opened the file for writing too" in verdict["outcome_sentence"]
     assert verdict["outcome_sentence"] in votesync(tmp_path, "verify", "--json").stdout, "`down` has kept the finding"
+
+
+def test_two_writers_come_with_what_both_had_printed_at_that_moment(tmp_path):
+    verdict = run_slow_test(tmp_path, "flock", code=3)[-1]
+    heading, *lines = verdict["violation"]
+    assert heading == "When two nodes opened the file at once, their last lines were:"
+    assert verdict["explanation"][: len(lines) + 1] == verdict["violation"]
+    for node in "01":
+        *_, last = (line for line in lines if line.startswith(f"  node {node} | "))
+        assert last.rstrip("0123456789") == f"  node {node} | [bold]my `turn`\\x1b[2J "
 
 
 @pytest.mark.usefixtures("short_delays")
