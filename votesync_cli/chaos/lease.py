@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import json
 from importlib.resources import files
 from typing import Any, Literal
@@ -12,6 +13,10 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
 
 _ANSWER_TIMEOUT_S = 30.0
+_REFUSAL = (
+    "The file system refuses the lease with which votesync holds a write."
+    " Move the project to a Linux file system; in WSL, out of /mnt/c and into your Linux home directory."
+)
 
 
 class Lease:
@@ -21,6 +26,7 @@ class Lease:
         self.problem = ""  # a sentence
         self.waiting: list[list[int]] = []  # the ID of each process that waits, with those of its ancestors
         self.is_ineffective = False  # so the writes that it has delayed were not tested either
+        self.was_held = False
         self.size: int | None = None  # of the file, while the lease is held
         self._cleanup = contextlib.ExitStack()
         self._engine = engine
@@ -57,7 +63,9 @@ class Lease:
             answer: dict[str, Any] = json.loads(line) if line else {"error": "the Python program that holds it has ended"}
         except OSError as error:
             answer = {"error": error.strerror or str(error)}
-        if "error" in answer:
+        if answer.get("errno") == errno.EINVAL:
+            self.problem = _REFUSAL
+        elif "error" in answer:
             self.problem = f"There is no lease on the file: {answer['error']}."
         elif request == "look" and self.size not in (None, answer.get("size")):
             self.problem = "The file grew in spite of a lease on it."
@@ -65,4 +73,5 @@ class Lease:
         if self.problem:
             self.close()
         self.size = answer.get("size")
+        self.was_held |= self.size is not None
         self.waiting = [] if self.problem else answer.get("waiting", [])

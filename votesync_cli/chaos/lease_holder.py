@@ -86,5 +86,5 @@ if __name__ == "__main__":
     try:
         answer_requests(Path(sys.argv[1]))
     except OSError as error:
-        os.write(1, json.dumps({"error": error.strerror}).encode() + b"\n")
+        os.write(1, json.dumps({"error": error.strerror, "errno": error.errno}).encode() + b"\n")
         sys.stdin.read()  # the next request must not fail before this answer is read

@@ -57,6 +57,7 @@ class SlowRun(ChaosRun):
     check_run: Callable[[], Report]
     two_writers: TwoWriters | None = None
     _has_finding: bool = False
+    _has_file_changed: bool = False  # while writes could be held
     _checked_at: float = 0.0
     _checked_signs: set[str] = field(default_factory=set)
 
@@ -104,11 +105,11 @@ class SlowRun(ChaosRun):
         """Add the writes that were tested, and what was left out."""
         writes = [] if self.lease.is_ineffective else self.delays.writes
         writers = {write.node for write in writes}
+        others = [node.display_name for index, node in enumerate(self.project.nodes) if index not in writers]
         gaps = []
-        if self.lease.problem or not writes:
-            reason = self.lease.problem or "No node was seen opening the file, which may stay open."
-            gaps.append(f"{'Later writes' if writes else 'Writes'} were not tested, only pauses. {reason}")
-        elif others := [node.display_name for index, node in enumerate(self.project.nodes) if index not in writers]:
+        if self.lease.problem or not (writes or self.two_writers):
+            gaps.append(f"{'Later writes' if writes else 'Writes'} were not tested. {self._explain_untested_writes()}")
+        elif others and not self.two_writers:
             gaps.append(f"No write of {join_names(others)} was tested.")
         if reasons := [outcome.skipped for outcome in self.outcomes if outcome.skipped]:
             gaps.append(f"{plural(len(reasons), 'pause')} failed: {reasons[0]}")
@@ -126,11 +127,25 @@ class SlowRun(ChaosRun):
             two_writers=self.two_writers.text if self.two_writers else "",
         )
 
+    def _explain_untested_writes(self) -> str:
+        """Return why no write was held, and the remedy if one is known."""
+        if self.lease.problem:
+            return self.lease.problem
+        if not self._has_file_changed:
+            return "The file did not grow during the test."
+        if self.lease.was_held:
+            return "The test ended before it could hold one."
+        reason = "The file seems to stay open, and a write can be held only while a node opens it."
+        if self.project.node_kind.is_built_in:
+            return reason
+        return f"{reason} If your nodes keep it open, let them open it for each write, and close it afterwards."
+
     def _inject_all(self) -> None:
         self.started_at = self.read_time()
         with contextlib.closing(self.lease):
             self.lease.send_request("take")
             self._inject_delays()
+        self._has_file_changed = len(self.growth.sizes) > 1
         self._check_services()
 
     def _inject_delays(self) -> None:

@@ -308,7 +308,8 @@ def _add_explanation(
     report = checked.report
     violation = tuple(show_violation(run, report, checked.evidence, seen))
     advice = advise_next_step(run, seen, Outcome(report.outcome), " ".join(options))
-    explanation = (*violation, report.outcome_sentence, *advice)
+    untested = () if seen.tested_writes or seen.two_writers else seen.gaps[:1]  # a pass would mislead without it
+    explanation = (*untested, *violation, report.outcome_sentence, *advice)
     outcomes = [finding["kind"] for finding in report.outcome_fields["evidence"]]
     fields = {
         "outcome": report.outcome,

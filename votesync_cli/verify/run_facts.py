@@ -76,7 +76,7 @@ class ChaosFacts(NamedTuple):
     required_delays: int = 0  # that a verdict needs
     tested_writes: int = 0
     two_writers: str = ""  # a clause, if two nodes were seen opening the file at once
-    gaps: Sequence[str] = ()  # a sentence for each thing that was not tested
+    gaps: Sequence[str] = ()  # what was not tested, and why; writes come first, with a remedy if one is known
     delays_writes: bool = False  # it was a run of that kind
 
 

@@ -45,6 +45,15 @@ def test_a_file_that_grows_in_spite_of_the_lease_is_noticed(lease, tmp_path):
     assert lease.problem == "The file grew in spite of a lease on it."
 
 
+def test_a_file_system_that_refuses_leases_gets_the_advice_to_move_the_project(tmp_path):
+    """Linux refuses a lease on a directory with the same error as on a Windows drive in WSL."""
+    (tmp_path / "entry").touch()
+    with contextlib.closing(Lease(LocalEngine(), SimpleNamespace(output=tmp_path))) as lease:
+        lease.send_request("take")
+        until(lambda: lease.send_request("look") or lease.problem, "the lease is refused")
+    assert "Move the project to a Linux file system; in WSL, out of /mnt/c" in lease.problem
+
+
 def write_project(directory, style):
     shutil.copy(ROOT / "tests/support/lone_writer.py", directory / "node.py")
     node = {"build": ".", "command": ["python3", "node.py"], "volumes": ["./shared_data:/shared"]}
@@ -99,6 +108,8 @@ def test_a_file_that_stays_open_gets_only_pauses(tmp_path):
     *delays, verdict = run_slow_test(tmp_path, "open file", code=3)
     assert {delay["fault"] for delay in delays} == {"pause one"}
     assert "Writes were not tested" in verdict["outcome_sentence"]
+    assert verdict["explanation"][0] == verdict["facts"]["chaos"]["gaps"][0]
+    assert verdict["explanation"][0].endswith("let them open it for each write, and close it afterwards.")
 
 
 def test_a_project_that_is_down_is_told_how_to_start(tmp_path):

@@ -3,6 +3,7 @@
 import contextlib
 import json
 import runpy
+import sys
 from dataclasses import replace
 
 import pytest
@@ -12,6 +13,7 @@ from tests.support.printing_nodes import NODE, Nodes
 from tests.support.verify_builders import blocks, closed_round, file_of, good_rounds
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.context import read_project
+from votesync_cli.cluster.engines.local.engine import LocalEngine
 from votesync_cli.errors import CommandFailed
 from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.global_options import GlobalOptions
@@ -240,6 +242,14 @@ def test_a_slow_test_that_comes_too_late_leaves_the_run_calm(solution):
     solution.stop(solution.project, "client0")
     assert "had finished before the first delay" in solution.judge("--kinds", "slow", code=3)["outcome_sentence"]
     assert store.current_run(solution.project).chaos == ()
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has leases")
+def test_a_file_that_does_not_grow_is_not_said_to_stay_open(solution):
+    solution.project.output.write_bytes(TEN_MESSAGES)
+    solution.run_lease_holder = LocalEngine().run_lease_holder
+    verdict = solution.judge("--kinds", "slow", code=3)
+    assert verdict["explanation"][0] == "Writes were not tested. The file did not grow during the test."
 
 
 def test_nodes_that_write_on_without_a_separator_are_not_called_stuck(solution):
