@@ -59,6 +59,8 @@ INSPECT = """() => {
       for (const { left, right, top, bottom, height } of range.getClientRects()) {
         const margin = height / 6; // the box of a line is higher than its letters
         const box = { left, right, top: Math.max(top + margin, clip.top), bottom: Math.min(bottom - margin, clip.bottom) };
+        // The first digits of a shortened timestamp lie outside of its element, and are not painted.
+        if (element.matches('#entries code')) box.left = Math.max(left, element.getBoundingClientRect().left);
         if (box.top < box.bottom) written.push({ text, element, node: walker.currentNode, ...box });
       }
     }
