@@ -15,7 +15,7 @@ from votesync_cli.cluster.project.compose.assumed_roles import describe_assumed_
 from votesync_cli.cluster.project.services import ComposeProject, describe_other_services
 from votesync_cli.errors import UsageError
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations.remove import describe_recorded_run, remove_project
+from votesync_cli.operations.remove import RemovalResult, describe_recorded_run, remove_project
 from votesync_cli.progress import print_note
 from votesync_cli.result import Said, plural
 from votesync_cli.views.steps import show_steps
@@ -48,20 +48,11 @@ def down(
         print_note(describe_other_services(left))
     keeps_data = volumes and not project.services and any(project.paths.data.glob("*/*"))
     keeps_data = keeps_data and not result.has_discarded_remote_journals  # what is left of these is only a copy
-    removed = result.services
     run = result.run
     if volumes:
         removal.clear_member_count(project)
         removal.remove_markers(project)
-    outcome = "removed nothing" if result.other_containers or keeps_data else "nothing to remove"
-    has_removed_data = any(
-        Path(path).is_relative_to(node.data_dir) for path in result.others for node in project.nodes if node.data_dir
-    )
-    if removed:
-        outcome = f"removed {plural(len(removed), 'service')}"
-    elif has_removed_data or result.has_discarded_remote_journals:
-        outcome = f"removed the {project.node_kind.data_name}"
-    text = f"{project.name}: {outcome}."
+    text = f"{project.name}: {_describe_outcome(project, result, keeps_data=keeps_data)}."
     if project.services and project.output.exists():
         text += f" {project.output.relative_to(project.shared_dir.parent)} was kept."
         if volumes:
@@ -72,8 +63,19 @@ def down(
         text += f"\n{describe_other_containers(project.name, result.other_containers)}"
     if run is not None:
         text = "\n".join([text, *describe_recorded_run(run)])
-    facts = {"project": project.name, "removed": removed, "also": list(result.others)}
+    facts = {"project": project.name, "removed": result.services, "also": list(result.others)}
     return Said("down", text, facts | {"run": run.name if run is not None else None})
+
+
+def _describe_outcome(project: ComposeProject, result: RemovalResult, *, keeps_data: bool) -> str:
+    """Return what was removed: services, or else the nodes' data, or else nothing, although something may be left."""
+    if result.services:
+        return f"removed {plural(len(result.services), 'service')}"
+    data_dirs = [node.data_dir for node in project.nodes if node.data_dir]
+    has_removed_data = any(Path(path).is_relative_to(data_dir) for path in result.others for data_dir in data_dirs)
+    if has_removed_data or result.has_discarded_remote_journals:
+        return f"removed the {project.node_kind.data_name}"
+    return "removed nothing" if result.other_containers or keeps_data else "nothing to remove"
 
 
 def _describe_remaining_data(project: ComposeProject) -> str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
@@ -81,54 +80,71 @@ def apply_action(global_options: GlobalOptions, command: str, nodes: Sequence[st
     Raises: UsageError for an unknown service; CommandFailed for a service in a `refused` state. If one word selects several
     services, as `majority` does, those in such a state are skipped instead.
     """
-    action = ACTIONS[command]
-    with open_project(global_options) as (engine, project), contextlib.ExitStack() as stack:
+    with open_project(global_options) as (engine, project):
         typed = [project.to_service_name(text) for text in join_display_names(nodes, project.all_service_names)]
-        selected = [_select_services(engine, project, text) for text in typed]
-        targets = {service.name: service for services in selected for service in services}
-        named_directly = {services[0].name for services in selected if len(services) == 1}
-
-        recreated = set[str]()
-        observed: Sequence[ServiceState] = ()
-        if action.starts:
-            observed = engine.observe_with_hashes(project)
-            skipped = {service.service for service in observed if service.state in (*action.refused, *action.done)}
-            watch = FileWatch(project, observed)
-            stack.enter_context(watch.record_starts())
-            recreated = prepare_start(engine, project, targets.keys() - skipped, observed, watch)
-
-        def apply(name: str) -> _Outcome | None:
-            before = observe_service(engine, project, name)
-            if name in recreated:
-                return _Outcome(before, has_changed=True)
-            if before.state in action.refused and name not in named_directly:
-                return None
-            if before.state in action.refused:
-                raise _wrong_state_error(command, targets[name], before.state)
-            if before.state in action.done:
-                return _Outcome(before, has_changed=False)
-            action.run(engine, project, name)
-            return _Outcome(observe_service(engine, project, name), has_changed=True)
-
-        outcomes, errors = query_in_parallel(targets, apply)
-        if errors and not outcomes and not engine.observe(project):
-            hint = f"Start the cluster with {format_command('up')}."
-            raise CommandFailed(f"Project {project.name} has no services to {command}.", hint)
-        started = [name for name, outcome in outcomes.items() if outcome is not None and outcome.has_changed]
-        if started and not action.starts:
+        run = _ActionRun(engine, project, command, [_select_services(engine, project, text) for text in typed])
+        if ACTIONS[command].starts:
+            run.start_services(check=check)
+        elif run.apply_to_all():
             recorder.ensure_open_run(project, engine.name)
-        warn_of_sidecars(engine, project, [each for each in observed if each.service in set(started) - recreated])
-        if action.starts and check:
-            failed = find_failed_starts(engine, project, started)
-            retry = " ".join([command, *sorted(service.service for service in failed)])
-            for service in failed:
-                del outcomes[service.service]
-                errors[service.service] = explain_exit(engine, project, service, retry)
-    if action.starts and not errors and watch.has_older_lines:
-        print_note(f"{describe_continued_file(project)}\n{advise_fresh_start(project.directory)}")
-    if not errors and not any(outcomes.values()):
+    if not run.errors and not any(run.outcomes.values()):
         raise CommandFailed(f"There is nothing to {command}.", f"See {format_command('ps')}.")
-    return _report_outcomes(project, command, filter(None, outcomes.values()), list(errors.values()), typed)
+    return _report_outcomes(project, command, filter(None, run.outcomes.values()), list(run.errors.values()), typed)
+
+
+class _ActionRun:
+    """Applies an action to the services that each argument has `selected`. A skipped service has None in `outcomes`."""
+
+    def __init__(self, engine: Engine, project: ComposeProject, command: str, selected: Sequence[Sequence[Service]]) -> None:
+        self._engine = engine
+        self._project = project
+        self._command = command
+        self._action = ACTIONS[command]
+        self._targets = {service.name: service for services in selected for service in services}
+        self._named_directly = {services[0].name for services in selected if len(services) == 1}
+        self._recreated = set[str]()
+        self.outcomes: dict[str, _Outcome | None] = {}
+        self.errors: dict[str, VotesyncError] = {}
+
+    def start_services(self, *, check: bool) -> None:
+        """Apply an action that starts services, with the precautions that `up` takes."""
+        engine = self._engine
+        project = self._project
+        observed = engine.observe_with_hashes(project)
+        skipped = {each.service for each in observed if each.state in (*self._action.refused, *self._action.done)}
+        watch = FileWatch(project, observed)
+        with watch.record_starts():
+            self._recreated = prepare_start(engine, project, self._targets.keys() - skipped, observed, watch)
+            started = self.apply_to_all()
+            warn_of_sidecars(engine, project, [each for each in observed if each.service in set(started) - self._recreated])
+            failed = find_failed_starts(engine, project, started) if check else []
+            retry = " ".join([self._command, *sorted(service.service for service in failed)])
+            for service in failed:
+                del self.outcomes[service.service]
+                self.errors[service.service] = explain_exit(engine, project, service, retry)
+        if not self.errors and watch.has_older_lines:
+            print_note(f"{describe_continued_file(project)}\n{advise_fresh_start(project.directory)}")
+
+    def apply_to_all(self) -> list[str]:
+        """Set `outcomes` and `errors`, and return the services that have changed."""
+        self.outcomes, self.errors = query_in_parallel(self._targets, self._apply_to_service)
+        if self.errors and not self.outcomes and not self._engine.observe(self._project):
+            hint = f"Start the cluster with {format_command('up')}."
+            raise CommandFailed(f"Project {self._project.name} has no services to {self._command}.", hint)
+        return [name for name, outcome in self.outcomes.items() if outcome is not None and outcome.has_changed]
+
+    def _apply_to_service(self, name: str) -> _Outcome | None:
+        before = observe_service(self._engine, self._project, name)
+        if name in self._recreated:
+            return _Outcome(before, has_changed=True)
+        if before.state in self._action.refused and name not in self._named_directly:
+            return None
+        if before.state in self._action.refused:
+            raise _wrong_state_error(self._command, self._targets[name], before.state)
+        if before.state in self._action.done:
+            return _Outcome(before, has_changed=False)
+        self._action.run(self._engine, self._project, name)
+        return _Outcome(observe_service(self._engine, self._project, name), has_changed=True)
 
 
 def _report_outcomes(

@@ -181,7 +181,7 @@ class UpRun:
     def _restore_files(self) -> None:
         """Undo `write_files`. The data that `--fresh` has moved stays aside if the nodes have written any, or are elsewhere."""
         is_fresh_start = self._moves is not None and (
-            self._engine.hosts or not removal.undo_fresh_start(self._project, self._moves)
+            self._engine.hosts is not None or not removal.undo_fresh_start(self._project, self._moves)
         )
         if self._restore_compose_files is not None:
             self._restore_compose_files(is_fresh_start=is_fresh_start)

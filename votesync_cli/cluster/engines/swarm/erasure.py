@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import hashlib
 import os
-from collections.abc import Collection
+from collections.abc import Collection, Mapping, Set
+from typing import NamedTuple
 
 from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli.advice import format_command
@@ -33,6 +34,24 @@ _RUNNING = "running"  # the same for a node that `up` has seen running, until it
 _RELEASED = ".released"  # the suffix of the file with the fingerprints that need no further copy
 
 
+class _Nodes(NamedTuple):
+    """The `names` of the nodes that have had a journal, the existing `services`, and the `recorded` fingerprints by name."""
+
+    names: Set[str]
+    services: Mapping[str, SwarmService]
+    recorded: Mapping[str, str]
+
+    @property
+    def started(self) -> set[str]:
+        """Those whose present service has run."""
+        return {name for name in self.names & self.services.keys() if _has_run(self.services[name], self.recorded)}
+
+    @property
+    def were_removed_unread(self) -> bool:
+        """Whether the services that ran are gone, and whoever removed them has not tried to read any file."""
+        return not self.started and set(self.recorded.values()) <= {_RUNNING}
+
+
 class ErasureGuard:
     """Compares a project's directory with what the hosts have. Its methods may raise VotesyncError."""
 
@@ -43,8 +62,8 @@ class ErasureGuard:
 
     def check_discard(self, project: ComposeProject, *, starts_over: bool) -> None:
         """See `RemoteHosts.check_discard`. A majority has every acknowledged message, so the other nodes may be silent."""
-        nodes = self._manager.list_markers(project)
-        if not nodes:
+        names = self._manager.list_markers(project)
+        if not names:
             return  # none has ever had a journal
         services = self._supervisors.list_services(project)
         records = preflight.read_records(self._manager, project, services.values())
@@ -56,24 +75,29 @@ class ErasureGuard:
             problem = f"The swarm's cluster {project.name} was restored or recovered in another directory"
             raise _make_refusal(problem, "Run the command there.")
         if starts_over and (has_keys or project.paths.members.exists()):
-            return
-        recorded = self._read_recorded(project)
-        started = {name for name in nodes & services.keys() if services[name].has_run or recorded.get(name) == _RUNNING}
-        if has_keys and project.paths.runs.exists() and not started and set(recorded.values()) <= {_RUNNING}:
+            return  # the cluster's own directory starts over, which leaves the old data on the hosts
+        nodes = _Nodes(names, services, self._read_recorded(project))
+        if has_keys and project.paths.runs.exists() and nodes.were_removed_unread:
             print_warning("Docker or an older votesync has removed the nodes, so the copy of the file here was not checked.")
             return
-        released = _read_released(project, preflight.inspect_hosts(self._manager, project, services.values()))
-        read = {name: value for name, value in recorded.items() if name not in started and value not in (_UNREAD, _RUNNING)}
-        saved = {name: value in released or _has_file(project, value) for name, value in read.items()}
-        if project.paths.tls.exists():  # a connection would create keys
-            query_in_parallel(started, lambda name: self._supervisors.wait_for_start(project, services[name]))
-            saved |= self.save_files(project, nodes & services.keys())
-        if not (all(saved.values()) and is_majority(len(saved), len(nodes))):
-            missing = ", ".join(sorted(name for name in nodes if not saved.get(name)))
+        saved = self._confirm_copies(project, nodes)
+        if not (all(saved.values()) and is_majority(len(saved), len(names))):
+            missing = ", ".join(sorted(name for name in names if not saved.get(name)))
             hint = f"Make sure that the hosts are up, run {format_command('up')}, and try again."
             if not has_keys or not project.nodes:
                 hint = "Run the command in the directory that has the cluster's keys and its compose file."
             raise _make_refusal(f"This directory has no confirmed copy of the file of {missing}", hint)
+
+    def _confirm_copies(self, project: ComposeProject, nodes: _Nodes) -> dict[str, bool]:
+        """Return for each node that answers, or has a valid fingerprint, whether its file is here or needs no copy."""
+        released = _read_released(project, preflight.inspect_hosts(self._manager, project, nodes.services.values()))
+        started = nodes.started  # their files may have grown since they were read
+        read = {name: value for name, value in nodes.recorded.items() if value not in (_UNREAD, _RUNNING)}
+        saved = {name: value in released or _has_file(project, value) for name, value in read.items() if name not in started}
+        if project.paths.tls.exists():  # a connection would create keys
+            query_in_parallel(started, lambda name: self._supervisors.wait_for_start(project, nodes.services[name]))
+            saved |= self.save_files(project, nodes.names & nodes.services.keys())
+        return saved
 
     def save_files(self, project: ComposeProject, names: Collection[str]) -> dict[str, bool]:
         """Copy the files of these nodes. Return for each one that answers whether all that it had before is here now."""
@@ -91,7 +115,7 @@ class ErasureGuard:
         fingerprint = _UNREAD
         with suppress_and_log(VotesyncError):
             fingerprint = self._read_fingerprint(project, node.service)
-        if node.has_run or fingerprint != _UNREAD or self._read_recorded(project).get(node.service) == _RUNNING:
+        if fingerprint != _UNREAD or _has_run(node, self._read_recorded(project)):
             self._replace_markers(project, [node.service], fingerprint)
 
     def mark_running(self, project: ComposeProject) -> None:
@@ -123,6 +147,11 @@ class ErasureGuard:
         count = min(size, _HASHED_BYTES)
         last_bytes = self._volumes.read_range(project, name, mirror.REMOTE_OUTPUT, size - count, count)[:count]
         return f"{size} {hashlib.sha256(last_bytes).hexdigest()}"
+
+
+def _has_run(node: SwarmService, recorded: Mapping[str, str]) -> bool:
+    """Return whether a node's service has run, as its tasks or its marker show."""
+    return node.has_run or recorded.get(node.service) == _RUNNING
 
 
 def _has_file(project: ComposeProject, fingerprint: str) -> bool:
