@@ -14,6 +14,7 @@ from votesync_cli.cluster.engines.cluster_id import record_cluster_id
 from votesync_cli.cluster.engines.context import open_project, warn_of_project_above
 from votesync_cli.cluster.engines.polling import poll_for
 from votesync_cli.cluster.project import removal
+from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.state import Intent
 from votesync_cli.cluster.project.typed_names import join_display_names
 from votesync_cli.commands.options import TimeoutOption
@@ -39,16 +40,7 @@ def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutO
     """
     warn_of_project_above(global_options)
     with open_project(global_options) as (engine, project):
-        name, *others = join_display_names(node, project.all_service_names)
-        if others:
-            raise UsageError("Only one node can be replaced at a time.", "Name one node.")
-        service = project.find_node(name)
-        if not project.node_kind.is_built_in:
-            raise UsageError(
-                "Only votesync's own nodes can be replaced.",
-                f"To start {service.display_name} again, run {format_command(f'restart {service.id}')}.",
-            )
-
+        service = _find_replaceable_node(project, node)
         if engine.hosts:
             engine.hosts.restore_records(project)
         diagnose_project(engine, project).require(Intent.START)
@@ -90,3 +82,14 @@ def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutO
                 change_members(engine, project, poll_for(timeout), recreate_node, lost=[service.id])
     facts = {"project": project.name, "service": service.name, "id": service.id}
     return Said("replace", f"Replaced {service.display_name}.", facts)
+
+
+def _find_replaceable_node(project: ComposeProject, words: list[str]) -> Service:
+    name, *others = join_display_names(words, project.all_service_names)
+    if others:
+        raise UsageError("Only one node can be replaced at a time.", "Name one node.")
+    service = project.find_node(name)
+    if not project.node_kind.is_built_in:
+        hint = f"To start {service.display_name} again, run {format_command(f'restart {service.id}')}."
+        raise UsageError("Only votesync's own nodes can be replaced.", hint)
+    return service

@@ -76,9 +76,8 @@ def _find_recreations(
     """Return why services have to be recreated, by name, when those with these `names` are about to be started."""
     # If Compose has created a container, only its image shows that a standalone project's source was edited since.
     has_composed = any(each.container_facts.is_from_compose for each in observed if each.service in names)
-    if engine.containers and project.source_dir and has_composed:
-        return find_recreations(project, observed, engine.containers.prepare_images(project, dry_run=True))
-    return find_recreations(project, observed, {})
+    containers = engine.containers if project.source_dir and has_composed else None
+    return find_recreations(project, observed, containers.prepare_images(project, dry_run=True) if containers else {})
 
 
 def _plan_recreations(
