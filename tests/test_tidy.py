@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterable, Iterator
 
 import grimp
+from radon.visitors import ComplexityVisitor
 
 from tests.support.sources import CODE, none, sources
 from tests.support.unlogged import MAY_SUPPRESS, find_unlogged_calls, find_unlogged_errors
@@ -13,6 +14,8 @@ from votesync_cli.commands.app import COMMANDS
 
 LONGEST_FUNCTION = 60
 LONGEST_MODULE = 800
+HIGHEST_COMPLEXITY = 25
+BRANCH_KEYWORD = re.compile(r"\b(?:if|elif|else|for|while|and|or|except|assert|case)\b")
 
 
 TESTS = sources("tests")
@@ -34,6 +37,35 @@ def test_functions_are_short():
         if (one.end_lineno or 0) - one.lineno >= LONGEST_FUNCTION
     )
     none(long, f"longer than {LONGEST_FUNCTION} lines; split them by what they do:")
+
+
+def find_complex_functions(nodes: Iterable[ast.AST], text: str, limit: int) -> Iterator[tuple[str, int]]:
+    """Yield the name and the cyclomatic complexity of each function that is above `limit`, also of a nested one."""
+    source_lines = text.split("\n")
+    for node in nodes:
+        if not isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+            continue
+        # Each branch takes a keyword, and counting those is much quicker than radon.
+        if len(BRANCH_KEYWORD.findall("\n".join(source_lines[node.lineno - 1 : node.end_lineno]))) >= limit:
+            (function,) = ComplexityVisitor.from_ast(node).functions
+            if function.complexity > limit:
+                yield function.name, function.complexity
+
+
+def test_a_complex_method_or_nested_function_is_found():
+    text = "class A:\n async def outer(a):\n  def inner(): return [b for b in a if b]\n  return a or inner"
+    assert dict(find_complex_functions(ast.walk(ast.parse(text)), text, 1)) == {"outer": 2, "inner": 3}
+    assert dict(find_complex_functions(ast.walk(ast.parse(text)), text, 2)) == {"inner": 3}
+
+
+def test_no_function_of_the_product_has_too_many_branches():
+    found = (
+        f"{source.name} {name}: {complexity}"
+        for source in CODE
+        if not source.name.startswith("benchmarks/")
+        for name, complexity in find_complex_functions(source.nodes, source.text, HIGHEST_COMPLEXITY)
+    )
+    none(found, f"a cyclomatic complexity above {HIGHEST_COMPLEXITY}; give each situation a function, or a row in a table:")
 
 
 def test_modules_are_short_and_have_a_docstring():
