@@ -66,13 +66,10 @@ def describe_unlisted_members(file: str, nodes: Sequence[NodeStatus]) -> str:
 def status_table(
     project: str, nodes: Sequence[NodeStatus], warning: str = "", problem: str = "", *, is_for_terminal: bool = False
 ) -> CommandResult:
-    """Return whether the cluster can write, the table, the unhealthy nodes, the faults, and the `problem` and `warning`.
-
-    In a pipe, the table comes first, because programs expect its header in the first line.
-    """
+    """Return whether the cluster can write, the table, the unhealthy nodes, the faults, and the `problem` and `warning`."""
     table = _tabulate_nodes(nodes)
     answer = describe_ability_to_write(nodes)
-    head = (answer, table) if is_for_terminal else (table, answer)
+    head = (answer, table) if is_for_terminal else (table, answer)  # programs expect the header in the first line
     notes = [_UNITS] if any(node.report.decided is not None for node in nodes) else []
     for node in nodes:
         problems = list(_node_problems(node))

@@ -40,13 +40,10 @@ class Failure(NamedTuple):
 
 
 def describe_signal(service: ServiceState, *, is_ours: bool) -> str:
-    """Return how a signal has ended a service, such as "killed", or "" if none has.
-
-    A program of the user's may choose a signal's exit code itself. votesync's node exits with 0 only when it is stopped.
-    """
+    """Return how a signal has ended a service, such as "killed", or "". The user's program may choose such a code itself."""
     if service.oom_killed:
         return "killed for lack of memory"
-    if is_ours and service.exit_code == 0:
+    if is_ours and service.exit_code == 0:  # it has no other reason to exit with 0
         return "stopped"
     cause = SIGNAL_EXIT_CODES.get(service.exit_code or 0, "")
     return f"{cause}, judging by exit code {service.exit_code}" if cause and not is_ours else cause

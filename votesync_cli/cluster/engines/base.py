@@ -155,14 +155,11 @@ class NodeStatus:
 
 
 def advise_on_idle_nodes(states: Mapping[int, State]) -> str:
-    """Return the commands that bring back the nodes that do not run, from the states by id. Empty if all run.
-
-    If all have stopped, the other services may have too, which only `up` starts.
-    """
+    """Return the commands that bring back the nodes that do not run, from the states by id. Empty if all run."""
     stopped = [str(node) for node, state in states.items() if state in EXITED_STATES]
     paused = " ".join(str(node) for node, state in states.items() if state == "paused")
     if not {"absent", "created"}.isdisjoint(states.values()) or 0 < len(stopped) == len(states):
-        return f"Start the nodes with {format_command('up')}."  # which also resumes the paused ones
+        return f"Start the nodes with {format_command('up')}."  # it also starts other services, and resumes paused nodes
     steps = []
     if stopped:
         steps.append(f"Start what has stopped with {format_command(' '.join(['start', *stopped]))}.")

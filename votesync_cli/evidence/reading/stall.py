@@ -92,9 +92,8 @@ def describe_run(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessa
     has_trouble = unanswered or any(each.restarts or (has_ended(each) and not has_finished(each)) for each in services)
     # If histories show that no message waits, a dead thread has done no harm: it may have served a request for `status`.
     may_have_trouble = has_trouble or not (are_ours or files_in(run_evidence.history, "*.jsonl"))
-    failures = find_failures(
-        services if may_have_trouble else filter(has_finished, services), read_output, are_nodes_ours=are_ours
-    )
+    suspects = services if may_have_trouble else filter(has_finished, services)
+    failures = find_failures(suspects, read_output, are_nodes_ours=are_ours)
     # To stop the clients is the usual way to end a generated load, or a run of `chaos`.
     if not run_evidence.node_kind.is_hand_written or (failures and run_evidence.read_chaos_verdict()):
         failures = [each for each in failures if each.service.role != "client" or each.error or has_crashed(each.service)]
