@@ -13,6 +13,7 @@ from node_runtime.file_system import is_same_path
 from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import Interrupted, UsageError, VotesyncError
 from votesync_cli.lab.classroom.folders import is_empty_folder, name_student
+from votesync_cli.lab.classroom.resumption import GradedStudents
 from votesync_cli.lab.classroom.table import ClassTable
 from votesync_cli.progress import print_progress, redirect_warnings
 
@@ -28,14 +29,21 @@ def grade_class(submissions: Path, table: Path, columns: Sequence[str], grade_st
     """Grade each submission into a folder beside the CSV file `table`, and return the exit code of the script."""
     try:
         students = _list_students(submissions.resolve(), table.parent)
-        ClassTable.read(table, columns)  # an unreadable table has to fail before anybody is graded
-        are_all_graded = _grade_students(students, table, columns, grade_student, jobs)
+        rows = ClassTable.read(table, columns)  # an unreadable table has to fail before anybody is graded
+        graded = GradedStudents(table, sys.argv[1:])
+        done = [name for name, path in students.items() if _has_mark(rows.get_cells(name)) and graded.has_graded(name, path)]
+        if done:
+            print_progress(f"The last grading was interrupted. These keep the rows that it gave them: {', '.join(done)}.")
+        students = {name: path for name, path in students.items() if name not in done}
+        are_all_graded = _grade_students(students, table, columns, grade_student, jobs, graded)
+        graded.forget_students()
     except VotesyncError as error:
         print_progress(f"{error.message} {error.hint}")
         return error.exit_code
     except KeyboardInterrupt:
         log_suppressed_error()
         print_progress("Stopped. The students who were not finished keep their earlier rows and reports.")
+        print_progress("The same command goes on with them.")
         return Interrupted.exit_code
     if not are_all_graded:
         print_progress(f"For those that were not graded, the column `notes` of {table} says why.")
@@ -65,7 +73,12 @@ def _list_students(submissions: Path, results: Path) -> dict[str, Path]:
 
 
 def _grade_students(
-    students: Mapping[str, Path], table: Path, columns: Sequence[str], grade_student: GradeStudent, jobs: int
+    students: Mapping[str, Path],
+    table: Path,
+    columns: Sequence[str],
+    grade_student: GradeStudent,
+    jobs: int,
+    graded: GradedStudents,
 ) -> bool:
     """Return whether all were graded. Whoever gets no new row gets their earlier reports back."""
     earlier_reports: dict[str, dict[Path, bytes]] = {}
@@ -92,6 +105,7 @@ def _grade_students(
             cells = task.result()
             if _update_row(table, columns, student, cells):
                 del earlier_reports[student]
+                graded.add_student(student, students[student])
             _print_line(f"{student}: {cells.get('headline', cells['outcome'])}")
             if cells["outcome"] == NOT_GRADED:
                 print_progress(f"{student}: {cells['notes']}")

@@ -1,5 +1,7 @@
 """Grading again loses no row, and each report agrees with its row."""
 
+import os
+
 import pytest
 
 from votesync_cli.lab.classroom.grading import grade_class
@@ -19,7 +21,7 @@ def grade(directory, folder, **outcomes):
         return {"outcome": outcome, "notes": folder}
 
     for student in outcomes:
-        (directory / folder / student).mkdir(parents=True)
+        (directory / folder / student).mkdir(parents=True, exist_ok=True)
     return grade_class(directory / folder, directory / "grades.csv", HEADER.split(","), grade_student)
 
 
@@ -39,6 +41,28 @@ def test_an_interrupted_student_keeps_the_row_and_the_report(tmp_path):
     assert grade(tmp_path, "again", al="Ctrl-C") == 130
     assert read_table(tmp_path) == [HEADER, "al,passes,first", "bo,passes,first"]
     assert (tmp_path / "al/report.txt").read_text("utf-8") == "passes"
+
+
+def test_after_ctrl_c_the_same_command_goes_on_with_the_other_students_only_once(tmp_path):
+    assert grade(tmp_path, "class", al="passes", bo="Ctrl-C") == 130
+    assert grade(tmp_path, "class", al="fails", bo="passes") == 0
+    assert read_table(tmp_path) == [HEADER, "al,passes,class", "bo,passes,class"]
+    grade(tmp_path, "class", al="fails", bo="fails")
+    assert read_table(tmp_path) == [HEADER, "al,fails,class", "bo,fails,class"]
+
+
+@pytest.mark.parametrize("change", ["a new submission", "other options", "a deleted table"])
+def test_after_ctrl_c_a_student_is_graded_again_if_the_row_may_be_outdated(tmp_path, monkeypatch, change):
+    grade(tmp_path, "class", al="passes", bo="Ctrl-C")
+    if change == "a new submission":
+        (tmp_path / "class/al/node.py").touch()
+        os.utime(tmp_path / "class/al/node.py", (4e9, 4e9))
+    elif change == "other options":
+        monkeypatch.setattr("sys.argv", ["script", "--messages", "5"])
+    else:
+        (tmp_path / "grades.csv").unlink()
+    grade(tmp_path, "class", al="fails", bo="passes")
+    assert read_table(tmp_path)[1] == "al,fails,class"
 
 
 def test_a_failed_attempt_adds_one_note_to_the_earlier_mark(tmp_path):
