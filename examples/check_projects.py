@@ -16,7 +16,7 @@ import sys
 import tempfile
 import textwrap
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
@@ -28,10 +28,11 @@ import yaml
 from votesync_cli.lab.classroom.folders import NotGraded, describe_files, prepare_copy
 from votesync_cli.lab.classroom.grading import NOT_GRADED, grade_class
 from votesync_cli.programs import end_process, find_compose
+from votesync_cli.verify.answers import FAILURES, TITLES, Answer, Question, Reply
 from votesync_cli.verify.outcome import Conclusion, Outcome, decide_outcome
 from votesync_cli.verify.run_facts import RunFacts
 
-COLUMNS = ("student", "outcome", "messages", "under_pauses", "notes")
+COLUMNS = ("student", "outcome", "messages", "under_pauses", "notes", *(question.value for question in Question))
 COMPOSE_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 COPY_PATH = re.compile(re.escape(os.path.realpath(tempfile.gettempdir())) + r".votesync-class-\w+.project")
 COMMAND_SECONDS = 900  # for any one command, above all for a build
@@ -44,25 +45,33 @@ ENVIRONMENT = 4
 TIMED_OUT = 124
 FEEDBACK_LINES = 20
 FEEDBACK_WIDTH = 120
-LAST_LINES = 9  # that are kept of a feedback that is too long
+MIN_DETAIL_LINES = 3
 COMPLETION_UNKNOWN = "completion-unknown"
 PASSES = (Outcome.NO_MISTAKE, Outcome.ORDER_NOT_TESTED, COMPLETION_UNKNOWN)
 FINDINGS = (Outcome.MISTAKE, Outcome.POSSIBLE_MISTAKE, Outcome.NOT_FINISHED)
 SLOW_TEST = "Any node may be slow, and a correct program then only takes longer. This run's file is output-under-pauses.txt."
-SLOW_PASS = "The test with slow nodes need not wait for all messages. A pass is no proof that a program is correct."
+SLOW_PASS = "The test with slow nodes has found nothing either. That is no proof that a program is correct."
+LAST_LINES = "transcript.txt ends with what each service printed last, which may show what it waits for."
 NO_SLOW_RESULT = "The test with slow nodes has no result, which is no sign of a mistake."
+# Of two runs, a failure counts most, and a run that has tested a question counts more than one that has not.
+REPLY_RANKS = (*FAILURES, Reply.YES, Reply.NOT_TESTED)
 
 Row = dict[str, Any]
 
 
 class Result(NamedTuple):
-    """What one run has shown. The `details` support the `sentence`, and the `commands` repeat the run."""
+    """What one run has shown. The `details` support the `answers`, and the `commands` repeat the run.
+
+    The feedback begins with the `heading`, and the table has the `sentence`.
+    """
 
     outcome: str
     sentence: str
     messages: int | str = ""
     details: Sequence[str] = ()
     commands: str = ""
+    heading: str = ""
+    answers: Sequence[Answer] = ()
 
 
 class Service(NamedTuple):
@@ -132,8 +141,12 @@ class Project:
         return self.output.read_bytes() if is_own else b""
 
     def has_messages(self, required: int | None) -> bool:
-        """Return whether the finished rounds have the required number of messages."""
-        return required is not None and self.read_output().rpartition(b"\n#")[0].count(b"\nMensagem:") >= required
+        """Return whether the finished rounds have the required number of messages, or the whole file if it has no rounds."""
+        return required is not None and self.read_output().rsplit(b"\n#", 1)[0].count(b"\nMensagem:") >= required
+
+    def measure_quiet_seconds(self, since: float) -> float:
+        """Return for how long the file has not been written, at most since this Unix time."""
+        return time.time() - max(since, self.output.stat().st_mtime if self.output.exists() else 0)
 
 
 def hide_copy_path(text: str) -> str:
@@ -184,15 +197,20 @@ def remove_images(name: str) -> None:
         run_docker("image", "rm", *tags)
 
 
+def describe_failed_start(outcome: str, evidence: str, error: str) -> Result:
+    others = [Answer(each, Reply.NOT_TESTED, "there was no run") for each in Question if each is not Question.RUNS]
+    return Result(outcome, error, details=[error], answers=[Answer(Question.RUNS, Reply.NO, evidence), *others])
+
+
 def judge_failed_start(project: Project, error: str, exit_code: int) -> Result:
     """Return the result of a project that did not start. Raises: NotGraded unless the project is known to be the cause."""
     run_docker("version")  # fails if the engine is gone
     if any(file.name in error for file in Path(tempfile.gettempdir()).glob("votesync-crash-*")):  # votesync itself has failed
         raise NotGraded(error)
     if project.run_compose("config", "--quiet").returncode or exit_code in (FAILED, TIMED_OUT):
-        return Result("does-not-start", error)
+        return describe_failed_start("does-not-start", "it does not start", error)
     if exit_code == ENVIRONMENT and project.run_compose("build").returncode:
-        return Result("does-not-build", error)
+        return describe_failed_start("does-not-build", "it does not build", error)
     raise NotGraded(error)
 
 
@@ -228,7 +246,7 @@ def await_run(project: Project, options: argparse.Namespace) -> list[Service]:
     def is_over() -> bool:
         if project.has_messages(options.messages):
             return True
-        quiet = time.time() - max(began, project.output.stat().st_mtime if project.output.exists() else 0)
+        quiet = project.measure_quiet_seconds(began)
         if quiet >= options.idle:
             return True
         if options.messages or quiet < QUIET_SECONDS:
@@ -247,13 +265,20 @@ def await_run(project: Project, options: argparse.Namespace) -> list[Service]:
     return list_clients()
 
 
-def judge_row(row: Row, required: int | None, clients: Sequence[Service] = (), calm: Row | None = None) -> Conclusion:
+def judge_row(
+    row: Row, required: int | None, clients: Sequence[Service] = (), calm: Row | None = None, idle_seconds: float = 0
+) -> Conclusion:
     """Let votesync judge the last row of `verify --json` or `chaos --json`, with the facts that only this script has.
 
-    These are the required messages, the `clients` that it has started itself, and the row of the `calm` run before.
+    These are the required messages, the `clients` that it has started itself, the row of the `calm` run before, and the
+    `idle_seconds` without a write after which it has ended the run.
     """
     facts = RunFacts.from_json(row["facts"])
+    finished = [*facts.state.finished_clients, *(client.name for client in clients if client.exit_code == 0)]
     state = facts.state._replace(
+        # If the file has fewer names, some of these services may be jobs that send nothing.
+        finished_clients=finished if len(finished) <= facts.file.senders else facts.state.finished_clients,
+        stalled_seconds=facts.state.stalled_seconds or idle_seconds,
         running_clients=[*facts.state.running_clients, *(client.name for client in clients if client.exit_code is None)],
         crashed=[*facts.state.crashed, *(client.name for client in clients if client.exit_code)],
     )
@@ -261,7 +286,7 @@ def judge_row(row: Row, required: int | None, clients: Sequence[Service] = (), c
     if calm and file.has_uneven_numbers and not RunFacts.from_json(calm["facts"]).file.has_uneven_numbers:
         file = file._replace(problems=[*file.problems, "a client's numbers repeat or have gaps, unlike in the calm run"])
     if calm and facts.chaos and facts.chaos.ending == "stalled":
-        facts = facts._replace(chaos=facts.chaos._replace(calm_messages=calm["blocks"]))
+        facts = facts._replace(chaos=facts.chaos._replace(calm_messages=RunFacts.from_json(calm["facts"]).file.most_messages))
     return decide_outcome(facts._replace(file=file, state=state, expected_messages=required or facts.expected_messages))
 
 
@@ -281,7 +306,9 @@ def list_details(rows: list[Row], outcome: str) -> list[str]:
         return []
     if outcome != Outcome.MISTAKE:
         return list(rows[-1]["signs"])
-    first_cause = [cause["cause"] for cause in rows[-1]["causes"][:1]]  # the other violations may follow from it
+    causes = [cause["cause"] for cause in rows[-1]["causes"]]  # the other violations may follow from the first one
+    mistakes = RunFacts.from_json(rows[-1]["facts"]).file.broken_rules  # a difference in the format is none
+    first_cause = [cause for cause in causes if cause in mistakes][:1] or causes[:1]
     for row in sorted(rows, key=lambda row: row.get("rule") not in first_cause):
         if example := row.get("counterexample"):
             quote = [f"  {place['line'] or ''} | {' '.join(place['text'].split())}" for place in example["places"]]
@@ -297,20 +324,24 @@ def format_commands(project: Project, *tests: str) -> str:
     return " && ".join(commands)
 
 
-def summarize_calm_run(rows: list[Row], required: int | None, clients: Sequence[Service], others: Sequence[str]) -> Result:
+def summarize_calm_run(
+    rows: list[Row], required: int | None, clients: Sequence[Service], others: Sequence[str], idle_seconds: float = 0
+) -> Result:
     """Return the result for the rows of `verify --json`. Of the `clients`, votesync does not know the `others`."""
     summary = rows[-1]
-    conclusion = judge_row(summary, required, [client for client in clients if client.name in others])
+    conclusion = judge_row(summary, required, [client for client in clients if client.name in others], None, idle_seconds)
     sentence = f"{conclusion.sentence} {summary['older_lines']}".strip()
+    details = [*list_details(rows, conclusion.outcome), *filter(None, [summary["older_lines"]])]
+    run = Result(conclusion.outcome.value, sentence, summary["blocks"], details, "", conclusion.heading, conclusion.answers)
     if conclusion.outcome in PASSES and not (required or clients):
         doubt = "No service is known to be a client, so without --messages it is unknown whether all messages were sent."
-        return Result(COMPLETION_UNKNOWN, f"{doubt} {sentence}", summary["blocks"])
-    return Result(conclusion.outcome.value, sentence, summary["blocks"], list_details(rows, conclusion.outcome))
+        return run._replace(outcome=COMPLETION_UNKNOWN, sentence=f"{doubt} {sentence}", details=[doubt, *details])
+    return run
 
 
-def record_last_lines(project: Project, *services: str) -> None:
-    """Add to the transcript what these services, or else all, have printed last."""
-    words = ["logs", "--no-color", "--tail", "10", *services]
+def record_last_lines(project: Project) -> None:
+    """Add to the transcript what each service has printed last."""
+    words = ["logs", "--no-color", "--tail", "10"]
     project.run([*find_compose()[0], *words], f"docker compose {' '.join(words)}")
 
 
@@ -318,23 +349,26 @@ def check_calm_run(project: Project, result: Path, options: argparse.Namespace) 
     """Run a project without faults, and keep its file. Raises: NotGraded, OSError."""
     if failure := start_project(project):
         return failure._replace(commands=format_commands(project))
-    deadline = time.monotonic() + options.seconds
+    began = time.time()
     clients = await_run(project, options)
-    is_late = time.monotonic() > deadline
+    is_late = time.time() > began + options.seconds
+    quiet = project.measure_quiet_seconds(began)
     verify = project.run_votesync("verify --json")
     (result / "verify.jsonl").write_text(verify.stdout, "utf-8")
     (result / "output.txt").write_bytes(project.read_output())
     rows = read_rows(verify)
-    run = summarize_calm_run(rows, options.messages, clients, project.other_services)
+    run = summarize_calm_run(rows, options.messages, clients, project.other_services, quiet if quiet >= options.idle else 0)
     if run.outcome in PASSES:  # `verify` does not know the required messages, and would speak of clients that still run
         return run
     project.run_votesync("verify")
     if run.outcome in (Outcome.NOT_FINISHED, Outcome.NOT_TESTED) and not run.details:
         run = run._replace(details=[verify.stderr])  # it shows where each service has stopped
     if run.outcome == Outcome.NOT_FINISHED and is_late:
-        run = run._replace(sentence=f"{run.sentence} The run has reached the limit of --seconds {options.seconds}.")
+        limit = f"The run has reached the limit of --seconds {options.seconds}."
+        run = run._replace(sentence=f"{run.sentence} {limit}", details=[limit, *run.details])
     if run.outcome == Outcome.NOT_FINISHED and project.other_services:  # `verify` does not quote them
-        record_last_lines(project, *project.other_services)
+        record_last_lines(project)
+        run = run._replace(details=[*run.details, LAST_LINES])
     return run._replace(commands=f"{format_commands(project, f'wait --idle {options.idle}')}; votesync verify")
 
 
@@ -351,35 +385,66 @@ def check_slow_run(project: Project, result: Path, options: argparse.Namespace) 
     details = summary["violation"] if conclusion.outcome in FINDINGS else ()
     if conclusion.outcome == Outcome.NOT_FINISHED:
         record_last_lines(project)
-        details = [*details, "transcript.txt ends with what each service printed last, which may show what it waits for."]
+        details = [*details, LAST_LINES]
     sentence = conclusion.sentence
     if conclusion.outcome == Outcome.NOT_TESTED and summary["facts"]["chaos"]["ending"] == "writing":
         sentence += f" The teacher's option --pauses has limited this test to {options.pauses} s."
-    return Result(conclusion.outcome.value, sentence, summary["messages"], details, format_commands(project, words))
+    commands = format_commands(project, words)
+    return Result(
+        conclusion.outcome.value, sentence, summary["messages"], details, commands, conclusion.heading, conclusion.answers
+    )
+
+
+def combine_answers(calm: Answer, slow: Answer) -> Answer:
+    """Return the answer that says more. If both are the same, only two writers are tested better by slow nodes."""
+    slow = slow._replace(evidence=f"with slow nodes, {slow.evidence}")
+    pair = (slow, calm) if calm.question is Question.WRITERS else (calm, slow)
+    return min(pair, key=lambda each: REPLY_RANKS.index(each.answer))
 
 
 def combine_runs(calm: Result, slow: Result | None) -> Result:
     """Return the one verdict that the feedback, the notes and the console give. Only a `calm` pass has a `slow` run."""
     if slow is None:
         return calm
+    answers = list(map(combine_answers, calm.answers, slow.answers)) or calm.answers
     if slow.outcome in FINDINGS:
-        sentence = f"The calm run has passed, but the test with slow nodes has not.\n{slow.sentence}"
-        return slow._replace(outcome=f"{slow.outcome} (with slow nodes)", sentence=sentence, details=[*slow.details, SLOW_TEST])
+        heading = "The calm run has passed, but the test with slow nodes has not"
+        is_explained = any(each.answer in FAILURES and each.question is not Question.FORMAT for each in answers)
+        details = [*(() if is_explained else [slow.sentence]), *slow.details, SLOW_TEST]
+        slow = slow._replace(outcome=f"{slow.outcome} (with slow nodes)", sentence=f"{heading}.\n{slow.sentence}")
+        return slow._replace(details=details, heading=heading, answers=answers)
     sentence = f"Calm run. {calm.sentence}\nWith slow nodes. {slow.sentence}"
     outcome = calm.outcome if slow.outcome == calm.outcome else f"{calm.outcome} (with slow nodes: {slow.outcome})"
-    return calm._replace(outcome=outcome, sentence=sentence, details=[SLOW_PASS if slow.outcome in PASSES else NO_SLOW_RESULT])
+    details = [SLOW_PASS] if slow.outcome in PASSES else [NO_SLOW_RESULT, *(() if slow.answers else [slow.sentence])]
+    return calm._replace(outcome=outcome, sentence=sentence, details=[*calm.details, *details], answers=answers)
+
+
+def wrap_texts(texts: Iterable[str], indent: str = "") -> list[str]:
+    lines = hide_copy_path("\n".join(texts)).splitlines()
+    return [
+        part for line in lines for part in textwrap.wrap(line, FEEDBACK_WIDTH, subsequent_indent=indent, break_on_hyphens=False)
+    ]
+
+
+def format_answers(answers: Iterable[Answer]) -> list[str]:
+    texts = (f"{TITLES[each.question]} {each.answer.capitalize()}: {each.evidence}." for each in answers)
+    return wrap_texts(texts, indent="  ")
 
 
 def format_feedback(verdict: Result) -> str:
-    """Return feedback.txt. A text that is too long loses its middle, because an error message often ends with the cause."""
-    lines = [f"Outcome: {verdict.outcome}", ""]
-    for line in hide_copy_path("\n".join([verdict.sentence, *verdict.details])).splitlines():
-        lines += textwrap.wrap(line, FEEDBACK_WIDTH, break_on_hyphens=False)
-    if verdict.commands:
-        lines += ["", "transcript.txt has the full output. To repeat the run in your project:", f"  {verdict.commands}"]
-    if len(lines) > FEEDBACK_LINES:
-        lines[FEEDBACK_LINES - LAST_LINES - 1 : -LAST_LINES] = ["…"]
-    return "\n".join([*lines, ""])
+    """Return feedback.txt, with the failures first. Long details lose their middle: an error often ends with its cause."""
+    failed = [each for each in verdict.answers if each.answer in FAILURES and each.question is not Question.FORMAT]
+    failed.sort(key=lambda each: REPLY_RANKS.index(each.answer))
+    start = [f"Outcome: {verdict.outcome}", f"{verdict.heading}." if verdict.heading else "", *format_answers(failed)]
+    end = format_answers(each for each in verdict.answers if each not in failed)
+    details = wrap_texts(verdict.details if verdict.answers else [verdict.sentence, *verdict.details])
+    repetition = ["transcript.txt has the full output. To repeat the run in your project:", f"  {verdict.commands}"]
+    repetition = repetition if verdict.commands else []
+    room = max(MIN_DETAIL_LINES, FEEDBACK_LINES - len(start) - len(end) - len(repetition))
+    if len(details) > room:
+        details[(room - 1) // 2 : -(room // 2)] = ["…"]
+    lines = [*start, *details, *end] if failed else [*start, *end, *details]
+    return "\n".join([*lines, *repetition, ""])
 
 
 def list_mounted_paths(project: Project) -> Iterator[Path]:
@@ -477,6 +542,7 @@ def write_feedback(result: Path, calm: Result, slow: Result | None) -> Row:
         "under_pauses": slow.outcome if slow else "",
         "notes": " ".join(hide_copy_path(verdict.sentence).split()),
         "headline": verdict.outcome,
+        **{each.question.value: each.answer.value for each in verdict.answers},
     }
 
 

@@ -13,8 +13,8 @@ from votesync_cli.result import FileContent, PagePart, Quote
 from votesync_cli.sections.reader import find_overlaps
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.findings import printable_text
-from votesync_cli.verify.outcome import Outcome
-from votesync_cli.verify.run_facts import ChaosFacts
+from votesync_cli.verify.outcome import PASSES, Outcome
+from votesync_cli.verify.run_facts import ChaosFacts, summarize_file
 from votesync_cli.verify.verdict import Report
 from votesync_cli.verify.wording import capitalize
 
@@ -24,8 +24,10 @@ _RECENT_S = 4.0  # for which another pause may have held a node back after its o
 
 def show_violation(run: ChaosRun, report: Report, evidence: Evidence, facts: ChaosFacts) -> Iterator[PagePart]:
     """Yield what has gone wrong, what led to it, and what two writers had printed. Raises: OSError."""
-    # What follows from a crash or a hang would be a false lead.
-    if not report.causes or run.unexpected_exits or report.outcome == Outcome.NOT_FINISHED:
+    # What follows from a crash or a hang would be a false lead, and so would the format beside another finding.
+    file = summarize_file(report)
+    is_beside_finding = file.format_differences and not file.broken_rules and report.outcome not in PASSES
+    if not report.causes or run.unexpected_exits or report.outcome == Outcome.NOT_FINISHED or is_beside_finding:
         yield from _show_sign(run, report, facts)
     else:
         yield from _show_broken_rule(run, report, evidence, facts)
@@ -35,15 +37,15 @@ def show_violation(run: ChaosRun, report: Report, evidence: Evidence, facts: Cha
 
 
 def _show_broken_rule(run: ChaosRun, report: Report, evidence: Evidence, facts: ChaosFacts) -> Iterator[PagePart]:
-    """Yield the first violation of a rule, its lines, and the two writers or the fault before it."""
-    cause = report.causes[0]
+    """Yield the first violation of a rule, its lines, and the fault before it."""
+    mistakes = summarize_file(report).broken_rules  # a difference in the format is none, and no fault has caused it
+    cause = next((each for each in report.causes if each.cause in mistakes), report.causes[0])
     verdict = next((each for each in report.failed if each.rule == cause.cause), report.failed[0])
     places = verdict.counterexample.places if verdict.counterexample else ()
     line = max((place.line for place in places if not place.source), default=0)
     yield f"{capitalize(cause.on_terminal or cause.what)}."
     yield _quote_round(run.growth.file, line) if cause.cause == "order" else Quote(cause.quote[:_QUOTED_LINES])
-    if facts.two_writers:
-        yield f"{capitalize(facts.two_writers)}."
+    if facts.two_writers or report.outcome in PASSES:  # the answers name two writers
         return
     moment = run.growth.find_write_time(line) if line else None
     if cause.cause == "one-writer" and evidence.sections and (overlaps := find_overlaps(evidence.sections.sections)):

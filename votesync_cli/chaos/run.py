@@ -218,9 +218,9 @@ class ChaosRun:
         is_growing = self.growth.times[-1] > max(healed_at + STALL_SECONDS, self.read_time() - STALL_SECONDS)
         return "writing without rounds" if is_growing else "stalled"
 
-    def find_failures(self, report: Report, evidence: Evidence) -> Sequence[str]:
-        """Return the failures that only this kind of run can find in the checked evidence."""
-        return ()
+    def prove_two_writers(self, report: Report, evidence: Evidence) -> str:
+        """Return a clause on two writers that only this kind of run can prove with the checked evidence; otherwise ""."""
+        return ""
 
     def gather_facts(self, file: FileFacts, ending: Ending, under_load: int) -> ChaosFacts:
         """Return what this run has done. Histories show that so many faults were `under_load`; otherwise the file does."""

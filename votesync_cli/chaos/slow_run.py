@@ -94,12 +94,12 @@ class SlowRun(ChaosRun):
         self._lagging_clients = ()
         return "crashed" if ending == "crashed" else "writing"
 
-    def find_failures(self, report: Report, evidence: Evidence) -> Sequence[str]:
-        """Return the two writers as a failure if the printed sections confirm them, and no rule has failed."""
+    def prove_two_writers(self, report: Report, evidence: Evidence) -> str:
+        """Return the two writers as a failure if the printed sections confirm them, and the file shows no mistake."""
         sections = evidence.sections.sections if evidence.sections else ()
-        if self.two_writers and self.two_writers.is_confirmed_by(sections) and not report.failed:
-            return [f"{self.two_writers.text}, and both had printed ENTER"]
-        return ()
+        if self.two_writers and self.two_writers.is_confirmed_by(sections) and not summarize_file(report).broken_rules:
+            return f"{self.two_writers.text}, and both had printed ENTER"
+        return ""
 
     def gather_facts(self, file: FileFacts, ending: Ending, under_load: int) -> ChaosFacts:
         """Add the writes that were tested, and what was left out."""
@@ -151,7 +151,7 @@ class SlowRun(ChaosRun):
     def _inject_delays(self) -> None:
         """Delay one node at a time. The file has to grow before each delay, so emptying it at the start is no write."""
         growth = self.growth
-        earlier_messages = growth.count_messages() or 0
+        earlier_messages = growth.count_entries()
         resumed_at = growth.times[0]
         deadline = self.read_time() + self.seconds
         for _ in poll_for(self.seconds, _POLL_S):
@@ -159,7 +159,7 @@ class SlowRun(ChaosRun):
             if self._has_finding or self.start_errors:
                 return
             waiting = self._list_waiting_nodes()
-            messages = growth.count_messages() or 0
+            messages = growth.count_entries()
             earlier_messages = min(earlier_messages, messages)  # a program may empty the file
             messages -= earlier_messages
             quiet_seconds = self.read_time() - max(resumed_at, growth.times[-1])
@@ -276,6 +276,6 @@ class SlowRun(ChaosRun):
 
 
 def _list_signs(report: Report) -> set[str]:
-    """Return what is or may be wrong with a file that is still being written."""
+    """Return what is or may be wrong with a file that is still being written, whatever its format is."""
     file = summarize_file(report)
-    return {*file.problems, *(() if file.has_open_round else file.broken_rules)}
+    return {*file.problems, *file.writer_problems, *file.broken_rules}

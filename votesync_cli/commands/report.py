@@ -38,13 +38,14 @@ from votesync_cli.verify.history import Histories
 from votesync_cli.verify.unanswered import find_unanswered
 from votesync_cli.verify.verdict import Report, drop_false_leads, replace_notes
 from votesync_cli.verify.wording import NO_VOTE_EVENTS
+from votesync_cli.views.page import render_page_text
 from votesync_cli.views.report.clients import ClientSummary, find_client_clock_zero, read_overtaking, summarize_clients
 from votesync_cli.views.report.markdown import render_markdown
 from votesync_cli.views.report.model import ReportEvidence, RunReport, build_report
 from votesync_cli.views.report.page import render_html
 from votesync_cli.views.report.plots import draw_report_plots
 from votesync_cli.views.report.scan import scan_rounds
-from votesync_cli.views.report.tables import build_headline
+from votesync_cli.views.report.tables import build_headline, list_answer_tables
 from votesync_cli.views.timeline.building import read_windows, save_page
 from votesync_cli.views.timeline.verdict import locate_violations
 
@@ -89,10 +90,12 @@ def report(
     if markdown is not None:
         save_page(markdown, [render_markdown(model)])
     shown = model.reword_for_people() if sys.stdout.isatty() else model
+    answers = list_answer_tables(model)
     if shown is model and model.verdict and model.verdict.outcome:  # programs read stdout
-        print_progress(model.verdict.outcome_sentence)
+        print_progress(render_page_text([*answers, model.verdict.outcome_sentence]).rstrip())
+        answers = ()
     # The exit code says that the report was written, whatever the verdict is.
-    return CommandResult((*shown.story, *build_headline(shown)[1:]), list(model.to_json()))
+    return CommandResult((*shown.story, *answers, *build_headline(shown)[1:]), list(model.to_json()))
 
 
 def compute_report(run_evidence: RunEvidence, *, may_be_stale: bool = False) -> RunReport:

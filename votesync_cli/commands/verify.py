@@ -29,7 +29,6 @@ from votesync_cli.operations.verification import CheckOptions, check_run, open_c
 from votesync_cli.progress import print_progress
 from votesync_cli.result import CommandResult
 from votesync_cli.verify import self_test as selftest
-from votesync_cli.verify.outcome import Outcome
 from votesync_cli.verify.promises import rules_help
 from votesync_cli.verify.run_facts import RunFacts, RunState, summarize_file
 from votesync_cli.verify.verdict import Report, replace_notes
@@ -76,7 +75,7 @@ def verify(
 
     The exit code is 1 for a violation, and 3 if the project's file is empty or missing. It is 4 if the file cannot be read, or
     if there is neither a file nor a project. Otherwise it is 0, even if the run hangs or other nodes wrote the file.
-    For nodes of your own, a terminal says what the run has shown; with --json, that is the field `outcome`.
+    For nodes of your own, it answers five questions; with --json, those are the fields `answers` and `outcome`.
 
     Some rules need evidence from your programs (docs/guides/assignment.md). For one-writer, each node prints and flushes
     `ENTER <Unix time>` before it writes, and `LEAVE <Unix time>` afterwards, both with microseconds. For no-loss, no-duplicate,
@@ -111,7 +110,7 @@ def verify(
                 raise
             log_suppressed_error()
     report = replace(_add_compose_error(report, subject), is_strict=strict)
-    return _move_details_to_stderr(report, is_json=global_options.json) if is_for_program else replace(report, is_brief=True)
+    return _move_details_to_stderr(report) if is_for_program else replace(report, is_brief=True)
 
 
 # \b keeps Click from wrapping these lines.
@@ -124,11 +123,13 @@ def _add_compose_error(report: Report, subject: EvidenceSource) -> Report:
     if not (isinstance(subject, StandaloneFile) and subject.compose_error):
         return report
     command = format_command(f"verify {quote_word(str(subject.path))}")
-    report = apply_facts(report, RunFacts(summarize_file(report), RunState(), untested_code=subject.compose_error))
+    report = apply_facts(
+        report, RunFacts(summarize_file(report), RunState(), untested_code=subject.compose_error, has_failed_start=True)
+    )
     return replace(report, failed_start=subject.compose_error, next_step=f"To check the file as it is, run {command}.")
 
 
-def _move_details_to_stderr(report: Report, *, is_json: bool) -> Report:
+def _move_details_to_stderr(report: Report) -> Report:
     """Print what only explains the run to a person, and return the rest, which a program may read."""
     for sentence in report.details:
         print_progress(sentence)
@@ -136,9 +137,6 @@ def _move_details_to_stderr(report: Report, *, is_json: bool) -> Report:
         print_progress(str(table))
     if lines := list_separate_lines(report.findings):
         print_progress(f"The services printed:{format_quote(lines)}")
-    is_shown = is_json or report.failed or report.outcome in (Outcome.NO_MISTAKE, Outcome.NOT_TESTED)
-    if report.outcome and not is_shown:
-        print_progress(report.outcome_sentence)
     if report.older_lines:
         print_progress(f"{report.older_lines} {report.next_step}".rstrip())
     if report.caveat:

@@ -44,7 +44,7 @@ from votesync_cli.progress import is_progress_on_terminal, print_note, print_pro
 from votesync_cli.result import PagePart, plural
 from votesync_cli.verify.outcome import Outcome
 from votesync_cli.verify.run_facts import ChaosFacts, Ending, RunState, is_open_round
-from votesync_cli.verify.verdict import Report, Status, Verdict
+from votesync_cli.verify.verdict import Report, Status, Verdict, show_conclusion
 
 DEFAULT_SECONDS = 60.0
 
@@ -89,7 +89,6 @@ def run_chaos(global_options: GlobalOptions, settings: ChaosSettings) -> ChaosRe
                 run.execute()
             ending, failures = _wait_for_nodes(run, traffic, settings.drain, statuses)
         checked = _check_file(run, ending)
-        failures += run.find_failures(checked.report, checked.evidence)
         result = _judge_run(run, checked, traffic, settings, ending, failures, obstacle)
         _save_verdict(run, checked.run_evidence, result, settings)
         _stop_clients(run, ending)  # after the check, since a correct node need not survive the end of its client
@@ -251,7 +250,9 @@ def _judge_run(
 ) -> ChaosResult:
     """Return the verdict. The histories decide whether votesync's own nodes were tested enough; otherwise the outcome does."""
     project = run.project
-    report, run_evidence, _, _ = checked
+    report, run_evidence, evidence, _ = checked
+    proven_writers = run.prove_two_writers(report, evidence)
+    failures = [*failures, proven_writers] if proven_writers else failures
     logs = evaluation.vote_events(run_evidence.logs.lines_by_node(), run.started_at, run.clock_zero)
     violations = (*failures, report.sentence) if report.failed else tuple(failures)
     events = [event for event, _ in logs]
@@ -273,7 +274,7 @@ def _judge_run(
         )
     else:
         counts = replace(counts, under_load=seen.tested)
-    seen = seen._replace(failures=failures, doubts=doubts)
+    seen = seen._replace(failures=failures, doubts=doubts, proven_writers=proven_writers)
     # Once the clients were stopped, the state of the services shows nothing about the program.
     facts = facts._replace(chaos=seen, state=RunState() if run.controls_clients else facts.state)
     judged = apply_facts(report, facts)
@@ -309,7 +310,8 @@ def _add_explanation(
     violation = tuple(show_violation(run, report, checked.evidence, seen))
     advice = advise_next_step(run, seen, Outcome(report.outcome), " ".join(options))
     untested = () if seen.tested_writes or seen.two_writers else seen.gaps[:1]  # a pass would mislead without it
-    explanation = (*untested, *violation, report.outcome_sentence, *advice)
+    details = (*untested, *violation, "") if untested or violation else ()
+    explanation = (*details, *show_conclusion(report), *advice)
     outcomes = [finding["kind"] for finding in report.outcome_fields["evidence"]]
     fields = {
         "outcome": report.outcome,

@@ -19,7 +19,7 @@ from votesync_cli.evidence.reading.stall import describe_run, is_running_client
 from votesync_cli.notes import FILE_HAS_STOPPED, Note
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.next_step import NextStep
-from votesync_cli.verify.outcome import Outcome, decide_outcome
+from votesync_cli.verify.outcome import PASSES, decide_outcome
 from votesync_cli.verify.run_facts import RunFacts, RunState, summarize_file
 from votesync_cli.verify.unanswered import find_unanswered
 from votesync_cli.verify.verdict import Report, add_notes
@@ -85,7 +85,7 @@ def add_outcome(report: Report, run_evidence: RunEvidence, evidence: Evidence, *
         advice = "chaos has ended its test by stopping the clients. A crash that follows from that does not count."
     elif project and report.is_empty:
         advice = _advise_on_empty_file(report, run_evidence, project)
-    elif project and _is_ready_for_second_test(facts, Outcome(report.outcome_so_far)) and _was_calm(run_evidence):
+    elif project and report.outcome_so_far in PASSES and _was_calm(run_evidence):
         step = "If the clients are done, test" if state.stalled_seconds else "Test"
         command = format_fresh_chaos("--kinds slow")
         advice = NextStep(f"The run was calm, so a wrong vote can pass by luck. {step} with slow nodes:", command)
@@ -96,9 +96,11 @@ def add_outcome(report: Report, run_evidence: RunEvidence, evidence: Evidence, *
 
 def apply_facts(report: Report, facts: RunFacts) -> Report:
     """Return the report with the outcome that follows from these facts."""
-    outcome, sentence, evidence = decide_outcome(facts)
+    outcome, sentence, evidence, heading, answers, _ = decide_outcome(facts)
     so_far = decide_outcome(facts._replace(expected_messages=0))
     fields = {
+        "heading": heading,
+        "answers": [{name: str(value) for name, value in answer._asdict().items()} for answer in answers],
         "evidence": [{"kind": finding.outcome.value, "text": finding.text} for finding in evidence],
         "signs": [str(note) for note in report.findings if note.problem and not note.stalled_seconds],
         "messages_by_client": facts.file.by_client,
@@ -117,22 +119,18 @@ def _recall_chaos(facts: RunFacts, run_evidence: RunEvidence) -> RunFacts:
     if not (rows and facts.file.messages):
         return facts
     with suppress_and_log(KeyError, TypeError):  # another version has stored no facts, or other ones
-        file, state, chaos, _, expected = RunFacts.from_json(rows[-1]["facts"])
+        file, state, chaos, _, expected, _ = RunFacts.from_json(rows[-1]["facts"])
         started_at = max((each.started_at or 0 for each in run_evidence.services if not each.restarts), default=0)
         if chaos and started_at <= chaos.ended_at and (chaos.stops_clients or file.size == facts.file.size):
-            is_excused = chaos.has_repeated_clients and (facts.file.has_open_round or not facts.file.broken_rules)
+            is_excused = chaos.has_repeated_clients and not facts.file.broken_rules
             minimum = chaos.minimum if chaos.delays_writes or chaos.stops_clients else 0
             chaos = chaos._replace(minimum=minimum, doubts=(), has_repeated_clients=is_excused, is_recalled=True)
-            if not chaos.failures:  # a report on the whole run would repeat them as a broken rule
-                file = facts.file
-            return facts._replace(file=file, state=state, chaos=chaos, expected_messages=expected)
+            # A report on the whole run repeats the failures as a broken rule.
+            rules = {rule: text for rule, text in facts.file.broken_rules.items() if rule != "chaos" or not chaos.failures}
+            return facts._replace(
+                file=facts.file._replace(broken_rules=rules), state=state, chaos=chaos, expected_messages=expected
+            )
     return facts
-
-
-def _is_ready_for_second_test(facts: RunFacts, outcome: Outcome) -> bool:
-    """Return whether the rounds were sorted, or else the nodes have a lock or critical sections that can be tested."""
-    file = facts.file
-    return outcome is Outcome.NO_MISTAKE or (outcome is Outcome.ORDER_NOT_TESTED and (file.is_of_lock or file.has_compared))
 
 
 def _was_calm(run_evidence: RunEvidence) -> bool:
@@ -167,4 +165,5 @@ def gather_facts(report: Report, run_evidence: RunEvidence) -> RunFacts:
         problems=[problem for problem in problems if problem not in ("", FILE_HAS_STOPPED)],
         unanswered=report.unanswered,
     )
-    return RunFacts(summarize_file(report), state, untested_code=describe_untested_code(report, run_evidence))
+    untested_code = describe_untested_code(report, run_evidence)
+    return RunFacts(summarize_file(report), state, untested_code=untested_code, has_failed_start=bool(report.failed_start))

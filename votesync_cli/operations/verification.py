@@ -36,6 +36,7 @@ from votesync_cli.operations.stale_copy import HostsFile, check_hosts_file
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.edited_source import explain_failure
 from votesync_cli.verify.normalize import normalized_file
+from votesync_cli.verify.outcome import Outcome
 from votesync_cli.verify.verdict import Report, add_notes
 
 # It is called with the size of a file. It yields a function that is told how many bytes are checked, or None to show nothing.
@@ -94,11 +95,14 @@ def verify_run(
     report = replace(report, may_be_stale=may_be_stale)
     if is_about_run:
         report = add_earlier_failures(report, run_verdict)
-    elif run_evidence.run is not None and run_verdict.word == "FAIL" and not report.failed:
+    report = add_outcome(report, run_evidence, evidence, can_advise=options.can_advise)
+    if report.outcome == Outcome.MISTAKE and not report.failed:  # only `chaos` has seen it, in the run that wrote this file
+        return add_earlier_failures(report, run_verdict)
+    if run_evidence.run is not None and run_verdict.word == "FAIL" and not report.failed:
         command = format_command(f"verify --run {run_evidence.run.name}")
         note = f"The verdict of the run is still FAIL, because an earlier check knew more: see {command}."
         report = add_notes(report, Note(note))
-    return add_outcome(report, run_evidence, evidence, can_advise=options.can_advise)
+    return report
 
 
 def _check_and_explain(run_evidence: RunEvidence, options: CheckOptions) -> tuple[Report, Evidence]:

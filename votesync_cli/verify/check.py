@@ -167,8 +167,18 @@ class _Checker:
             whole_lines=end.torn_line - 1,
             message_counts=tuple(self._tally.messages.values()),
             client_names=tuple(map(printable_text, self._tally.messages)),
+            malformed=self._classify_malformed_lines(),
         )
         return add_notes(report, *self._notes, *self._tally.describe_constant_times())
+
+    def _classify_malformed_lines(self) -> str:
+        """Return `Report.malformed`. Without any whole message, nothing shows that the others were meant to be like it."""
+        framing = self._framing
+        if self._has_mixed_blocks:
+            return "mixed"
+        if framing.has_zeros or (framing.blocks and framing.lone_headers):
+            return "broken"
+        return "unread" if framing.has_unread_messages or (framing.findings.count and not framing.blocks) else ""
 
     def _list_repairs(self, size: int) -> tuple[FileRepair, ...]:
         """Return the logged repairs. Those that are shown get their lines, if they are in the first `size` bytes."""

@@ -24,6 +24,7 @@ from votesync_cli.verify.history import Histories
 from votesync_cli.verify.rules_file import FramingChecker
 from votesync_cli.verify.verdict import Coverage, Place
 
+MAY_OVERLAP = "two nodes may have had the permission at once"  # a `Note.problem`
 _OVERLAP_HINT = "A node may print ENTER only after it has got the permission, and has to print LEAVE before it passes that on."
 # Nothing says that such nodes print LEAVE before they pass the permission on, so an overlap of their lines proves nothing.
 EXEMPTION_WITHOUT_PEERS = "An overlap fails `one-writer` only if the nodes have ID and PEERS."
@@ -78,7 +79,7 @@ def withdraw_overlaps(result: RuleResult, exemption: str) -> tuple[RuleResult, N
         f"By the ENTER and LEAVE lines, {result.findings.first.what}. Either both had the permission, or a node prints LEAVE"
         f" only after it has passed the permission on. {exemption}"
     )
-    note = Note(sentence, problem="two nodes may have had the permission at once")
+    note = Note(sentence, problem=MAY_OVERLAP)
     coverage = replace(result.coverage, checked=0)
     return result._replace(findings=Violations(), coverage=coverage, needs="ENTER and LEAVE lines without an overlap"), note
 

@@ -2,15 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Literal, NamedTuple
 
 from votesync_cli.verify.promises import RULES
+from votesync_cli.verify.rules_sections import MAY_OVERLAP
 from votesync_cli.verify.verdict import Report, Status, Verdict
 from votesync_cli.verify.wording import NEEDS_ON_BLOCKS
 
 # What the nodes and their clients did after the last fault.
 Ending = Literal["writing", "writing without rounds", "finished", "stalled", "crashed"]
+
+# The values of `Report.malformed` that no format explains, each as a broken rule.
+_DAMAGE = {
+    "mixed": {"one-writer": "the lines of two messages are mixed in the file"},
+    "broken": {"framing": "the file has only a part of some message"},
+}
 
 
 class FileFacts(NamedTuple):
@@ -21,20 +28,32 @@ class FileFacts(NamedTuple):
     rounds: int
     senders: int
     by_client: Mapping[str, int]  # empty for a large file, and unless each message names its client
-    broken_rules: Sequence[str]
-    has_open_round: bool  # that is the only violation, which any run leaves if it stops within a round
+    broken_rules: Mapping[str, str]  # by rule, without differences in the format and without an open round
+    has_open_round: bool  # any run leaves one if it stops within a round
     is_partly_checked: bool  # the nodes went on writing
-    problems: Sequence[str]  # signs of a mistake that no rule can prove
+    problems: Sequence[str]  # signs that messages are missing or repeated, which no rule can prove
     untested_order: str  # why the file does not show that the nodes sort a round
     has_compared: bool  # any times within a round, or critical sections
     is_lossless: bool  # histories prove it
     has_uneven_numbers: bool
     may_share_names: bool = False  # the numbers of a name are uneven, or there is one name whose messages have no numbers
 
+    format_differences: Sequence[str] = ()
+    has_damaged_lines: bool = False  # they break `framing`, but not because the format is another
+    unread_lines: int = 0  # all lines of the file, if some messages are in another format and could not be counted
+    is_numbered: bool = False  # each client has several messages, with consecutive numbers
+    writer_problems: Sequence[str] = ()  # signs of two writers
+    has_checked_writers: bool = False  # by the votes or the critical sections that the nodes have printed
+
+    @property
+    def most_messages(self) -> int:
+        """How many messages there are at most."""
+        return self.unread_lines or self.messages
+
     @property
     def is_of_lock(self) -> bool:
-        """Whether each round has one message. The last round may be open."""
-        return 0 < self.messages <= self.rounds + 1
+        """Whether there are no rounds, or each has one message. The last round may be open."""
+        return self.messages > 0 and not self.unread_lines and (not self.rounds or self.messages <= self.rounds + 1)
 
 
 class RunState(NamedTuple):
@@ -76,6 +95,7 @@ class ChaosFacts(NamedTuple):
     required_delays: int = 0  # that a verdict needs
     tested_writes: int = 0
     two_writers: str = ""  # a clause, if two nodes were seen opening the file at once
+    proven_writers: str = ""  # the one of the `failures` that says that both had the permission
     gaps: Sequence[str] = ()  # what was not tested, and why; writes come first, with a remedy if one is known
     delays_writes: bool = False  # it was a run of that kind
 
@@ -88,6 +108,7 @@ class RunFacts(NamedTuple):
     chaos: ChaosFacts | None = None
     untested_code: str = ""  # a sentence, if the current code has written none of the file
     expected_messages: int | None = None
+    has_failed_start: bool = False  # that is why the code is untested
 
     def to_json(self) -> dict[str, Any]:
         """Return the field `facts` of `--json`."""
@@ -100,32 +121,61 @@ class RunFacts(NamedTuple):
         chaos = ChaosFacts(**row["chaos"]) if row["chaos"] else None
         if chaos and "delays_writes" not in row["chaos"]:  # up to 0.17.0
             chaos = chaos._replace(delays_writes=chaos.required_delays > 0)
-        return cls(FileFacts(**row["file"]), RunState(**row["state"]), chaos, row["untested_code"], row["expected_messages"])
+        return cls(**{**row, "file": FileFacts(**row["file"]), "state": RunState(**row["state"]), "chaos": chaos})
 
 
 def summarize_file(report: Report) -> FileFacts:
     """Return what a report says about the file."""
     unchecked = {verdict.rule: verdict for verdict in report.unchecked}
     passed = {verdict.rule for verdict in report.verdicts if verdict.status is Status.PASS}
-    comparisons = [each for each in report.verdicts if each.rule in ("order", "one-writer") and not each.has_compared_nothing]
     by_client = dict(zip(report.client_names, report.message_counts, strict=True))
     has_uneven_numbers = "session-order" in unchecked and bool(unchecked["session-order"].remark)
+    problems = dict.fromkeys(note.problem for note in report.findings if note.problem and not note.is_about_run)
+    # A first round has one message of each client. A file with more, and without a separator, has no rounds at all.
+    lacks_separators = not report.rounds and report.blocks > report.sessions
+    is_unread = report.malformed == "unread"
     return FileFacts(
         size=report.size,
         messages=report.blocks,
         rounds=report.rounds,
         senders=report.sessions,
         by_client=by_client if sum(by_client.values()) == report.blocks else {},
-        broken_rules=[RULES[each.rule].failure if each.rule in RULES else each.detail for each in report.failed],
-        has_open_round=bool(report.failed) and all(map(is_open_round, report.failed)),
+        broken_rules=_list_broken_rules(report),
+        has_open_round=any(map(is_open_round, report.failed)) and not (lacks_separators or is_unread),
         is_partly_checked=bool(report.unchecked_bytes or ("complete" in unchecked and report.blocks)),
-        problems=list(dict.fromkeys(note.problem for note in report.findings if note.problem and not note.is_about_run)),
+        problems=[problem for problem in problems if problem != MAY_OVERLAP],
         untested_order=_explain_untested_order(report),
-        has_compared=any(each.rule not in unchecked or each.is_partly_checked for each in comparisons),
+        has_compared=any(map(_has_compared, report.verdicts)),
         is_lossless="no-loss" in passed,
         has_uneven_numbers=has_uneven_numbers,
         may_share_names=has_uneven_numbers or (report.sessions == 1 and "session-order" not in passed),
+        format_differences=list(_list_format_differences(report, lacks_separators=lacks_separators)),
+        has_damaged_lines=report.malformed in _DAMAGE,
+        unread_lines=max(1, report.whole_lines) if is_unread else 0,
+        is_numbered="session-order" in passed and report.blocks > report.sessions,
+        writer_problems=[problem for problem in problems if problem == MAY_OVERLAP],
+        has_checked_writers="one-writer" in passed,
     )
+
+
+def _has_compared(verdict: Verdict) -> bool:
+    is_checked = verdict.status is not Status.NOT_CHECKED or verdict.is_partly_checked
+    return verdict.rule in ("order", "one-writer") and is_checked and not verdict.has_compared_nothing
+
+
+def _list_broken_rules(report: Report) -> dict[str, str]:
+    """Return a clause for each rule that the nodes have broken, whatever their format is."""
+    failed = [each for each in report.failed if each.rule != "framing" and not is_open_round(each)]
+    clauses = {each.rule: RULES[each.rule].failure if each.rule in RULES else each.detail for each in failed}
+    return clauses | _DAMAGE.get(report.malformed, {})
+
+
+def _list_format_differences(report: Report, *, lacks_separators: bool) -> Iterator[str]:
+    for verdict in report.failed:
+        if verdict.rule == "framing" and verdict.counterexample and report.malformed not in _DAMAGE:
+            yield verdict.counterexample.on_terminal or verdict.counterexample.what
+    if lacks_separators:
+        yield "no line of 56 # ends a round"
 
 
 def is_open_round(verdict: Verdict) -> bool:
@@ -136,8 +186,12 @@ def is_open_round(verdict: Verdict) -> bool:
 def _explain_untested_order(report: Report) -> str:
     """Return why the file does not show that the nodes sort a round; "" if it does."""
     order = next((verdict for verdict in report.verdicts if verdict.rule == "order"), None)
+    if report.malformed == "unread":
+        return "times and rounds can be read only in the assignment's format"
     if order is None or not report.blocks:
         return ""
+    if not report.rounds:
+        return "the file has no rounds, so there is nothing to sort"
     if order.status is Status.NOT_CHECKED and order.needs not in NEEDS_ON_BLOCKS and order.detail:
         return order.detail
     if order.status is Status.NOT_CHECKED:

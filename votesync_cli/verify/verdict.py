@@ -11,14 +11,14 @@ from typing import Any
 
 from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.notes import Note, Sentences, Weight, list_separate_lines
-from votesync_cli.result import PagePart, Quote, plural
+from votesync_cli.result import PagePart, Quote, Table, plural
+from votesync_cli.verify.answers import build_answer_table, read_answers
 from votesync_cli.verify.next_step import show_next_step
 from votesync_cli.verify.summary import Summary, TerminalFacts, describe_report, summarize
 from votesync_cli.verify.wording import (
     NEEDS_ON_BLOCKS,
     RuleRow,
     capitalize,
-    describe_briefly,
     describe_failure,
     describe_success,
     rename_blocks,
@@ -268,6 +268,8 @@ class Report:
         sentence_so_far: The same in words.
         client_names: The clients of `message_counts`.
         outcome_fields: What `--json` says about the outcome.
+        malformed: What the lines that break `framing` show besides another format: "mixed" messages of two writers,
+            "broken" parts of messages, or "unread" messages. Otherwise it is empty.
     """
 
     file: str
@@ -306,6 +308,7 @@ class Report:
     sentence_so_far: str = ""
     client_names: tuple[str, ...] = ()
     outcome_fields: Mapping[str, Any] = field(default_factory=dict, compare=False)
+    malformed: str = ""
 
     def __post_init__(self) -> None:
         given = Sentences(*(getattr(self, name) for name in Sentences._fields))
@@ -372,7 +375,7 @@ class Report:
             return tuple(_describe_outcome(self, [_make_row(verdict) for verdict in self._shown_verdicts]))
         stall = (*self.stall, *_show_services(self.findings))
         if self.is_empty:
-            return (*stall, self.sentence)
+            return (*stall, *_end_with_answers(self))
         rows = [_make_row(verdict) for verdict in self._shown_verdicts]
         is_brief = self.is_brief and not self.failed
         if self.failed:
@@ -386,7 +389,7 @@ class Report:
         parts.extend(stall)
         if self.exit_code == 3:
             parts.append(STRICT_HINT)
-        parts.append(self.sentence)
+        parts.extend(_end_with_answers(self))
         if self.is_brief and (last_line := _describe_reservations(self)):
             parts.append(last_line)
         if self.is_brief and self.may_be_stale:
@@ -440,37 +443,55 @@ def _list_outcome_fields(report: Report) -> dict[str, Any]:
     return {**report.outcome_fields, **fields, "nothing_compared": rules}
 
 
+def show_answers(report: Report) -> tuple[Table, ...]:
+    """Return the table of the five answers; nothing for votesync's own nodes, and for code that has not written the file."""
+    answers = read_answers(report.outcome_fields.get("answers", ()))
+    return (build_answer_table(answers),) if answers and not (report.caveat or report.failed_start) else ()
+
+
+def _end_with_answers(report: Report) -> Iterator[PagePart]:
+    """Yield the end of the text for a pipe. The last line is about the rules, unless that would misrepresent the run."""
+    for table in show_answers(report):
+        yield from (table, "")
+    yield report.sentence
+    fitting_outcomes = ("mistake",) if report.failed else ("no-mistake", "order-not-tested")
+    if report.outcome and report.outcome not in fitting_outcomes:
+        yield report.outcome_sentence
+
+
 def _describe_outcome(report: Report, rows: Sequence[RuleRow]) -> Iterator[PagePart]:
-    """Yield what a terminal shows of a run of the user's nodes: the outcome, what it rests on, and what to do next."""
+    """Yield what a terminal shows of a run of the user's nodes: the details, the answers, and what to do next."""
     if report.failed_start:
         yield f"Not tested. {report.failed_start}"
-    elif report.outcome == "not-finished" and not report.is_strict:
-        yield report.outcome_sentence
-        for cause in report.causes:  # only the end of the last round can be missing
-            yield from filter(None, (f"{capitalize(cause.on_terminal or cause.what)}.", Quote(cause.quote), cause.hint))
-        yield from _describe_findings(report)
     else:
-        yield from _describe_rules(report, rows)
-        yield from _describe_findings(report)
-        if report.failed:
-            yield report.sentence
-        if report.outcome != "mistake" or not report.failed:
-            yield report.outcome_sentence
+        details = [*_describe_rules(report, rows), *_describe_findings(report)]
+        yield from details
+        if details and details[-1]:
+            yield ""
+        yield from show_conclusion(report)
     yield from filter(None, (report.older_lines, *show_next_step(report.next_step)))
     if report.may_be_stale:
         yield _STALE_COPY
 
 
+def show_conclusion(report: Report) -> tuple[PagePart, ...]:
+    """Return the five answers and what follows from them, or else the outcome in one sentence."""
+    if table := show_answers(report):
+        return *table, "", f"{report.outcome_fields['heading']}."
+    return (report.outcome_sentence,)
+
+
 def _describe_rules(report: Report, rows: Sequence[RuleRow]) -> Iterator[PagePart]:
-    """Yield the verdicts on a file of the user's nodes."""
+    """Yield the broken rules, which give the exit code, with their lines. The answers say the rest, except to --strict."""
     if report.failed:
-        yield from describe_failure([row for row in rows if not row.has_compared_nothing])
+        if report.outcome != "not-finished" or report.is_strict:  # a run that stops leaves its last round open
+            yield report.sentence
         yield from _describe_causes(report)
     elif report.size and report.exit_code == 3:
         yield from describe_success(rows, report.unanswered, is_brief=True)
         yield STRICT_HINT
-    elif report.size:
-        yield from describe_briefly(rows)
+    else:
+        yield from (f"{capitalize(row.remark)}." for row in rows if row.remark)
 
 
 def drop_false_leads(report: Report) -> list[Note]:

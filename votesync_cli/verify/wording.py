@@ -52,18 +52,6 @@ def describe_success(rows: Sequence[RuleRow], unanswered: int, *, is_brief: bool
         yield f"A full check of {', '.join(rules)} needs {needs}."
 
 
-def describe_briefly(rows: Sequence[RuleRow]) -> Iterator[str]:
-    """Yield the rules that the user's nodes pass, and those that were checked in part."""
-    rules_by_label = defaultdict[str, list[str]](list)
-    for row in rows:
-        if row.status == "PASS":
-            rules_by_label["Nothing to compare" if row.has_compared_nothing else "PASS"].append(row.rule)
-        elif row.checked_part:
-            rules_by_label[f"Checked for only {row.checked_part}, for lack of {row.needs}"].append(row.rule)
-    yield from (f"{label}: {', '.join(rules)}" for label, rules in rules_by_label.items())
-    yield from (f"{capitalize(row.remark)}." for row in rows if row.remark)
-
-
 def _describe_rule(row: RuleRow) -> str:
     """Return the last column of a rule's row."""
     if row.found_by:

@@ -24,10 +24,10 @@ MAX_BAR_WIDTH = 40  # columns of the longest bar
 MIN_BAR_WIDTH = 6  # the same on a narrow terminal
 MIN_TEXT_WIDTH = 24  # columns that a last column of sentences needs to be readable
 CELL_STYLES = {
-    **dict.fromkeys(("healthy", "leader", "ok", "PASS", "decided", "written"), "good"),
+    **dict.fromkeys(("healthy", "leader", "ok", "PASS", "yes", "decided", "written"), "good"),
     **dict.fromkeys(("unhealthy", "dead", "exited", "unreachable", "recovering", "candidate", "stalled", "replaced"), "bad"),
-    **dict.fromkeys(("MISSING", "FAIL", PRE_CANDIDATE), "bad"),
-    **dict.fromkeys(("-", "absent", "NOT CHECKED"), "dim"),
+    **dict.fromkeys(("MISSING", "FAIL", "no", "probably not", PRE_CANDIDATE), "bad"),
+    **dict.fromkeys(("-", "absent", "NOT CHECKED", "not tested"), "dim"),
 }
 
 

@@ -142,6 +142,7 @@
  * @property {string} before the last verdict, if it is out of date
  * @property {{ status: string, rule: string, text: string }[]} rules
  * @property {{ source: string, text: string }[]} quotes
+ * @property {{ question: string, answer: string, evidence: string }[]} answers only for the user's nodes
  */
 
 /** @typedef {ReturnType<typeof decodeUpdate>} Update */
@@ -434,16 +435,17 @@ export function decodeUpdate(content) {
 }
 
 /**
- * @param {{ verdict: string, text: string, before?: string, rules: string[][], quotes?: string[][] }} content
+ * @param {{ verdict: string, text: string, before?: string, rules: string[][], quotes?: string[][], answers?: string[][] }} content
  * @returns {Verdict}
  */
-export function decodeVerdict({ verdict, text, before = "", rules, quotes = [] }) {
+export function decodeVerdict({ verdict, text, before = "", rules, quotes = [], answers = [] }) {
   return {
     verdict,
     text,
     before,
     rules: rules.map(([status, rule, detail]) => ({ status, rule, text: detail })),
     quotes: quotes.map(([source, quote]) => ({ source, text: quote })),
+    answers: answers.map(([question, answer, evidence]) => ({ question, answer, evidence })),
   };
 }
 

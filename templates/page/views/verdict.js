@@ -15,6 +15,7 @@ const VERDICT_SYMBOLS = { PASS: "✓", FAIL: "✗" };
  * @type {Record<string, string>}
  */
 const VERDICT_CLASSES = { PASS: "", FAIL: "broken" };
+const FAILED_ANSWERS = ["no", "probably not"];
 
 /**
  * Show the result of `verify` on its button. A new failure opens the details at once.
@@ -39,8 +40,17 @@ function openVerdictDetail(result) {
 
 /** @param {Verdict} result */
 function drawVerdictDetail(result) {
-  const title = result.verdict === "FAIL" ? "A promise is broken" : "What was checked";
   const quotes = result.quotes.map(({ source, text }) => createElement("pre", `${source}\n${text}`));
+  if (result.answers.length > 0) {
+    const answers = result.answers.map(({ question, answer, evidence }) => ({
+      label: answer,
+      text: `${question} ${evidence}`,
+      isBroken: FAILED_ANSWERS.includes(answer),
+    }));
+    openDetail("What the run has shown", [createElement("p", result.before), ...quotes], answers, "verdict");
+    return;
+  }
+  const title = result.verdict === "FAIL" ? "A promise is broken" : "What was checked";
   const rows = result.rules.map(({ status, rule, text }) => ({
     label: VERDICT_SYMBOLS[status] ?? "not checked",
     text: `${rule}: ${text}`,

@@ -98,7 +98,8 @@ def test_a_project_is_judged_by_its_own_run(tmp_path, submit):
     assert table["messages"] == {"Inês Sá": "2", "al": "", "cy": ""}
     assert code == 1
     assert "RUN exit 7" in feedback
-    assert "The order was not tested" in feedback
+    assert "No mistake found, and there are no rounds to sort." in feedback
+    assert table["keeps_running"] == {"Inês Sá": "yes", "al": "no", "cy": ""}
     assert "RUN exit 7" in (tmp_path / "results/al/transcript.txt").read_text("utf-8")
     assert "output.txt passes" not in feedback
     assert (tmp_path / "results/Inês Sá/output.txt").read_text("utf-8") == FIRST + END + SECOND + END

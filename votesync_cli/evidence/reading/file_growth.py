@@ -15,6 +15,7 @@ from votesync_cli.verify.reader import BlockBatch, read_blocks
 
 _MESSAGE_START = b"\nMensagem:"
 _ROUND_BYTES = 1024 * 1024  # in which the last separator is looked for
+_ROUND_LINES = 40  # more than a round of the assignment has, even with 16 clients
 _READ_BYTES = 16 * 1024 * 1024  # in one call, so that a large file does not delay the caller
 
 
@@ -27,6 +28,7 @@ class FileGrowth:
         self.times = [now]
         self._counted_bytes = 0
         self._count = 0
+        self._line_count = 0
 
     def measure_size(self, now: float) -> None:
         """Note the size of the file if it has changed."""
@@ -47,10 +49,13 @@ class FileGrowth:
         return self.sizes[bisect_right(self.times, moment) - 1]
 
     def has_ended_round(self, since: float) -> bool:
-        """Return whether a separator was written after this time."""
+        """Return whether a separator was written after this time. In a long file without any, each write counts as one."""
         if self.find_size(since) == self.sizes[-1]:
             return False
         with self.file.open("rb") as stream:
+            start = stream.read(_ROUND_BYTES)
+            if SEPARATOR.rstrip() not in start and start.count(b"\n") > _ROUND_LINES:
+                return True
             stream.seek(self.find_size(since))
             return SEPARATOR.rstrip() in stream.read()
 
@@ -69,13 +74,20 @@ class FileGrowth:
         """Return how many messages the file has, or None if it cannot be read, or has not been read to its end yet."""
         with suppress_and_log(OSError), self.file.open("rb") as stream:
             if file_size(self.file) < self._counted_bytes:  # a program has emptied the file
-                self._counted_bytes = self._count = 0
+                self._counted_bytes = self._count = self._line_count = 0
             stream.seek(max(0, self._counted_bytes - len(_MESSAGE_START) + 1))  # the last read may have ended within it
+            overlap = self._counted_bytes - stream.tell()
             data = stream.read(_READ_BYTES)
+            self._line_count += data.count(b"\n", overlap)
             self._count += data.count(_MESSAGE_START)
             self._counted_bytes = stream.tell()
             return self._count if len(data) < _READ_BYTES else None
         return None
+
+    def count_entries(self) -> int:
+        """Return how many messages the file has, or else how many lines, if its format is another; 0 if that is not known."""
+        messages = self.count_messages()
+        return self._line_count if messages == 0 else messages or 0
 
     def count_open_messages(self) -> int:
         """Return how many messages follow the last separator."""

@@ -17,6 +17,7 @@ from votesync_cli.jsonlines import parse_json_lines
 from votesync_cli.lab.live.hub import EventHub
 from votesync_cli.lab.live.runner import CommandCancelled
 from votesync_cli.lab.live.watch import ClusterWatcher
+from votesync_cli.verify.outcome import Outcome
 from votesync_cli.views.timeline.page import describe_verdict
 
 PAUSE_FACTOR = 15  # the pause after a check, as a multiple of its processor time
@@ -40,6 +41,7 @@ class FileChecker(threading.Thread):
         self._watcher = watcher
         self._hub = hub
         self._verdict: dict[str, Any] | None = None
+        self._is_unfinished = False
         self._checked_at = ""
         self._reason = ""  # why the verdict is out of date, as published
 
@@ -52,7 +54,9 @@ class FileChecker(threading.Thread):
             now = time.monotonic()
             stamp = read_file_stamp(self._watcher.project.output)
             is_empty = stamp[0] == 0 and checked_stamp[0] == 0
-            if stamp == checked_stamp or is_empty or not self._watcher.log_filter.is_measured:
+            # The user's clients may finish, crash or hang without another write.
+            is_current = stamp == checked_stamp and not (self._is_unfinished and now >= next_check)
+            if is_current or is_empty or not self._watcher.log_filter.is_measured:
                 unchanged_at = now
             elif self._watcher.is_busy():
                 self._publish_outdated(BUSY)
@@ -93,6 +97,7 @@ class FileChecker(threading.Thread):
             self._publish_outdated(f"Not checked: {reason}")
             return
         self._verdict = verdict
+        self._is_unfinished = rows[-1].get("outcome") == Outcome.NOT_FINISHED
         self._checked_at = time.strftime("%H:%M:%S")
         self._reason = ""
         self._hub.publish("violations", self._locate_violations(rows))
@@ -105,8 +110,9 @@ class FileChecker(threading.Thread):
             return
         self._reason = reason
         rules = [] if last is None else last["rules"]
+        answers = {"answers": last["answers"]} if last and "answers" in last else {}
         before = "" if last is None else f"At {self._checked_at}: {last['text']}"
-        self._hub.publish("proof", {"verdict": "", "text": reason, "before": before, "rules": rules})
+        self._hub.publish("proof", {"verdict": "", "text": reason, "before": before, "rules": rules} | answers)
 
     def _locate_violations(self, rows: Sequence[Mapping[str, Any]]) -> list[list[Any]]:
         """Return each broken rule at the round that its counterexample names, or else at the present."""

@@ -45,6 +45,7 @@ def _blocks(model: RunReport) -> Iterator[str]:
     yield f"# votesync report: {escape_markdown(model.title)}"
     yield from map(escape_markdown, model.story)
     yield f"**{word}.** {escape_markdown(sentence)}"
+    yield from map(markdown_table, tables.list_answer_tables(model))
     if model.verdict and not model.verdict.caveat:  # if there is a caveat, the story already ends with it
         yield escape_markdown(tables.describe_outcome(model))
     yield from (f"*{escape_markdown(note)}*" for note in model.notes)

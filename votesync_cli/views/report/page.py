@@ -59,6 +59,7 @@ def _choose_unfolded(model: RunReport) -> Highlight | None:
 def _build_tables(model: RunReport) -> dict[str, Any]:
     undrawn = [highlight for highlight in model.highlights if not highlight.svg]
     return {
+        "answers": tables.list_answer_tables(model),
         "rules": tables.rules_table(model),
         "over_time": tables.over_time_table(model),
         "histogram": tables.histogram_table(model),

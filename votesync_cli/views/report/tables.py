@@ -15,9 +15,9 @@ from typing import NamedTuple
 from votesync_cli.evidence.votelog.recording import session_sort_key
 from votesync_cli.evidence.votelog.text import format_duration, format_round_duration
 from votesync_cli.result import Table, plural
-from votesync_cli.verify.outcome import Outcome
+from votesync_cli.verify.outcome import PASSES, Outcome, read_conclusion
 from votesync_cli.verify.promises import promise_of
-from votesync_cli.verify.verdict import Status, Verdict
+from votesync_cli.verify.verdict import Report, Status, Verdict, show_answers, show_conclusion
 from votesync_cli.views.report.clients import ClientStats, Overtaken
 from votesync_cli.views.report.event_rows import omit_refused_input
 from votesync_cli.views.report.highlights import Highlight
@@ -75,7 +75,7 @@ def build_headline(model: RunReport) -> tuple[str, str]:
     if verdict is None:
         return "NOT CHECKED", model.missing.get("file", "Nothing was checked.")
     if verdict.outcome and verdict.is_brief:
-        return _OUTCOME_WORDS[Outcome(verdict.outcome)], describe_outcome(model)
+        return _choose_outcome_word(verdict), describe_outcome(model)
     word = {0: "PASS", 1: "FAIL"}.get(verdict.exit_code, "NOT CHECKED")
     if word == "PASS" and (verdict.unanswered or verdict.failed_clients):
         word = "UNFINISHED"
@@ -88,10 +88,23 @@ def build_headline(model: RunReport) -> tuple[str, str]:
     return word, verdict.sentence
 
 
+def _choose_outcome_word(verdict: Report) -> str:
+    if verdict.outcome in PASSES and verdict.failed:
+        return "OTHER FORMAT"
+    return "PASS" if read_conclusion(verdict.outcome_fields).is_success else _OUTCOME_WORDS[Outcome(verdict.outcome)]
+
+
 def describe_outcome(model: RunReport) -> str:
-    """Return what a run of the user's nodes has shown, and what to do next; "" for other nodes."""
+    """Return what follows from the answers about the user's nodes, and what to do next; "" for other nodes."""
     verdict = model.verdict
-    return " ".join(filter(None, (verdict.outcome_sentence, verdict.older_lines, verdict.next_step))) if verdict else ""
+    if not (verdict and verdict.outcome):
+        return ""
+    return " ".join(filter(None, (str(show_conclusion(verdict)[-1]), verdict.older_lines, verdict.next_step)))
+
+
+def list_answer_tables(model: RunReport) -> tuple[Table, ...]:
+    """Return the table of the five answers, if the nodes are the user's."""
+    return show_answers(model.verdict) if model.verdict else ()
 
 
 def rules_table(model: RunReport) -> Table:

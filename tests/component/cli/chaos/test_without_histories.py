@@ -74,7 +74,8 @@ def start_solution(tmp_path, monkeypatch, compose):
 def test_a_pause_after_which_the_file_grows_is_passed(solution):
     solution.text = TEN_MESSAGES
     said = solution.run_chaos(is_terminal=True)
-    assert said.splitlines()[0] == "No mistake found after 1 pause: 10 messages are in 5 sorted rounds."
+    assert "No mistake found after 1 pause." in said.splitlines()
+    assert "5 rounds are sorted by timestamp" in said
     assert solution.services["client0"].state == "exited"
 
 
@@ -119,7 +120,8 @@ def test_chaos_verify_report_and_the_row_of_a_class_agree(tmp_path, monkeypatch,
     for row in chaos, verify:
         assert row["outcome"] == outcome
         assert judge_row(row, None).outcome == outcome
-    assert verify["outcome_sentence"] in solution.run("report", "--no-color", is_terminal=True)
+    assert verify["outcome_sentence"] in solution.run("report")
+    assert (verify["verdict"] == "FAIL") == (code == 1), "a mistake that only chaos has seen fails verify too"
 
 
 @pytest.mark.parametrize(
@@ -252,7 +254,17 @@ def test_a_file_that_does_not_grow_is_not_said_to_stay_open(solution):
     assert verdict["explanation"][0] == "Writes were not tested. The file did not grow during the test."
 
 
+def test_a_file_without_any_separator_is_tested_and_differs_only_in_its_format(solution):
+    solution.text = file_of(good_rounds(30, sessions=1)).replace(b"#" * 56 + b"\n", b"")
+    verdict = solution.judge(code=1)
+    assert verdict["heading"] == "Only the format differs"
+    assert verdict["stalled"] is False
+
+
 def test_nodes_that_write_on_without_a_separator_are_not_called_stuck(solution):
+    solution.text = TEN_MESSAGES
+    solution.project.output.write_bytes(TEN_MESSAGES)
+
     def append_message(project):
         solution.text += OPEN_ROUND
         project.output.write_bytes(solution.text)
@@ -260,7 +272,7 @@ def test_nodes_that_write_on_without_a_separator_are_not_called_stuck(solution):
     solution.write_file = append_message
     verdict = solution.judge("--drain", "5.5s", code=None)
     assert verdict["stalled"] is False
-    assert verdict["doubts"][-1].startswith("the file still grew, but no round ended after the last pause.")
+    assert verdict["answers"][0]["evidence"] == "the file still grew, but no round ended after the last pause"
 
 
 def test_nodes_that_hang_within_a_round_fail(solution):
@@ -303,8 +315,8 @@ def test_a_failure_shows_the_round_the_pause_the_reason_and_the_command(solution
     lines = solution.judge(code=1)["explanation"]
     assert lines[1:3] == ["  26 | client 0 time: 2001 - message: 6", "  28 | client 1 time: 2000 - message: 6"]
     assert " s: pause node " in lines[3]
-    assert lines[4:] == [
-        "Mistake found: a round is not sorted by timestamp.",
+    assert lines[-4:] == [
+        "Mistake found.",
         "Any node may be slow at any time, and a correct program then only takes longer.",
         "To repeat the same pauses:",
         "  votesync up --fresh && votesync chaos --kinds pause --for 0.5s --seed 1",

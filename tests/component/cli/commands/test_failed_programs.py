@@ -149,9 +149,9 @@ def test_verify_says_whether_the_clients_run_or_have_failed(lab):
     assert "still running" not in lab.run("who")
     end(lab, "client1", 100, TRACEBACK)
     piped = votesync(lab.project.directory, "verify", quotes_errors=True)
-    assert "client1" not in piped.stdout
+    assert "NameError" not in piped.stdout
     assert "client1 printed NameError" in piped.stderr
-    assert piped.stdout.endswith("(6 blocks in 3 rounds).\n")
+    assert piped.stdout.endswith("(6 blocks in 3 rounds).\nNot finished: client1 crashed.\n")
     assert ("Traceback" in piped.stdout, "Traceback" in piped.stderr) == (False, True)
     assert '"failed_clients":1' in lab.run("verify", "--json").replace(" ", "")
     assert "client0" not in lab.run("verify")

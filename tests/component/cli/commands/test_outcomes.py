@@ -17,6 +17,8 @@ from votesync_cli.evidence.reading import networks
 from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.evidence.runs.starts import Start
 from votesync_cli.evidence.runs.verdicts import RunVerdict, make_failure_row, write_verdict
+from votesync_cli.verify.answers import TITLES, read_answers
+from votesync_cli.views.timeline.page import describe_verdict
 
 CLIENT = "  client{0}: {{image: a, x-votesync: {{role: client}}}}\n"
 COMPOSE = "services:\n" + "".join(line.format(number) for line in (NODE, CLIENT) for number in range(2))
@@ -24,6 +26,8 @@ ADVICE = "To test the current code, run `votesync up --fresh`."
 GOOD = file_of(ROUNDS)
 UNSORTED = file_of([ROUNDS[0][::-1]])
 WITHOUT_VOTING = file_of([[row] for rows in ROUNDS for row in rows])
+WITHOUT_SEPARATORS = GOOD.replace(b"#" * 56 + b"\n", b"")
+MIXED = re.sub(rb"(Mensagem.*\n)(Container.*\n)", rb"\2\1", GOOD, count=1)
 RUNNING = {"client1": {"state": "running", "exit_code": None}}
 CRASHED = {"node1": {"state": "exited", "exit_code": 1}}
 
@@ -73,17 +77,22 @@ def set_up_run(lab, content, states, seconds_since_write=100):
 
 
 RUNS = {
-    "a correct solution": (GOOD, {}, 0, "no-mistake", "2 clients finished, and 6 messages are in 3 sorted rounds"),
+    "a correct solution": (GOOD, {}, 0, "no-mistake", "6 messages, 3 from each of 2 clients, without a gap"),
     "the clients always send 1": (re.sub(rb": \d\n", b": 1\n", GOOD), {}, 0, "no-mistake", "not consecutive"),
     "a lock writes each message alone": (WITHOUT_VOTING, {}, 0, "order-not-tested", "That is normal for a lock"),
     "all clients send one time": (file_of([[(0, "0", 7, "1"), (1, "1", 7, "1")]]), {}, 0, "order-not-tested", "the same time"),
     "the messages are translated": (GOOD.replace(b"time:", b"tempo"), {}, 0, "order-not-tested", "no message has the form"),
-    "a client never exits": (GOOD, RUNNING, 0, "not-finished", "If they have more to send, the run hangs."),
+    "a client never exits": (GOOD, RUNNING, 0, "not-finished", "If they have more to send, the run hangs"),
     "a deadlock within a round": (blocks(ROUNDS[0][0]), RUNNING, 1, "not-finished", "ends within a round"),
     "a node has crashed": (GOOD, CRASHED, 0, "not-finished", "node1 crashed"),
     "the user has stopped a client": (GOOD, {"client0": {"exit_code": 143}}, 0, "not-finished", "client0 was stopped"),
-    "the nodes never flush": (b"", {}, 3, "not-tested", "2 clients finished, but the nodes have written nothing"),
+    "the nodes never flush": (b"", {}, 3, "not-tested", "the nodes have written nothing"),
     "a round is lost": (file_of(ROUNDS[::2]), {}, 0, "possible-mistake", "messages may be missing"),
+    "no separators": (WITHOUT_SEPARATORS, {}, 1, "order-not-tested", "Only the format differs"),
+    "empty lines": (GOOD.replace(b"#\n", b"#\n\n"), {}, 1, "no-mistake", "Only the format differs"),
+    "a format of its own": (b"node 1 wrote 1\nnode 0 wrote 1\n", {}, 1, "order-not-tested", "2 lines, but only messages"),
+    "two nodes write at once": (MIXED, {}, 1, "mistake", "the lines of two messages are mixed"),
+    "a message lacks its second line": (GOOD + b"Container 1 \n" + b"#" * 56 + b"\n", {}, 1, "mistake", "only a part of"),
     "one node never writes": (file_of([rows[:1] for rows in ROUNDS]), {}, 0, "possible-mistake", "messages of only 1"),
 }
 
@@ -98,6 +107,38 @@ def test_the_json_the_terminal_and_the_report_have_the_same_outcome(lab, content
     assert words in said
     assert ADVICE not in said, "starting over would give the same result"
     assert words in show(lab, "report")
+    for display in said, show(lab, "report"), lab.run("verify", code=code):
+        for answer in read_answers(totals["answers"]):
+            evidence = re.split(r"\d+s\b", answer.evidence)[0]  # a stall gets longer from one command to the next
+            assert f"{TITLES[answer.question]} {answer.answer} {evidence}" in display
+
+
+def test_a_pipe_ends_with_what_the_rules_do_not_show(lab):
+    lab.project.output.write_bytes(file_of(ROUNDS[::2]))
+    assert votesync(lab.project.directory, "verify").stdout.splitlines()[-1] == "Possible mistake: messages may be missing."
+
+
+def test_a_file_without_separators_fails_only_complete(lab):
+    lab.project.output.write_bytes(file_of(ROUNDS[::-1]).replace(b"#" * 56 + b"\n", b""))
+    assert read_totals(lab, 1)["failed"] == ["complete"]
+
+
+PAGES = {
+    "a correct solution": (GOOD, {}, 0, "PASS", "No mistake found."),
+    "a correct lock": (WITHOUT_VOTING, {}, 0, "PASS", "No mistake found, and there are no rounds to sort."),
+    "no separators": (WITHOUT_SEPARATORS, {}, 1, "PASS", "Only the format differs."),
+    "a round is lost": (file_of(ROUNDS[::2]), {}, 0, "INCONCLUSIVE", "Possible mistake: messages may be missing."),
+    "a node has crashed": (GOOD, CRASHED, 0, "FAIL", "Not finished: node1 crashed."),
+}
+
+
+@pytest.mark.parametrize(("content", "states", "code", "word", "text"), PAGES.values(), ids=PAGES)
+def test_the_page_has_a_tick_only_for_a_success(lab, content, states, code, word, text):
+    set_up_run(lab, content, states)
+    verdict = describe_verdict([read_totals(lab, code)])
+    assert verdict["verdict"] == word
+    assert verdict["text"] == text
+    assert len(verdict["answers"]) == 5
 
 
 @pytest.mark.parametrize(
@@ -111,10 +152,11 @@ def test_a_run_without_a_file_has_an_outcome_too(lab, states, outcome):
     assert "`votesync verify` shows" in show(lab, "report", code=3)
 
 
-def test_a_broken_rule_is_the_last_line_and_gets_no_advice_on_hangs(lab):
+def test_a_broken_rule_is_the_first_line_and_gets_no_advice_on_hangs(lab):
     set_up_run(lab, UNSORTED, RUNNING)
     said = show(lab, code=1)
-    assert said.endswith("violates order (2 messages in 1 round).")
+    assert said.startswith("shared_data/output.txt violates order (2 messages in 1 round).")
+    assert said.endswith("Mistake found.")
     assert "SERVICE" not in said
     assert "a round is not sorted by timestamp" in show(lab, "report")
     assert "deadlock" not in show(lab, "report")
@@ -130,8 +172,16 @@ def list_lines(lab, code=0):
 def test_a_calm_run_without_a_mistake_leads_to_the_test_with_slow_nodes_also_after_down(lab):
     lab.project.output.write_bytes(GOOD)
     lines = [
-        "PASS: framing, order, session-order, complete",
-        "No mistake found: 2 clients finished, and 6 messages are in 3 sorted rounds.",
+        "QUESTION               ANSWER      EVIDENCE",
+        "Starts and runs?       yes         2 clients finished",
+        "Every message, once?   yes         6 messages, 3 from each of 2 clients, without",
+        "                                   a gap in their numbers",
+        "One writer at a time?  not tested  two writers show only in the test with slow",
+        "                                   nodes",
+        "Earliest time first?   yes         3 rounds are sorted by timestamp",
+        "Assignment's format?   yes         the file has only messages and separators",
+        "",
+        "No mistake found.",
         "The run was calm, so a wrong vote can pass by luck. Test with slow nodes:",
         "  votesync up --fresh && votesync chaos --kinds slow",
     ]
@@ -161,9 +211,10 @@ def test_a_pipe_and_strict_keep_the_table_of_all_rules(lab):
     assert "agreement NOT CHECKED" in lab.run("verify", "--strict", "--no-color", code=3, is_terminal=True)
 
 
-def test_while_clients_run_the_content_of_the_file_comes_first(lab):
+def test_idle_clients_are_not_called_a_hang(lab):
     set_up_run(lab, GOOD, RUNNING)
-    assert show(lab).startswith("6 messages, 3 from each of 2 clients, are in 3 sorted rounds. Some clients still run, but")
+    assert "Starts and runs? not tested some clients still run, but" in show(lab)
+    assert "The run is either done or hangs." in show(lab)
 
 
 def test_a_file_that_still_grows_gets_no_word_of_a_hang(lab):
@@ -175,7 +226,8 @@ def test_a_hang_after_an_error_shows_the_user_s_frames_instead_of_the_table(lab)
     set_up_run(lab, GOOD, RUNNING)
     frame = ['  File "/usr/lib/python3.12/threading.py", line 1075, in _bootstrap_inner', "    self.run()"]
     lab.printed["node1"] = ["Exception in thread Thread-1 (serve):", TRACEBACK[0], *frame, *TRACEBACK[1:]]
-    assert list_lines(lab)[-4:] == [
+    lines = list_lines(lab)
+    assert lines[lines.index("") - 4 : lines.index("")] == [
         "Node 1 printed NameError: name 'x' is not defined",
         "  node1 | Traceback (most recent call last):",
         '  node1 |   File "node.py", line 3',
@@ -186,7 +238,7 @@ def test_a_hang_after_an_error_shows_the_user_s_frames_instead_of_the_table(lab)
 def test_a_client_that_takes_the_time_only_once_is_named(lab):
     start = 1_797_553_545_000_000
     lab.project.output.write_bytes(file_of([[(0, "0", start, str(n)), (1, "1", start + n, str(n))] for n in (1, 2)]))
-    assert "All messages of client 0 have the same time. Take a new time for each. No mistake found" in show(lab)
+    assert "All messages of client 0 have the same time. Take a new time for each." in show(lab)
 
 
 @pytest.mark.parametrize("separator", ["#" * 50, "#" * 60, "#" * 56 + " ", "-" * 56, "### end of the round ###"])
@@ -203,7 +255,8 @@ def test_a_wrong_separator_does_not_hide_an_unsorted_round(lab):
 def test_a_dead_thread_is_not_hidden_by_clients_that_have_finished(lab):
     lab.project.output.write_bytes(GOOD)
     lab.printed["node1"] = ["Exception in thread Thread-1 (serve):", *TRACEBACK]
-    assert show(lab).endswith("Possible mistake: a node has had an uncaught error.")
+    assert "Starts and runs? probably not a node has had an uncaught error" in show(lab)
+    assert show(lab).endswith("Possible mistake.")
 
 
 @pytest.mark.parametrize(("content", "code"), [(GOOD, 0), (UNSORTED, 1)], ids=["good", "unsorted"])
@@ -245,7 +298,7 @@ def test_after_an_edit_that_leaves_no_node_nothing_is_tested(lab):
 def test_an_open_round_is_a_mistake_once_the_clients_have_finished(lab):
     lab.project.output.write_bytes(blocks(ROUNDS[0][0]))
     assert read_totals(lab, 1)["outcome"] == "mistake"
-    assert "PASS: framing NOT CHECKED" in show(lab, code=1), "one message shows no order"
+    assert "Earliest time first? not tested" in show(lab, code=1), "one message shows no order"
 
 
 def write_near_rollback(lab, content, seconds_after):
@@ -287,7 +340,9 @@ def test_after_a_failed_build_nothing_is_tested_until_one_succeeds(lab, command,
     assert read_totals(lab)["outcome"] == "not-tested"
     assert show(lab).startswith("Not tested. The last start failed before any new code ran")
     assert "Not tested. The last start failed" in show(lab, "wait", code=None)
-    assert votesync(lab.project.directory, "verify").stdout == piped
+    *_, rules, outcome = votesync(lab.project.directory, "verify").stdout.splitlines()
+    assert rules == piped.splitlines()[-1]
+    assert outcome.startswith("Not tested. The last start failed")
     lab.run(*command.split())
     assert "failure" not in show(lab, code=None)
 
@@ -308,9 +363,9 @@ def test_a_job_that_ended_before_the_nodes_began_is_no_sender(lab):
 
 def test_a_rule_that_compared_nothing_is_not_listed_as_passed(lab):
     lab.project.output.write_bytes(WITHOUT_VOTING)
-    assert show(lab).startswith("PASS: framing, session-order, complete Nothing to compare: order ")
+    assert "Earliest time first? not tested each round has only one message" in show(lab)
     assert read_totals(lab)["nothing_compared"] == ["order"]
-    assert "nothing was compared" in votesync(lab.project.directory, "verify").stderr
+    assert "nothing was compared" in votesync(lab.project.directory, "verify").stdout
 
 
 @pytest.mark.parametrize(("content", "code"), [(GOOD, 0), (UNSORTED, 1)], ids=["good", "unsorted"])

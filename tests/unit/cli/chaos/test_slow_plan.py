@@ -60,12 +60,17 @@ SLOW = ChaosFacts("writing", "delay", tested=30, clients=3, written=50, minimum=
 SLOW = SLOW._replace(delays_writes=True)
 STALLED = {"ending": "stalled"}
 RUNS = {
-    "sorted rounds": (ROUNDS, {}, "no-mistake", "In 20 tested writes"),
-    "a lock": (LOCK, {}, "no-mistake", "In 20 tested writes"),
+    "sorted rounds": (ROUNDS, {}, "no-mistake", "in 20 tested writes"),
+    "a lock": (LOCK, {}, "no-mistake", "in 20 tested writes"),
     "a lock without a lease": (LOCK, {"tested_writes": 0}, "order-not-tested", "ENTER"),
-    "rounds without a lease": (ROUNDS, {"tested_writes": 0, "gaps": ["Not the writes."]}, "no-mistake", "Not the writes."),
+    "rounds without a lease": (ROUNDS, {"tested_writes": 0, "gaps": ["Not the writes."]}, "no-mistake", "not the writes"),
     "two writers": (LOCK, {"two_writers": "a and b", "tested": 1}, "possible-mistake", "flock"),
-    "the file confirms it": (ROUNDS._replace(broken_rules=["unsorted"]), {"two_writers": "a and b"}, "mistake", "unsorted"),
+    "the file confirms it": (
+        ROUNDS._replace(broken_rules={"order": "unsorted"}),
+        {"two_writers": "a and b"},
+        "mistake",
+        "unsorted",
+    ),
     "quick clients": (LOCK, {"ending": "finished", "tested": 0, "tested_writes": 0}, "not-tested", "0.5 s apart"),
     "a short --for": (ROUNDS, {"tested": 1}, "not-tested", "Raise --for"),
     "clients that never exit": (ROUNDS, STALLED | {"calm_messages": 60}, "no-mistake", "more to send, both runs hung"),

@@ -5,6 +5,24 @@ from dataclasses import replace
 
 import pytest
 
+from tests.support.run_reports import (
+    CRASHED,
+    EMPTY,
+    FAILED,
+    FINISHED,
+    GAP,
+    NO_LOSS,
+    NOTHING_COMPARED,
+    OPEN_ROUND,
+    PARTLY,
+    PASSED,
+    RUNNING,
+    STALLED,
+    UNCHECKED,
+    UNENDED,
+    conclude,
+    make_report,
+)
 from votesync_cli.notes import Note, ServiceTable, Weight
 from votesync_cli.result import FileContent, Table
 from votesync_cli.verify.next_step import NextStep
@@ -16,38 +34,14 @@ from votesync_cli.verify.verdict import (
     Diagnosis,
     FileRepair,
     Place,
-    Report,
     Status,
     Verdict,
     add_notes,
 )
 
-PASSED = Verdict("order", Status.PASS, "")
-NOTHING_COMPARED = replace(PASSED, has_compared_nothing=True)
-UNCHECKED = Verdict("order", Status.NOT_CHECKED, "", "times", coverage=Coverage(0, 4, "message"))
-PARTLY = replace(UNCHECKED, coverage=Coverage(1, 4, "message"))
-OPEN_ROUND = Verdict("complete", Status.NOT_CHECKED, "")
-NO_HISTORY = Verdict("no-loss", Status.NOT_CHECKED, "")
-EXAMPLE = Counterexample("it is late", (Place(3, "a\nb"), Place(0, "{}", "log"), Place(9, "c", "copy")), ({"é": 1},), "Sort.")
-FAILED = Verdict("order", Status.FAIL, "", violations=1, counterexample=EXAMPLE)
-UNENDED = replace(FAILED, rule="complete")
-NO_LOSS = Verdict("no-loss", Status.PASS, "")
-RUNNING = RunState(running_clients=["client1"])
-STALLED = RunState(running_clients=["client1"], stalled_seconds=20)
-FINISHED = RunState(finished_clients=["client1", "client2"])
-CRASHED = RunState(crashed=["node1"])
-EMPTY = {"size": 0, "blocks": 0}
-GAP = ("messages may be missing",)
-
-
-def make_report(*verdicts, **fields):
-    """Return the report on four messages of two clients in two rounds. By default, these are sorted."""
-    return replace(Report("file", 99, 4, 2, 2, 0.0, verdicts or (PASSED, NO_HISTORY)), **fields)
-
 
 def decide(report, state, **facts):
-    report = replace(report, client_names=tuple("abc")[: len(report.message_counts)])
-    return decide_outcome(RunFacts(summarize_file(report), state._replace(unanswered=report.unanswered), **facts))[:2]
+    return conclude(report, state, **facts)[:2]
 
 
 EXIT_CODES = {
@@ -85,14 +79,15 @@ def test_a_violation_that_no_later_write_can_repair_is_a_mistake(report, state):
     assert decide(report, state)[0] == "mistake"
 
 
+HANG = "the run hangs: nothing was written for 20s"
 UNFINISHED = {
-    "a crash explains the missing messages": (make_report(problems=GAP), CRASHED, "node1 crashed."),
+    "a crash explains the missing messages": (make_report(problems=GAP), CRASHED, "node1 crashed; messages may be missing."),
     "the user has stopped the clients": (make_report(), RunState(stopped_clients=["a", "b"]), "a, b were stopped."),
-    "a history shows a waiting message": (make_report(unanswered=1), STALLED, "1 message has no answer."),
+    "a history shows a waiting message": (make_report(unanswered=1), STALLED, f"{HANG}, and 1 message has no answer."),
     "a client sends for ever": (make_report(), RUNNING, "client1 is still running."),
-    "a hang before the first write": (make_report(**EMPTY), STALLED, "client1 is still running. Nothing was written for 20s."),
-    "a hang within a round": (make_report(PASSED, UNENDED), STALLED, "client1 is still running."),
-    "a hang after a lost message": (make_report(problems=GAP), STALLED, "client1 is still running."),
+    "a hang before the first write": (make_report(**EMPTY), STALLED, f"{HANG}, and the clients still run."),
+    "a hang within a round": (make_report(PASSED, UNENDED), STALLED, f"{HANG}, and the file ends within a round."),
+    "a hang after a lost message": (make_report(problems=GAP), STALLED, "the clients still run, but"),
     "the run was recorded while it went on": (make_report(unchecked_bytes=1), RunState(), "the nodes went on writing"),
     "an unknown client is sending": (make_report(PASSED, OPEN_ROUND), RunState(), "the nodes went on writing"),
 }
@@ -107,22 +102,21 @@ def test_a_run_that_has_not_finished_says_why(report, state, reason):
 
 def test_only_the_user_knows_whether_idle_clients_are_done():
     assert decide(make_report(message_counts=(2, 2)), STALLED)[1] == (
-        "4 messages, 2 from each of 2 clients, are in 2 sorted rounds."
-        " The clients still run, but nothing was written for 20s. If they have more to send, the run hangs."
+        "The run is either done or hangs:"
+        " the clients still run, but nothing was written for 20s. If they have more to send, the run hangs."
     )
 
 
 CONTENTS = {
-    "one client is behind": (make_report(message_counts=(3, 1)), "4 messages, 1 to 3 from each of 2 clients, are"),
-    "only one client gets through": (make_report(message_counts=(4,)), "4 messages of one client are"),
-    "some messages name no client": (make_report(PARTLY, message_counts=(1, 1)), "4 messages are in 2 rounds."),
-    "a lock has nothing to sort": (make_report(NOTHING_COMPARED, rounds=4), "4 messages are in 4 rounds."),
+    "one client is behind": (make_report(message_counts=(3, 1)), "4 messages, 1 to 3 from each of 2 clients."),
+    "only one client gets through": (make_report(message_counts=(4,)), "4 messages of one client."),
+    "some messages name no client": (make_report(PARTLY, message_counts=(1, 1)), "4 messages."),
 }
 
 
 @pytest.mark.parametrize(("report", "beginning"), CONTENTS.values(), ids=CONTENTS)
 def test_an_unfinished_run_claims_only_what_the_file_shows(report, beginning):
-    assert decide(report, RUNNING)[1].startswith(beginning)
+    assert conclude(report, RUNNING).answers[1].evidence.startswith(beginning)
 
 
 SO_FAR = {
@@ -311,9 +305,9 @@ TERMINALS = {
     "built-in nodes pass": (PASSED, {}, "rules note services result problem caveat"),
     "built-in nodes fail": (FAILED, {}, "rules cause note repetition services result caveat"),
     "built-in nodes have written nothing": (PASSED, EMPTY, "services result"),
-    "a student's nodes pass": (PASSED, {"outcome": "no-mistake"}, "rules note services outcome advice"),
-    "a student's nodes fail": (FAILED, {"outcome": "mistake"}, "rules cause note result advice"),
-    "a student's nodes hang": (UNENDED, {"outcome": "not-finished"}, "outcome cause note services advice"),
+    "a student's nodes pass": (PASSED, {"outcome": "no-mistake"}, "note services outcome advice"),
+    "a student's nodes fail": (FAILED, {"outcome": "mistake"}, "result cause note outcome advice"),
+    "a student's nodes hang": (UNENDED, {"outcome": "not-finished"}, "cause note services outcome advice"),
     "a student's nodes have written nothing": (PASSED, EMPTY | {"outcome": "not-tested"}, "services outcome advice"),
     "a student's build has failed": (FAILED, {"outcome": "not-tested", "failed_start": "<failure>"}, "failure advice"),
 }

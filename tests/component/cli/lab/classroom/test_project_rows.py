@@ -18,7 +18,7 @@ SORTED_FILE = FileFacts(
     rounds=10,
     senders=3,
     by_client={},
-    broken_rules=(),
+    broken_rules={},
     has_open_round=False,
     is_partly_checked=False,
     problems=(),
@@ -63,7 +63,31 @@ def test_without_a_required_number_only_finished_clients_show_a_complete_run(cli
 
 def test_clients_that_never_exit_cost_nothing_with_the_required_messages():
     feedback = SCRIPT["format_feedback"](summarize(RUNNING, required=30))
-    assert feedback == "Outcome: no-mistake\n\nNo mistake found: 30 messages are in 10 sorted rounds.\n"
+    assert feedback.splitlines() == [
+        "Outcome: no-mistake",
+        "No mistake found.",
+        "Starts and runs? Yes: nothing has crashed.",
+        "Every message, once? Yes: 30 messages, as expected.",
+        "One writer at a time? Not tested: two writers show only in the test with slow nodes.",
+        "Earliest time first? Yes: 10 rounds are sorted by timestamp.",
+        "Assignment's format? Yes: the file has only messages and separators.",
+    ]
+
+
+def test_a_hang_is_named_first_although_votesync_does_not_know_the_client():
+    rows = [build_row(messages=12, format_differences=["line 3: an empty line"])]
+    run = SCRIPT["summarize_calm_run"](rows, 30, RUNNING, ["client"], idle_seconds=20)
+    assert SCRIPT["format_feedback"](run).splitlines()[2].startswith("Starts and runs? No: the run hangs")
+
+
+def test_the_table_has_the_answer_of_the_run_that_says_more(tmp_path):
+    calm = summarize(FINISHED, required=30)
+    conclusion = SCRIPT["judge_row"](build_row(TESTED._replace(two_writers="b opened the file too")), 30)
+    slow = Result(conclusion.outcome, conclusion.sentence, answers=conclusion.answers)
+    cells = SCRIPT["write_feedback"](tmp_path, calm, slow)
+    assert [cells[column] for column in SCRIPT["COLUMNS"][5:]] == ["yes", "yes", "probably not", "yes", "yes"]
+    third_line = (tmp_path / "feedback.txt").read_text("utf-8").splitlines()[2]
+    assert third_line.startswith("One writer at a time? Probably not: with slow nodes, b opened the file too.")
 
 
 def test_clients_that_never_exit_do_not_hide_a_message_that_was_written_twice():
@@ -77,7 +101,7 @@ def test_a_project_with_too_few_messages_has_not_finished_although_its_clients_h
 
 
 def test_a_broken_rule_counts_even_with_too_few_messages():
-    assert summarize(RUNNING, required=30, messages=6, broken_rules=["a round is not sorted"]).outcome == "mistake"
+    assert summarize(RUNNING, required=30, messages=6, broken_rules={"order": "a round is not sorted"}).outcome == "mistake"
 
 
 @pytest.mark.parametrize(
@@ -134,7 +158,14 @@ def test_without_a_required_number_a_file_that_stops_is_compared_with_the_calm_r
 
 def test_the_feedback_quotes_the_cause_and_not_what_follows_from_it():
     rows = [{"rule": rule, "counterexample": {"what": rule, "places": []}} for rule in ("order", "complete")]
-    assert SCRIPT["list_details"]([*rows, {"causes": [{"cause": "complete"}]}], "mistake")[0] == "The first case: complete."
+    totals = build_row() | {"causes": [{"cause": "complete"}]}
+    assert SCRIPT["list_details"]([*rows, totals], "mistake")[0] == "The first case: complete."
+
+
+def test_the_feedback_quotes_the_mistake_and_not_an_earlier_difference_in_the_format():
+    rows = [{"rule": rule, "counterexample": {"what": rule, "places": []}} for rule in ("framing", "order")]
+    totals = build_row(broken_rules={"order": "unsorted"}) | {"causes": [{"cause": "framing"}, {"cause": "order"}]}
+    assert SCRIPT["list_details"]([*rows, totals], "mistake")[0] == "The first case: order."
 
 
 def test_a_long_error_keeps_its_beginning_and_its_end_within_20_lines():

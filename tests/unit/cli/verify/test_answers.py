@@ -1,0 +1,96 @@
+"""The five answers about a run of the user's nodes, and the outcome that follows from them."""
+
+import pytest
+
+from tests.support.run_reports import (
+    CRASHED,
+    FAILED,
+    FINISHED,
+    GAP,
+    NOTHING_COMPARED,
+    PASSED,
+    STALLED,
+    UNCHECKED,
+    UNENDED,
+    conclude,
+    make_report,
+)
+from votesync_cli.verify.run_facts import ChaosFacts, RunState
+from votesync_cli.verify.verdict import Counterexample, Place, Status, Verdict
+
+NUMBERED = Verdict("session-order", Status.PASS, "")
+UNFRAMED = Verdict(
+    "framing", Status.FAIL, "", violations=1, counterexample=Counterexample("line 3: an empty line", (Place(3, ""),))
+)
+EVEN = {"message_counts": (2, 2)}
+CORRECT = make_report(PASSED, NUMBERED, **EVEN)
+LOCK = make_report(NOTHING_COMPARED, NUMBERED, rounds=4, **EVEN)
+NO_SEPARATORS = make_report(UNCHECKED, NUMBERED, UNENDED, rounds=0, **EVEN)
+OWN_FORMAT = make_report(UNFRAMED, UNCHECKED, blocks=0, rounds=0, sessions=0, whole_lines=4, malformed="unread")
+SLOW = ChaosFacts(
+    "finished", "delay", 3, clients=2, written=4, minimum=1, required_delays=2, tested_writes=9, delays_writes=True
+)
+TWO_WRITERS = SLOW._replace(two_writers="b opened the file too")
+PASSES = "no-mistake", "No mistake found"
+SLOW_PASS = "no-mistake", "No mistake found after 3 delays"
+MISTAKE = "mistake", "Mistake found"
+UNFINISHED = "not-finished", "Not finished"
+DOUBT = "possible-mistake", "Possible mistake"
+FORMAT = "no-mistake", "Only the format differs"
+FORMAT_WITHOUT_ORDER = "order-not-tested", "Only the format differs"
+LETTERS = {"yes": "y", "no": "n", "probably not": "p", "not tested": "-"}
+# The answers are in the order of the questions: it runs, every message, one writer, earliest first, the format.
+ANSWERS = {
+    "a correct solution": (CORRECT, FINISHED, {}, "yy-yy", PASSES),
+    "a correct solution with slow nodes": (CORRECT, FINISHED, {"chaos": SLOW}, "yyyyy", SLOW_PASS),
+    "a correct lock": (LOCK, FINISHED, {}, "yy--y", ("order-not-tested", "No mistake found, and there are no rounds to sort")),
+    "a correct lock with slow nodes": (LOCK, FINISHED, {"chaos": SLOW}, "yyy-y", SLOW_PASS),
+    "no separators": (NO_SEPARATORS, FINISHED, {}, "yy--n", FORMAT_WITHOUT_ORDER),
+    "no separators, with slow nodes": (NO_SEPARATORS, FINISHED, {"chaos": SLOW}, "yyy-n", FORMAT),
+    "no separators, and a lost message": (NO_SEPARATORS, FINISHED, {"expected_messages": 5}, "yn--n", UNFINISHED),
+    "no separators, and a hang": (NO_SEPARATORS, STALLED, {"expected_messages": 5}, "nn--n", UNFINISHED),
+    "no separators, and clients that stay": (NO_SEPARATORS, STALLED, {"expected_messages": 4}, "yy--n", FORMAT_WITHOUT_ORDER),
+    "empty lines": (make_report(UNFRAMED, PASSED, NUMBERED, **EVEN), FINISHED, {}, "yy-yn", FORMAT),
+    "empty lines, and a wrong order": (make_report(UNFRAMED, FAILED, NUMBERED, **EVEN), FINISHED, {}, "yy-nn", MISTAKE),
+    "only the last separator is missing": (make_report(PASSED, NUMBERED, UNENDED, **EVEN), FINISHED, {}, "yy-yn", FORMAT),
+    "the last round lacks a message": (make_report(PASSED, UNENDED, message_counts=(3, 1)), FINISHED, {}, "yn-yy", MISTAKE),
+    "a format of its own": (OWN_FORMAT, FINISHED, {"expected_messages": 4}, "y---n", FORMAT_WITHOUT_ORDER),
+    "too few lines in any format": (OWN_FORMAT, FINISHED, {"expected_messages": 5}, "yn--n", UNFINISHED),
+    "a crash in any format": (OWN_FORMAT, CRASHED, {}, "n---n", UNFINISHED),
+    "mixed lines": (make_report(UNFRAMED, PASSED, malformed="mixed"), FINISHED, {}, "y-ny-", MISTAKE),
+    "half a message": (make_report(UNFRAMED, PASSED, malformed="broken"), FINISHED, {}, "yn-y-", MISTAKE),
+    "a gap in the numbers": (make_report(problems=GAP), FINISHED, {}, "yp-yy", DOUBT),
+    "messages without numbers": (make_report(**EVEN), FINISHED, {}, "y--yy", PASSES),
+    "more messages than expected": (CORRECT, FINISHED, {"expected_messages": 3}, "y--yy", PASSES),
+    "no client is known": (CORRECT, RunState(), {}, "---yy", PASSES),
+    "two nodes open the file": (LOCK, FINISHED, {"chaos": TWO_WRITERS}, "yyp-y", DOUBT),
+    "the second one writes first": (make_report(FAILED, NUMBERED, **EVEN), FINISHED, {"chaos": TWO_WRITERS}, "yynny", MISTAKE),
+    "both had printed ENTER": (
+        LOCK,
+        FINISHED,
+        {"chaos": TWO_WRITERS._replace(failures=["both"], proven_writers="both")},
+        "yyn-y",
+        MISTAKE,
+    ),
+    "no write could be delayed": (
+        CORRECT,
+        FINISHED,
+        {"chaos": SLOW._replace(tested_writes=0, gaps=["Move it."])},
+        "yy-yy",
+        ("no-mistake", "The writes were not tested. No mistake found after 3 delays"),
+    ),
+    "the build has failed": (
+        CORRECT,
+        FINISHED,
+        {"untested_code": "It failed.", "has_failed_start": True},
+        "n----",
+        ("not-tested", "Not tested"),
+    ),
+}
+
+
+@pytest.mark.parametrize(("report", "state", "facts", "replies", "result"), ANSWERS.values(), ids=ANSWERS)
+def test_each_question_is_answered_on_its_own_and_the_outcome_follows(report, state, facts, replies, result):
+    conclusion = conclude(report, state, **facts)
+    assert "".join(LETTERS[each.answer] for each in conclusion.answers) == replies
+    assert (conclusion.outcome, conclusion.heading) == result

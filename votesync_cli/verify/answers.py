@@ -1,0 +1,59 @@
+"""The five questions about a run of the user's nodes, the form of their answers, and the table that every display shows."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from enum import StrEnum
+from typing import NamedTuple
+
+from votesync_cli.result import Table
+
+
+class Question(StrEnum):
+    """The values appear in JSON and as columns of a class's table, so they never change."""
+
+    RUNS = "keeps_running"
+    MESSAGES = "every_message"
+    WRITERS = "one_writer"
+    ORDER = "earliest_first"
+    FORMAT = "format"
+
+
+TITLES = {
+    Question.RUNS: "Starts and runs?",
+    Question.MESSAGES: "Every message, once?",
+    Question.WRITERS: "One writer at a time?",
+    Question.ORDER: "Earliest time first?",
+    Question.FORMAT: "Assignment's format?",
+}
+
+
+class Reply(StrEnum):
+    """The worst comes first. The values appear in JSON, so they never change."""
+
+    NO = "no"
+    PROBABLY_NOT = "probably not"
+    NOT_TESTED = "not tested"
+    YES = "yes"
+
+
+FAILURES = (Reply.NO, Reply.PROBABLY_NOT)
+
+
+class Answer(NamedTuple):
+    """The `evidence` is a clause with the facts that support the answer, or with the step that would test the question."""
+
+    question: Question
+    answer: Reply
+    evidence: str
+
+
+def read_answers(rows: Iterable[Mapping[str, str]]) -> list[Answer]:
+    """Return the answers in the field `answers` of `--json`."""
+    return [Answer(Question(row["question"]), Reply(row["answer"]), row["evidence"]) for row in rows]
+
+
+def build_answer_table(answers: Sequence[Answer]) -> Table:
+    """Return a row for each answer."""
+    rows = tuple((TITLES[each.question], each.answer.value, each.evidence) for each in answers)
+    return Table(("question", "answer", "evidence"), rows)
