@@ -39,6 +39,10 @@ COMMAND_VARIABLES = {
         "as `--base-image`. `sudo` drops it, so write it into the project's `.env`",
     ),
     "VOTESYNC_DEBUG": ("`0`", "1 writes [a debug log](../guides/troubleshooting.md#reporting-a-bug) to stderr"),
+    "VOTESYNC_OUTPUT": (
+        "`shared_data/output.txt`",
+        "[the file of your own nodes](compose.md#a-file-of-your-own); also in `.env`",
+    ),
     "VOTESYNC_PLAIN": ("`0`", "1 is `--plain`"),
     "VOTESYNC_SWARM_HEARTBEAT": (
         "the swarm's own",

@@ -40,7 +40,7 @@ def down(
         )
     warn_of_project_above(global_options)
     project = read_project_or_empty(global_options, for_removal=True)
-    if roles := describe_assumed_roles(project.services):
+    if roles := describe_assumed_roles(project.services, project.declared_file):
         print_note(roles)
     with show_steps(global_options):
         result = remove_project(global_options, project, record=keep, volumes=volumes)
@@ -54,7 +54,7 @@ def down(
         removal.remove_markers(project)
     text = f"{project.name}: {_describe_outcome(project, result, keeps_data=keeps_data)}."
     if project.services and project.output.exists():
-        text += f" {project.output.relative_to(project.shared_dir.parent)} was kept."
+        text += f" {project.declared_name or project.output.relative_to(project.shared_dir.parent)} was kept."
         if volumes:
             text += f" {_describe_remaining_data(project)}"
     if keeps_data:

@@ -36,6 +36,7 @@ from votesync_cli.views.steps import show_steps
 REQUEST_TIMEOUT = 30.0  # seconds for starting a Python process next to a client
 _SIGNAL_OUTCOMES = {137: "was killed", 143: "was stopped"}  # by exit code
 _IDLE_FILE = "the file to stop growing"  # what is awaited if no client is known
+_ENDING_NODES = "the nodes to exit (if they never do, add --idle 5)"
 
 TimeoutOption = Annotated[
     float | None,
@@ -59,12 +60,13 @@ def wait(global_options: GlobalOptions, timeout: TimeoutOption = None, idle: Idl
     """
     with open_project(global_options, only_reads=True) as (engine, project):
         can_send = project.node_protocol == "json"  # nodes with another protocol may crash on `send`
-        if idle is None and not project.clients and project.other_services:
+        lacks_end = idle is None and not project.clients and not project.declared_file
+        if lacks_end and project.other_services:
             raise Inconclusive(
                 f"{project.file.name} declares no service as a client. {describe_other_services(project.other_services)}",
                 f"{DECLARE_CLIENT_HINT} Or send messages with {format_command('send')}." if can_send else DECLARE_CLIENT_HINT,
             )
-        if idle is None and not project.clients:
+        if lacks_end:
             raise Inconclusive(
                 f"{project.file.name} has no clients to wait for.",
                 f"Send messages with {format_command('send')}." if can_send else DECLARE_CLIENT_HINT,
@@ -74,6 +76,8 @@ def wait(global_options: GlobalOptions, timeout: TimeoutOption = None, idle: Idl
             _report_failed_start(engine, project)
         with show_steps(global_options, has_rows=False):
             clients = await_clients(engine, project, deadline, idle)
+        nodes = _list_ended_nodes(project, engine.observe(project)) if project.declared_file else []
+        clients = [*nodes, *filter(_has_failed, clients)] if nodes else clients
         failed = [client.service for client in clients if _has_failed(client)]
         last_output = {name: add_project_flags("".join(last_lines(engine, project, name, 1))) for name in failed}
         if not project.node_kind.is_built_in and (resent := sum(map(_count_resent_messages, project.own_clients))):
@@ -81,7 +85,7 @@ def wait(global_options: GlobalOptions, timeout: TimeoutOption = None, idle: Idl
                 f"The clients got no answer to {plural(resent, 'message')}, which they sent again, perhaps to another"
                 " node. If your nodes are only slow, raise ANSWER_TIMEOUT in the clients' environment (default: 3 seconds)."
             )
-        summary = client_summary(clients, last_output, are_ours=project.own_clients == project.clients)
+        summary = client_summary(clients, last_output, are_ours=not nodes and project.own_clients == project.clients)
         running = sum(client.state not in EXITED_STATES for client in clients)
         if clients and not running:
             return summary
@@ -119,6 +123,7 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float, idle
 
     Raises: CommandFailed if one does not exist; TimedOut; OSError.
     """
+    awaited = _ENDING_NODES if idle is None else _IDLE_FILE
     waiting = -1  # the number of running clients that was last reported
     reported: set[str] = set()
     has_looked_again = False
@@ -133,7 +138,9 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float, idle
         running = [client for client in clients if client.state not in EXITED_STATES]
         has_exit_codes = has_looked_again or all(client.exit_code is not None for client in clients)
         is_over = bool(clients) and not running and has_exit_codes
-        if is_over:
+        if _list_ended_nodes(project, observed):
+            is_over = True
+        elif is_over:
             _await_late_write(watch, observed, deadline)
         elif idle is not None:
             size = _measure_file(engine, project)
@@ -147,7 +154,7 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float, idle
                 print_note(untested)
             return clients
         has_looked_again = not running  # the exit code of a process is known a moment after its end
-        activity = f"Waiting for {len(running)} of {len(clients)} clients" if clients else f"Waiting for {_IDLE_FILE}"
+        activity = f"Waiting for {f'{len(running)} of {len(clients)} clients' if clients else awaited}"
         can_count = is_showing_steps() and not engine.hosts
         if can_count and (count := growth.count_messages()) is not None:
             activity += f"; the file has {plural(count, 'message')}"
@@ -162,7 +169,7 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float, idle
         reported = idle_reasons
     for statement in watch.take_news(observed, time.time(), is_last=True):
         print_progress(str(statement))
-    raise _timeout_error(project, running, [*sorted(idle_reasons), *watch.summarize(observed, time.time())], watch)
+    raise _timeout_error(project, running, awaited, [*sorted(idle_reasons), *watch.summarize(observed, time.time())], watch)
 
 
 def _find_clients(project: ComposeProject, observed: Sequence[ServiceState]) -> list[ServiceState]:
@@ -174,6 +181,12 @@ def _find_clients(project: ComposeProject, observed: Sequence[ServiceState]) -> 
     if missing or not observed:
         raise no_such_service_error(project, (missing or project.nodes)[0].name)
     return [seen[client.name] for client in project.clients]
+
+
+def _list_ended_nodes(project: ComposeProject, observed: Sequence[ServiceState]) -> list[ServiceState]:
+    """Return the nodes of a declared file if all have exited, so that nothing more can be written. Otherwise return none."""
+    nodes = [each for each in observed if each.role == "node" and project.declared_file]
+    return nodes if all(each.state in EXITED_STATES for each in nodes) else []
 
 
 def _measure_file(engine: Engine, project: ComposeProject) -> int | None:
@@ -197,7 +210,7 @@ def _is_reachable(client: ServiceState) -> bool:
 
 
 def _timeout_error(
-    project: ComposeProject, running: Sequence[ServiceState], reasons: Sequence[str], watch: RunWatch
+    project: ComposeProject, running: Sequence[ServiceState], awaited: str, reasons: Sequence[str], watch: RunWatch
 ) -> TimedOut:
     names = ", ".join(f"{client.service} ({client.state})" for client in running[:4])
     if len(running) > 4:
@@ -205,7 +218,7 @@ def _timeout_error(
     hint = f"See {format_command(project.node_kind.progress_command)}, or wait longer with --timeout."
     if watch.is_stalled and not project.node_kind.is_built_in:  # that command would repeat what was just printed
         hint = "See above for how the services stand. If they are only slow, wait longer with --timeout."
-    return TimedOut("\n".join([f"Timed out waiting for {names or _IDLE_FILE}.", *reasons]), watch.explain_outage() or hint)
+    return TimedOut("\n".join([f"Timed out waiting for {names or awaited}.", *reasons]), watch.explain_outage() or hint)
 
 
 def request_full_speed(engine: Engine, project: ComposeProject, names: Sequence[str]) -> None:
@@ -244,7 +257,8 @@ def client_summary(clients: Sequence[ServiceState], last_output: Mapping[str, st
     """
     failed = list(filter(_has_failed, clients))
     done = len(clients) - len(failed)
-    head = f"{done} of {len(clients)} clients finished{', all their messages acknowledged' if done and are_ours else ''}."
+    noun = "services" if any(each.role == "node" for each in clients) else "clients"
+    head = f"{done} of {len(clients)} {noun} finished{', all their messages acknowledged' if done and are_ours else ''}."
     failures = [_describe_failure(client, last_output.get(client.service, "")) for client in failed]
     rows = [{"service": client.service, "exit_code": client.exit_code, "ok": not _has_failed(client)} for client in clients]
     return CommandResult((head, *failures), rows, exit_code=1 if failed else 0)

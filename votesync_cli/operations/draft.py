@@ -541,7 +541,7 @@ def _working_directory_from(directory: Path) -> str:
 def _print_notes(project: ComposeProject) -> None:
     omitted = list(project.start_notes)
     if is_showing_steps() and project.has_assumed_roles and _has_roles_of_last_run(project):  # the steps show the roles
-        omitted.append(describe_assumed_roles(project.services))
+        omitted.append(describe_assumed_roles(project.services, project.declared_file))
     for note in project.notes:
         if note not in omitted:
             print_note(note)

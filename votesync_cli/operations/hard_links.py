@@ -70,8 +70,8 @@ def _find_linked_shared_files(project: ComposeProject, *, is_copy: bool) -> list
     paths = [path for directory in sorted(directories) for path in _find_linked_files(directory)]
     # A program that still runs keeps its history open.
     paths += [path for path in _find_linked_files(shared / HISTORY_DIR) if not is_locked(path.with_suffix(".lock"))]
-    if not paths and not is_copy:
-        return []
+    if project.declared_file or not (paths or is_copy):
+        return paths
     outputs = [path for output in journals.find_outputs(project) for path in _find_linked_files(output)]
     return outputs + paths  # in this order, so that an interruption leaves the files that show a copy
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 from math import inf
 
 from votesync_cli.advice import advise_fresh_start, format_command, format_fresh_chaos
-from votesync_cli.cluster.deploy.failures import has_crashed, has_ended, has_finished
+from votesync_cli.cluster.deploy.failures import has_crashed, has_ended, has_finished, have_all_nodes_finished
 from votesync_cli.cluster.engines.idle_clients import advise_on_sending
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.debug_log import suppress_and_log
@@ -116,7 +116,7 @@ def _recall_chaos(facts: RunFacts, run_evidence: RunEvidence) -> RunFacts:
     A run that has finished under random faults is judged by its file, even if those had too little load.
     """
     rows = run_evidence.read_chaos_verdict()
-    if not (rows and facts.file.messages):
+    if not (rows and (facts.file.messages or facts.file.has_own_format)):
         return facts
     with suppress_and_log(KeyError, TypeError):  # another version has stored no facts, or other ones
         file, state, chaos, _, expected, _ = RunFacts.from_json(rows[-1]["facts"])
@@ -155,9 +155,11 @@ def gather_facts(report: Report, run_evidence: RunEvidence) -> RunFacts:
     # A client that ended before any node began has sent nothing. It may be a job that prepares the directory.
     began_at = min((each.started_at or 0 for each in services if each.role == "node"), default=0)
     problems = dict.fromkeys(note.problem for note in report.findings if note.is_about_run)
+    have_nodes_finished = have_all_nodes_finished(services)
     state = RunState(
+        have_nodes_finished=have_nodes_finished,
         finished_clients=[each.service for each in clients if has_finished(each) and (each.ended_at or inf) > began_at],
-        running_clients=[each.service for each in clients if not has_ended(each)],
+        running_clients=[each.service for each in clients if not (has_ended(each) or have_nodes_finished)],
         stopped_clients=[each.service for each in clients if each.exit_code and not has_crashed(each)],
         crashed=[each.service for each in services if has_crashed(each)],
         stalled_seconds=max((note.stalled_seconds for note in report.findings), default=0.0),

@@ -8,6 +8,7 @@ import shutil
 from collections.abc import Iterable
 from pathlib import Path
 
+from node_runtime.file_system import is_same_path
 from votesync_cli.cluster.engines.docker.images.build_context import write_context
 from votesync_cli.cluster.project.ownership import record_owner, require_own_data
 from votesync_cli.cluster.project.project_files import (
@@ -19,6 +20,7 @@ from votesync_cli.cluster.project.project_files import (
     translate_os_errors,
     write_file,
 )
+from votesync_cli.cluster.project.removal import create_empty_file
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.operations.draft import NOT_OURS, ComposeDraft
@@ -98,7 +100,11 @@ def create_mounted_directories(project: ComposeProject, moved: Iterable[Path | N
     for service in project.services:
         for mount in service.volumes:
             if mount.source not in forbidden and not mount.source.exists():  # what exists may be a single file
-                make_directory(mount.source, service_user(service))
+                is_file = project.declared_file is not None and is_same_path(mount.source, project.declared_file)
+                make_directory(project.output.parent if is_file else mount.source, service_user(service))
+                if is_file:  # Docker would create a directory
+                    with translate_os_errors(project.output):
+                        create_empty_file(project.output)
     record_owner(project)
 
 

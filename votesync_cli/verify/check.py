@@ -72,6 +72,7 @@ class Evidence:
     sections: PrintedSections | None = None  # what custom nodes have printed about their critical sections
     unfinished_hint: str = ""  # why they would have left the last round unfinished, if that is known
     is_bare: bool = False  # no project, run, vote log or journal says whose nodes have written the file
+    allows_own_format: bool = False  # the user has declared the file, so one without any block breaks no rule
     has_assumed_kind: bool = False  # a vote log or a directory is given, but nothing in it shows the built-in node
     session_noun: str = "session"  # the user's word for it
     client_starts: ClientStarts = field(default_factory=ClientStarts)
@@ -143,11 +144,17 @@ class _Checker:
         """Read the file and return the report."""
         started = time.monotonic()
         end = self._read_file(size, progress, observers)
+        has_own_format = self._evidence.allows_own_format and end.size > 0 and not self._framing.blocks
+        if has_own_format:
+            self._framing = FramingChecker()
+            self._histories = None
+            end = FileEnd(end.size, 0, torn_line=count_lines(self._file, end.size) + 1)
         extra_bytes = max(0, os.fstat(self._file.fileno()).st_size - end.size)
         unchecked_bytes = 0
         if extra_bytes and self._evidence.recorded_size is not None:
             unchecked_bytes = extra_bytes
-            self._check_framing_after(end)
+            if not has_own_format:
+                self._check_framing_after(end)
         self._explain_framing()
         verdicts = self._make_verdicts(self._finish_rules(end, is_growing=extra_bytes > 0))
         if self._framing.has_zeros and self._evidence.journals and self._evidence.is_project:
@@ -167,7 +174,7 @@ class _Checker:
             whole_lines=end.torn_line - 1,
             message_counts=tuple(self._tally.messages.values()),
             client_names=tuple(map(printable_text, self._tally.messages)),
-            malformed=self._classify_malformed_lines(),
+            malformed="own" if has_own_format else self._classify_malformed_lines(),
         )
         return add_notes(report, *self._notes, *self._tally.describe_constant_times())
 

@@ -121,6 +121,8 @@ def _choose_heading(severity: Severity, answers: Sequence[Answer], facts: RunFac
         return heading
     if failed:
         heading = "Only the format differs"
+    elif is_calm_lock and facts.file.has_own_format:
+        heading = f"No mistake found in {plural(facts.file.unread_lines, 'line')}, whose order is not tested"
     elif is_calm_lock:
         heading = "No mistake found, and there are no rounds to sort"
     elif outcome is Outcome.NO_MISTAKE and chaos:

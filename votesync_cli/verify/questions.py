@@ -85,10 +85,14 @@ def check_running(facts: RunFacts) -> Findings:
         yield from (Finding(Reply.PROBABLY_NOT, problem, Severity.SIGN) for problem in state.problems)
     if chaos and chaos.tested:
         yield Finding(Reply.YES, f"the file grew after {plural(chaos.tested, chaos.noun)}")
+    elif state.have_nodes_finished:
+        yield Finding(Reply.YES, "all nodes finished with exit code 0")
     elif state.finished_clients and not state.running_clients:
         yield Finding(Reply.YES, f"{plural(len(state.finished_clients), 'client')} finished")
     elif facts.expected_messages and _has_all_messages(facts):
         yield Finding(Reply.YES, "nothing has crashed")
+    elif facts.file.has_own_format:
+        yield Finding(Reply.NOT_TESTED, "no crash is known, but nothing shows that the nodes are done")
     else:
         yield Finding(Reply.NOT_TESTED, "no crash is known, but neither is a client that has finished")
 
@@ -259,7 +263,7 @@ def _count_messages(facts: RunFacts) -> Finding:
         return Finding(Reply.NOT_TESTED, f"{text}. To see a lost one, let each client send the numbers 1, 2, 3 and so on")
     if facts.chaos and facts.chaos.ending == "writing":
         return Finding(Reply.YES, f"{text}, without a gap in their numbers so far")
-    if not facts.state.finished_clients or not _is_over(facts):
+    if not (facts.state.finished_clients or facts.state.have_nodes_finished) or not _is_over(facts):
         return Finding(Reply.NOT_TESTED, f"{text}. Their numbers have no gap, but later ones may be missing")
     return Finding(Reply.YES, f"{text}, without a gap in their numbers")
 
@@ -378,7 +382,9 @@ def check_format(facts: RunFacts) -> Findings:
     yield from (Finding(Reply.NO, difference) for difference in file.format_differences)
     if file.has_open_round and _is_over(facts) and not _has_lost_end(facts):
         yield Finding(Reply.NO, "the last round does not end with a line of 56 #")
-    if file.has_damaged_lines:
+    if file.has_own_format:
+        yield Finding(Reply.NOT_TESTED, "the format is your own, which is no mistake")
+    elif file.has_damaged_lines:
         yield Finding(Reply.NOT_TESTED, "some lines are damaged")
     elif not file.rounds:
         yield Finding(Reply.NOT_TESTED, "the file has no whole round")

@@ -41,6 +41,7 @@ class FileFacts(NamedTuple):
     format_differences: Sequence[str] = ()
     has_damaged_lines: bool = False  # they break `framing`, but not because the format is another
     unread_lines: int = 0  # all lines of the file, if some messages are in another format and could not be counted
+    has_own_format: bool = False  # the user has declared the file, and all its lines are `unread_lines`
     is_numbered: bool = False  # each client has several messages, with consecutive numbers
     writer_problems: Sequence[str] = ()  # signs of two writers
     has_checked_writers: bool = False  # by the votes or the critical sections that the nodes have printed
@@ -53,6 +54,8 @@ class FileFacts(NamedTuple):
     @property
     def is_of_lock(self) -> bool:
         """Whether there are no rounds, or each has one message. The last round may be open."""
+        if self.has_own_format:
+            return True
         return self.messages > 0 and not self.unread_lines and (not self.rounds or self.messages <= self.rounds + 1)
 
 
@@ -67,6 +70,7 @@ class RunState(NamedTuple):
     unanswered: int = 0
     stalled_seconds: float = 0.0  # for how long the file has not grown, if that is a long time
     is_past: bool = False  # this is the state in which the run was recorded
+    have_nodes_finished: bool = False  # the file is declared, and all nodes have exited with 0
 
 
 class ChaosFacts(NamedTuple):
@@ -133,7 +137,7 @@ def summarize_file(report: Report) -> FileFacts:
     problems = dict.fromkeys(note.problem for note in report.findings if note.problem and not note.is_about_run)
     # A first round has one message of each client. A file with more, and without a separator, has no rounds at all.
     lacks_separators = not report.rounds and report.blocks > report.sessions
-    is_unread = report.malformed == "unread"
+    is_unread = report.malformed in ("unread", "own")
     return FileFacts(
         size=report.size,
         messages=report.blocks,
@@ -152,6 +156,7 @@ def summarize_file(report: Report) -> FileFacts:
         format_differences=list(_list_format_differences(report, lacks_separators=lacks_separators)),
         has_damaged_lines=report.malformed in _DAMAGE,
         unread_lines=max(1, report.whole_lines) if is_unread else 0,
+        has_own_format=report.malformed == "own",
         is_numbered="session-order" in passed and report.blocks > report.sessions,
         writer_problems=[problem for problem in problems if problem == MAY_OVERLAP],
         has_checked_writers="one-writer" in passed,
@@ -186,7 +191,7 @@ def is_open_round(verdict: Verdict) -> bool:
 def _explain_untested_order(report: Report) -> str:
     """Return why the file does not show that the nodes sort a round; "" if it does."""
     order = next((verdict for verdict in report.verdicts if verdict.rule == "order"), None)
-    if report.malformed == "unread":
+    if report.malformed in ("unread", "own"):
         return "times and rounds can be read only in the assignment's format"
     if order is None or not report.blocks:
         return ""

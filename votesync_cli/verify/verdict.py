@@ -269,7 +269,8 @@ class Report:
         client_names: The clients of `message_counts`.
         outcome_fields: What `--json` says about the outcome.
         malformed: What the lines that break `framing` show besides another format: "mixed" messages of two writers,
-            "broken" parts of messages, or "unread" messages. Otherwise it is empty.
+            "broken" parts of messages, or "unread" messages. It is "own" for a declared file in a format of the user's,
+            which breaks no rule. Otherwise it is empty.
     """
 
     file: str
@@ -347,6 +348,8 @@ class Report:
     @property
     def sentence(self) -> str:
         """The result in one sentence that names the file."""
+        if self.malformed == "own" and not self.failed:
+            return f"{self.file} has {plural(self.whole_lines, 'line')} in a format of your own, so the order is not tested."
         sentence = describe_report(self._list_shown_rows(), self.file, self._terminal_facts)
         return f"{sentence} {_STALE_COPY}" if self.may_be_stale and (self.is_empty or not self.is_brief) else sentence
 

@@ -62,9 +62,8 @@ def summarize_start(started: StartResult) -> Said:
         "leader": agreed_leader(started.nodes) if started.nodes else None,
         "output": str(project.output),
     }
-    headline = (
-        f"{project.name}: {project.describe_services()} on the {started.engine} engine, {_describe_readiness(started.nodes)}"
-    )
+    readiness = "finished." if project.declared_file and _have_all_ended(started.nodes) else _describe_readiness(started.nodes)
+    headline = f"{project.name}: {project.describe_services()} on the {started.engine} engine, {readiness}"
     keeps_programs = _keeps_programs(started)
     if not started.changes:
         has_edits = started.outdated_jobs or started.outdated_services or started.edit_note
@@ -80,7 +79,7 @@ def summarize_start(started: StartResult) -> Said:
         if started.engine == "docker":  # containers could not reach the nodes of another engine
             names = " ".join(map(quote_word, unstarted))
             lines.append(f"To start the other services too, run {format_compose_command(f'up --build -d --no-deps {names}')}.")
-    if started.is_first and not _have_all_ended(started.nodes):
+    if started.is_first and (project.declared_file or not _have_all_ended(started.nodes)):
         lines += ["Next:", *_format_next_steps(project)]
     return Said("up", "\n".join(lines), facts)
 
@@ -130,12 +129,15 @@ def _keeps_programs(started: StartResult) -> bool:
 def _format_next_steps(project: ComposeProject) -> list[str]:
     """Return `NEXT_STEPS` as aligned lines that can be pasted for this project."""
     output_name = f"*/{OUTPUT_FILE}" if project.has_copies else OUTPUT_FILE
+    file = project.declared_name or f"{project.shared_dir.name}/{output_name}"
     # Custom nodes need not report which of them is the leader, so suggest an id for them.
     node = "leader" if project.node_kind.is_built_in else project.nodes[-1].id
-    values = {"node": node, "file": f"{project.shared_dir.name}/{output_name}", "duration": _describe_duration(project)}
+    values = {"node": node, "file": file, "duration": _describe_duration(project)}
     steps = [(command.format(**values), description.format(**values)) for command, description in NEXT_STEPS]
     applies = {"wait": project.clients, "explain 1": project.clients and project.node_kind.is_built_in}
     steps = [step for step in steps if applies.get(step[0], True)]
+    if project.declared_file and not project.clients:
+        steps.insert(-2, ("wait --idle 5", "wait until the nodes have finished, or write no more"))
     if not project.node_kind.is_built_in:
         steps[0] = "tail", "watch what the nodes print; Ctrl-C ends only the view"
         steps[1] = "live", "watch the nodes in the browser"

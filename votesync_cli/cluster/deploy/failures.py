@@ -55,8 +55,13 @@ def has_ended(service: ServiceState) -> bool:
 
 
 def has_finished(service: ServiceState) -> bool:
-    """Return whether a service is a client that has done its work."""
-    return service.role == "client" and service.exit_code == 0
+    """Return whether a service has done its work. It is a client, or a node that needs none."""
+    return (service.role == "client" or service.may_finish) and service.exit_code == 0
+
+
+def have_all_nodes_finished(services: Iterable[ServiceState]) -> bool:
+    """Return whether there are nodes, and all have done their work."""
+    return {has_finished(each) for each in services if each.role == "node"} == {True}
 
 
 def has_crashed(service: ServiceState) -> bool:

@@ -153,9 +153,11 @@ def find_missing_port(project: ComposeProject, node: Service, ports: OpenPorts) 
     in_use = ports.select("tcp", "udp", "connection")
     if ports.usual_port in in_use:
         return None
+    named = _find_ports_in_clients(project, node)
+    if project.declared_file and not named and not any(node.name in client.depends_on for client in project.clients):
+        return None
     if declares_port(node):
         return MissingPort("it does not listen on its PORT", "required")
-    named = _find_ports_in_clients(project, node)
     if named & in_use or ports.select("tcp") - ports.peer_ports:
         return None
     if not ports.select("tcp", "udp"):

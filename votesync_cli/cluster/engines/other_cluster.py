@@ -115,7 +115,7 @@ def _is_variant(other: ComposeProject, project: ComposeProject) -> bool:
 
 
 def _declares_nodes(project: ComposeProject) -> bool:
-    return not project.has_assumed_roles or any(node.has_declared_role for node in project.nodes)
+    return not project.has_assumed_roles or bool(project.declared_file) or any(node.has_declared_role for node in project.nodes)
 
 
 def _is_meant_as_cluster(project: ComposeProject) -> bool:

@@ -29,6 +29,8 @@ LOCK = "lock"  # in the data directory; a running node holds a lock on it
 
 def find_outputs(project: ComposeProject) -> list[Path]:
     """Return the shared file and the copies that exist, also those of former members, whichever the compose file names."""
+    if project.declared_file:
+        return [project.output] if os.path.isfile(project.output) else []
     shared = project.shared_dir
     copies = () if project.node_kind.is_hand_written else shared.glob(f"node_*/{OUTPUT_FILE}")
     paths = {shared / OUTPUT_FILE, *copies, *project.outputs.values()}

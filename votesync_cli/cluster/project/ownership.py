@@ -126,7 +126,7 @@ def list_data_paths(project: ComposeProject) -> list[Path]:
     for directory in data_dirs:
         if not os.path.isfile(directory):
             paths += [directory, directory / JOURNAL_DIR]
-    for directory in file_dirs:
+    for directory in [shared] if project.declared_file else file_dirs:
         paths += [directory, directory / OUTPUT_FILE]
     paths += [shared / HISTORY_DIR, shared / MARKER_DIR, shared / MARKER_DIR / project.cluster]
     return list(dict.fromkeys(paths))

@@ -2,7 +2,7 @@
 
 It accepts only what votesync has created in `.votesync`, and what the compose file declares as the cluster's: the shared file,
 the histories, the marker files, and the nodes' data directories. What another service mounts in one of these
-directories stays where it is. What is moved aside stays on its disk.
+directories stays where it is. What is moved aside stays on its disk. A file that the user has declared is copied and emptied.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 import os
+import shutil
 import stat
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -29,6 +30,7 @@ from votesync_cli.cluster.project.project_files import (
     invoking_user,
     make_directory,
     relative_to_cwd,
+    replace_atomically,
     translate_os_errors,
     write_file,
 )
@@ -52,6 +54,8 @@ def choose_target(project: ComposeProject, source: Path, usual: Path, folder: st
     Raises: CheckFailed if it is not the cluster's; EnvironmentFault if it cannot be moved.
     """
     _require_cluster_path(project, source)
+    if _is_emptied_in_place(project, source):
+        return usual
     targets = [usual, *(root / folder / usual.name for root in _list_roots(project) if is_inside(source.parent, root))]
     if os.path.isdir(source) and not _has_other_data(project, source):
         targets.append(source / folder)
@@ -68,8 +72,18 @@ def choose_target(project: ComposeProject, source: Path, usual: Path, folder: st
     raise EnvironmentFault(f"Cannot move {_display_path(source, project)} aside on its disk.", hint)
 
 
+def _is_emptied_in_place(project: ComposeProject, path: Path) -> bool:
+    """Return whether a path is the declared file, which may be mounted on its own, and can be emptied without harm.
+
+    One that a container has created as root, or that has another name too, is moved, and a new file takes its place.
+    """
+    return path == project.declared_file and os.access(path, os.R_OK | os.W_OK) and path.stat().st_nlink == 1
+
+
 def _advise_on_move(project: ComposeProject, source: Path) -> str:
     """Return how to make a path movable, and with it the rest of the cluster's data."""
+    if source == project.declared_file:
+        return f"It may belong to root. Run `{format_chown(None, [source])}`, and try again."
     directories = list_root_owned_dirs(project)
     if any(is_inside(source, directory) for directory in directories):
         return f"The cluster's data belongs to root. Run `{format_chown(project, directories)}`, and try again."
@@ -147,7 +161,7 @@ def move_data(project: ComposeProject, source: Path, target: Path) -> None:
 
 def describe_move(project: ComposeProject, source: Path, target: Path) -> str:
     """Return what is moved and where to, as the object of a sentence."""
-    part = "the content of " if target.parent == source else ""
+    part = "the content of " if target.parent == source or source == project.declared_file else ""
     return f"{part}{_display_path(source, project)} to {_display_path(target, project)}"
 
 
@@ -295,8 +309,10 @@ def _list_moves(project: ComposeProject, stamp: str) -> Iterator[Move]:
     """Yield all that a cluster may have written, each with its target in a project that is on one disk."""
     old = project.paths.locate_old_data(stamp)
     for output in journals.find_outputs(project):
+        if project.declared_file:
+            yield from [(output, old / output.name)] if file_size(output) else ()
         # Hand-written nodes may need the empty file of their project.
-        if file_size(output) or not project.node_kind.is_hand_written or _needs_new_empty_file(project, output):
+        elif file_size(output) or not project.node_kind.is_hand_written or _needs_new_empty_file(project, output):
             yield output, output.with_name(f"output-{stamp}.txt")
     history = project.shared_dir / HISTORY_DIR
     old_history = project.shared_dir / f"{HISTORY_DIR}-{stamp}"
@@ -327,13 +343,13 @@ def _may_write(user: str, status: os.stat_result) -> bool:
     return bool(status.st_mode & (stat.S_IWGRP if gid == str(status.st_gid) else stat.S_IWOTH))
 
 
-def _create_empty_file(path: Path) -> None:
-    """Create a file that those users can write who can write its directory."""
+def create_empty_file(path: Path, mode: int = 0) -> None:
+    """Create a file that those users can write who can write its directory. It has the permissions in `mode` too."""
     status = path.parent.stat()
     path.touch(exist_ok=False)
     chown_to_invoking_user(path, (status.st_uid, status.st_gid))
     with ignore_refusal():
-        path.chmod(status.st_mode & 0o666)
+        path.chmod(status.st_mode & 0o666 | mode)
 
 
 def _is_history_file(path: Path) -> bool:
@@ -356,10 +372,11 @@ def start_fresh(project: ComposeProject, moves: list[Move]) -> None:
     with translate_os_errors(project.directory), contextlib.ExitStack() as undo:
         for source, target in moves:
             status = source.stat()
-            move_data(project, source, target)
+            (_copy_and_empty if _is_emptied_in_place(project, source) else move_data)(project, source, target)
             undo.callback(_move_back, project, source, target)
-            if source == project.output and not status.st_size and project.node_kind.is_hand_written:
-                _create_empty_file(source)
+            is_needed = project.declared_file or (not status.st_size and project.node_kind.is_hand_written)
+            if source == project.output and is_needed and not source.exists():
+                create_empty_file(source, status.st_mode & 0o666 if project.declared_file else 0)
             if source in common_dirs and not source.exists():  # the nodes may run as a user that only their image names
                 make_directory(source, (status.st_uid, status.st_gid))
                 with ignore_refusal():
@@ -371,6 +388,14 @@ def start_fresh(project: ComposeProject, moves: list[Move]) -> None:
     _report_protected_paths(project, [path for paths in protected.values() for path in paths])
     if kept := _list_kept_places(project, [directory for directory, paths in protected.items() if paths]):
         print_note(f"Not moved, so your nodes still find what is there: {', '.join(kept)}.")
+
+
+def _copy_and_empty(project: ComposeProject, source: Path, target: Path) -> None:
+    """Empty a file in place, once its copy is on the disk. Raises: EnvironmentFault, OSError."""
+    with replace_atomically(target) as draft:
+        draft.touch(0o600)
+        shutil.copyfile(source, draft)
+    os.truncate(source, 0)
 
 
 def _summarize_moves(project: ComposeProject, moves: Sequence[Move]) -> list[Move]:
@@ -403,6 +428,11 @@ def undo_fresh_start(project: ComposeProject, moves: list[Move]) -> bool:
 
 
 def _move_back(project: ComposeProject, source: Path, target: Path) -> None:
+    if _is_emptied_in_place(project, source) and os.access(target, os.R_OK):
+        with translate_os_errors(source):
+            shutil.copyfile(target, source)
+        delete_data(project, target)
+        return
     if target.parent != source and source.exists():  # an empty directory or file
         delete_data(project, source)
     with translate_os_errors(source):
@@ -413,10 +443,12 @@ def _list_kept_places(project: ComposeProject, reported: Sequence[Path]) -> list
     """Return the places with content to which nodes of the user's can write, except source code and those `reported`."""
     nodes = [node for node in project.nodes if not node.runs_votesync]
     paths = [mount.source for node in nodes for mount in node.volumes if not mount.read_only]
-    paths = [path for path in paths if not is_same_path(path, project.shared_dir)]
-    if nodes and not _has_source(project, project.shared_dir):
+    directory = project.output.parent if project.declared_file else project.shared_dir
+    is_mounted = not project.declared_file or any(node.find_mount_of(directory) for node in nodes)
+    paths = [path for path in paths if not is_same_path(path, directory)]
+    if nodes and is_mounted and not _has_source(project, directory):
         earlier = ("output-", f"{HISTORY_DIR}-", ".")
-        paths += [path for path in sorted(project.shared_dir.glob("*")) if not path.name.startswith(earlier)]
+        paths += [path for path in sorted(directory.glob("*")) if not path.name.startswith(earlier)]
     paths = [path for path in paths if path not in (*reported, project.output) and not _has_source(project, path)]
     names = [_display_path(path, project) for path in paths if not is_kept_name(path.name) and _has_content(path)]
     return list(dict.fromkeys([*names, *(volume for node in nodes for volume in node.other_volumes)]))

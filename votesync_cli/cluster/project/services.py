@@ -30,6 +30,7 @@ from votesync_cli.result import plural
 
 Role = Literal["links", "node", "client"]
 OUTPUT_FILE = "output.txt"
+OUTPUT_VARIABLE = "VOTESYNC_OUTPUT"  # declares another shared file for nodes of the user's
 JOURNAL_DIR = "journal"  # in a node's data directory
 IMAGE_REPOSITORY = "votesync-node"  # of all images that votesync names
 DECLARE_CLIENT_HINT = "To include a client in `up`, `wait` and `down`, give its service the line `x-votesync: {role: client}`."
@@ -46,7 +47,7 @@ _NEWER_FIELDS = frozenset(
 # No container has these.
 DERIVED_FIELDS = frozenset(
     {"other_volumes", "runs_votesync", "owns_data_dir", "has_ignored_keys", "has_assumed_role", "found_shared_path"}
-    | {"required_paths", "has_declared_role", "has_stop_settings"}
+    | {"required_paths", "has_declared_role", "has_stop_settings", "replicas"}
 )
 
 
@@ -191,6 +192,7 @@ class Service:
     has_assumed_role: bool = False  # the file has no ID and PEERS, so its variables mean nothing to votesync
     has_declared_role: bool = False  # in such a file, its `x-votesync` says that it is a node
     found_shared_path: str = ""  # where it has the project's `shared_data`, if SHARED_DIR does not say so
+    replicas: int = 1  # how many containers a node has; more than one only in a project that declares its file
 
     @property
     def display_name(self) -> str:
@@ -253,6 +255,12 @@ class Service:
             return ""
         return posixpath.normpath(posixpath.join(mount.target, find_relative_path(directory, mount.source) or ""))
 
+    def can_write(self, file: Path) -> bool:
+        """Return whether the service has a file of the host in a writable mount, which no other mount hides."""
+        path = self.find_path_of(file)
+        mount = self.find_mount(path) if path else None
+        return mount is not None and not mount.read_only and is_inside(file, mount.source)
+
     @property
     def shared_path(self) -> str:
         """Where the service has the directory of the shared file."""
@@ -285,6 +293,7 @@ class ComposeProject:
     file: Path  # the main compose file
     services: tuple[Service, ...]  # nodes before clients, both in the order of their ids
     node_kind: NodeKind = BUILT_IN
+    declared_file: Path | None = None  # by VOTESYNC_OUTPUT; then the nodes have assumed roles
     settings: Mapping[str, Any] = field(default_factory=dict)  # the content of `x-votesync`
     notes: tuple[str, ...] = ()  # about the parts of the file that votesync ignores
     start_notes: tuple[str, ...] = ()  # those of the notes that do not apply if Compose creates the services
@@ -430,12 +439,13 @@ class ComposeProject:
     @property
     def leaves_clients_to_compose(self) -> bool:
         """Whether its clients, if it has any, are among the `other_services`, which only Compose starts and observes."""
-        return self.node_kind.is_hand_written and bool(self.other_services) and not self.clients
+        return self.node_kind.is_hand_written and bool(self.other_services) and not (self.clients or self.declared_file)
 
     def describe_services(self) -> str:
         """Return how many nodes and clients it has, such as "3 nodes and 1 client"."""
-        nodes = plural(len(self.nodes), "node")
-        return nodes if self.leaves_clients_to_compose else f"{nodes} and {plural(len(self.clients), 'client')}"
+        nodes = plural(sum(node.replicas for node in self.nodes), "node")
+        is_alone = self.leaves_clients_to_compose or (self.declared_file and not self.clients)
+        return nodes if is_alone else f"{nodes} and {plural(len(self.clients), 'client')}"
 
     @property
     def vote_loggers(self) -> tuple[str, ...]:
@@ -515,7 +525,12 @@ class ComposeProject:
 
     @property
     def shared_dir(self) -> Path:
-        """The host directory with the histories, the marker files, and the shared file or its copies."""
+        """The host directory with the histories, the marker files, and the shared file or its copies.
+
+        The directory of a `declared_file` is the user's. Only a mount of votesync's own clients leads out of `.votesync` then.
+        """
+        if self.declared_file:
+            return next(filter(None, (client.shared_dir for client in self.own_clients)), self.state_dir / SHARED_DIR_NAME)
         directory = self.nodes[0].shared_dir or self.directory / SHARED_DIR_NAME
         return directory.parent if self.has_copies else directory
 
@@ -523,13 +538,18 @@ class ComposeProject:
     def outputs(self) -> Mapping[int, Path]:
         """Each node's copy of the file, by node id. Without copies, the shared file under the id of the first node."""
         nodes = self.nodes if self.has_copies else self.nodes[:1]
-        return {node.id: (node.shared_dir or self.shared_dir) / OUTPUT_FILE for node in nodes}
+        return {node.id: self.declared_file or (node.shared_dir or self.shared_dir) / OUTPUT_FILE for node in nodes}
 
     @property
     def output(self) -> Path:
         """The shared file, or the copy that is currently the longest."""
         copies = list(self.outputs.values())
         return max(copies, key=lambda path: (os.path.exists(path), file_size(path))) if len(copies) > 1 else copies[0]
+
+    @property
+    def declared_name(self) -> str:
+        """The path of the `declared_file` in the project, or "" without one."""
+        return self.declared_file.relative_to(self.directory).as_posix() if self.declared_file else ""
 
     @property
     def state_dir(self) -> Path:

@@ -167,6 +167,7 @@ def read_for_checker(run_evidence: RunEvidence, *, keep_logs: bool = False) -> E
         is_running=recorded is not None or run_evidence.is_growing,
         unfinished_hint=_explain_unfinished_round(run_evidence),
         is_bare=run_evidence.is_bare,
+        allows_own_format=run_evidence.has_declared_file,
         has_assumed_kind=not (has_known_nodes or journals or votes.has_built_in_node),
         session_noun=run_evidence.node_names.session_noun,
         client_starts=_find_client_starts(run_evidence),

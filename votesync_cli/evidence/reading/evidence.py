@@ -95,6 +95,12 @@ class RunEvidence:
         return self.project is not None
 
     @property
+    def has_declared_file(self) -> bool:
+        """Whether the user has declared the file. It may then have any format, and the nodes need no clients."""
+        source = self.project or self.run
+        return bool(source and source.declared_file)
+
+    @property
     def is_original(self) -> bool:
         """Whether the file is the one that all nodes write, and not a copy of it."""
         return self.project is not None and not self.project.has_copies and not self.is_remote

@@ -25,7 +25,7 @@ from votesync_cli.cluster.project.compose.sources import FILE_NAMES, ComposeSour
 from votesync_cli.cluster.project.node_source import PACKAGE
 from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.same_entry import is_same_entry
-from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
+from votesync_cli.cluster.project.services import OUTPUT_FILE, OUTPUT_VARIABLE, ComposeProject
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import ComposeFileError, EnvironmentFault, Inconclusive, UsageError, VotesyncError
 from votesync_cli.evidence.reading.display import RunReader
@@ -72,7 +72,8 @@ def find_evidence_source(
     try:
         project = load_selected_project(sources, global_options.project)
     except UsageError as error:
-        if needs_votes or not usual_file.is_file() or not _is_unrelated_to_votesync(sources.main):
+        is_declared = sources.environment.get(OUTPUT_VARIABLE)
+        if needs_votes or is_declared or not usual_file.is_file() or not _is_unrelated_to_votesync(sources.main):
             raise
         log_suppressed_error()
         return _describe_unread_project(error, sources, read_project_name(sources, global_options.project), usual_file)
@@ -90,7 +91,7 @@ def _prefer_last_run(global_options: GlobalOptions, project: ComposeProject, *, 
     last = _find_covering_run(project) if gives_verdict else _find_last_run(project)
     if last is None or _has_nodes(global_options, project) or (gives_verdict and not _has_same_files(last, project)):
         return project
-    remark = "" if store.has_recorded(last, project.output) else f", whose {OUTPUT_FILE} differs from the current one"
+    remark = "" if store.has_recorded(last, project.output) else f", whose {project.output.name} differs from the current one"
     print_progress(f"The cluster no longer exists. Reading its recorded run {last.name}{remark}.")
     return relative_to_cwd(last.path)
 
@@ -193,7 +194,11 @@ def _is_unrelated_to_votesync(path: Path) -> bool:
 def _find_missing_shared_dir(project: ComposeProject) -> UsageError | None:
     """Return the error for nodes that do not mount the directory of the shared file, as a hand-written file may have it."""
     node = project.nodes[0]
-    if node.shared_dir is not None or any(is_same_entry(mount.source, project.shared_dir) for mount in node.volumes):
+    if (
+        project.declared_file
+        or node.shared_dir is not None
+        or any(is_same_entry(mount.source, project.shared_dir) for mount in node.volumes)
+    ):
         return None
     if project.is_partly_read:
         return UsageError(

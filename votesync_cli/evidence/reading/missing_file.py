@@ -8,6 +8,7 @@ from pathlib import Path
 
 from node_runtime.file_system import file_size
 from votesync_cli.advice import format_command, format_command_line, quote_word
+from votesync_cli.cluster.project.declared_file import advise_on_declaring, list_likely_files
 from votesync_cli.cluster.project.services import DECLARE_CLIENT_HINT, ComposeProject, describe_other_services
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.evidence.runs import store
@@ -40,7 +41,7 @@ def advise_on_missing_output(project: ComposeProject, *, is_running: bool) -> st
 
 def has_no_messages(project: ComposeProject) -> bool:
     """Return whether the user's nodes have put nothing into the directory that they mount for the file."""
-    if project.node_kind.is_built_in or not project.nodes[0].find_mount_of(project.output.parent):
+    if project.node_kind.is_built_in or not project.nodes[0].find_mount_of(project.declared_file or project.output.parent):
         return False
     try:
         size = project.output.stat().st_size
@@ -90,7 +91,9 @@ def describe_other_files(project: ComposeProject, since: float = 0.0) -> str:
                 with path.open("rb") as file:
                     found += [shorten_path(path)] if _BLOCK.search(file.read(_SEARCHED_BYTES)) else []
     if not found:
-        return ""
+        likely = list_likely_files(project.nodes, project.directory) if project.node_kind.is_hand_written else []
+        likely = [path for path in likely if file_size(path) and not _KEPT_FILE.match(path.name)]
+        return advise_on_declaring(likely, project.directory) if likely else ""
     command = format_command_line(f"verify {quote_word(found[0])}")
     return f"There are messages in {', '.join(found[:5])}. To check {'the first' if found[1:] else 'them'}: {command}"
 
@@ -98,6 +101,8 @@ def describe_other_files(project: ComposeProject, since: float = 0.0) -> str:
 def _describe_place(project: ComposeProject) -> str:
     """Return where the first node has to write, in the words of the compose file."""
     file = project.output
+    if project.declared_file:
+        return f"{project.nodes[0].find_path_of(file) or 'that file'} in the container"
     for mount in project.nodes[0].volumes:
         if mount.source == file.parent:
             return f"{file.name} in the directory that is mounted at {mount.target}"

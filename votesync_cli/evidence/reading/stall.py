@@ -28,6 +28,7 @@ from votesync_cli.cluster.deploy.failures import (
     has_crashed,
     has_ended,
     has_finished,
+    have_all_nodes_finished,
     name_services,
     quote_group,
 )
@@ -136,7 +137,8 @@ def is_running_client(service: ServiceState) -> bool:
 
 def has_finished_unwritten(project: ComposeProject, services: Iterable[ServiceState]) -> bool:
     """Return whether all clients have finished, although the user's nodes have written nothing."""
-    return 0 < sum(map(has_finished, services)) == len(project.clients) and has_no_messages(project)
+    clients = (each for each in services if each.role == "client")
+    return 0 < sum(map(has_finished, clients)) == len(project.clients) and has_no_messages(project)
 
 
 def list_stalled(unanswered: Iterable[UnansweredMessage]) -> list[UnansweredMessage]:
@@ -240,7 +242,7 @@ def explain_pause(pause: Pause) -> list[Note]:
 def _explain_empty_file(pause: Pause, project: ComposeProject) -> str:
     """Return what to do if all clients have finished. The file says nothing about a node that was started after them."""
     name = pause.file.name
-    finished_at = max(each.ended_at or math.inf for each in pause.services if has_finished(each))
+    finished_at = max(each.ended_at or math.inf for each in pause.services if each.role == "client")
     if any(each.role == "node" and (each.started_at or 0) > finished_at and not each.restarts for each in pause.services):
         advice = advise_fresh_start(project.directory)
         return f"{name} has no messages, and no client has run since the last start of a node. {advice}"
@@ -253,7 +255,11 @@ def _is_stalled(pause: Pause) -> bool:
         return pause.seconds >= STALL_SECONDS and not pause.has_failures and bool(pause.services)
     if pause.is_past and not pause.file.exists():  # it may have been too large to be recorded
         return False
-    return pause.seconds >= IDLE_SECONDS and any(map(is_running_client, pause.services))
+    return (
+        pause.seconds >= IDLE_SECONDS
+        and not have_all_nodes_finished(pause.services)
+        and any(map(is_running_client, pause.services))
+    )
 
 
 def _describe_stalled_services(pause: Pause) -> list[Note]:
@@ -301,7 +307,10 @@ def _list_known_obstacles(pause: Pause, running: Sequence[ServiceState]) -> list
         return []
     sentences = list(filter(None, map(not_working_reason, running)))
     sentences += [f"{each.service} is not in the project's network." for each in running if each.container_facts.is_cut_off]
-    return [*sentences, *describe_differing_mounts(pause.project.services if pause.project else ())]
+    return [
+        *sentences,
+        *describe_differing_mounts(pause.project.services if pause.project and not pause.project.declared_file else ()),
+    ]
 
 
 def _has_written(pause: Pause) -> bool:

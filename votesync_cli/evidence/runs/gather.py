@@ -125,6 +125,7 @@ def gather_evidence(
     return replace(
         add_services(replace(run, node_kind=project.node_kind.name if project.nodes else run.node_kind), services),
         nodes=max(run.nodes, node_count),  # the cluster may have grown since it was opened
+        declared_file=project.declared_name if project.nodes else run.declared_file,
         node_names=project.name_recorded_nodes() or run.node_names,
         histories={path.name: length for path, length in histories.items()},
         size=size,

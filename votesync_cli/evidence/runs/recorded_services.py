@@ -39,7 +39,7 @@ def has_other_nodes(run: store.Run, services: Iterable[ServiceState]) -> bool:
 def list_recorded_services(run: store.Run) -> list[ServiceState]:
     """Return what `add_services` has stored. Up to 0.10.0, a run has only the logs and the exit codes of its nodes."""
     if run.services:
-        return [ServiceState(**row) for row in run.services]
+        return [ServiceState(**row, may_finish=bool(run.declared_file)) for row in run.services]
     logged = (parse_node_service_name(log.stem) for log in (run.path / store.VOTES).glob("*.log"))
     services = []
     for node in sorted({*run.exit_codes, *(node for node in logged if node is not None)}):

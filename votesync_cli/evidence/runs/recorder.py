@@ -85,6 +85,7 @@ def open_run(project: ComposeProject, engine: str, up_options: Mapping[str, Any]
             begins_at=start.size or 0,
             generation=current_generation(project),
             began_empty=start.size == 0 and not has_earlier_rounds,
+            declared_file=project.declared_name,
             node_names=project.name_recorded_nodes(),
             node_kind=project.node_kind.name if project.nodes else "",
         )

@@ -111,6 +111,7 @@ class Run:
     position: int | None = None  # higher than that of every run before it; versions before 0.7.0 did not record it
     node_names: Mapping[int, str] = field(default_factory=dict)  # the services of a hand-written file, by node id
     node_kind: str = ""  # the name of a `NodeKind`; versions before 0.10.0 did not record it
+    declared_file: str = ""  # its path in the project, if the user has declared it; the copy is still called output.txt
     exit_codes: Mapping[int, int | None] = field(default_factory=dict)  # of the nodes that had ended before the run did
     services: tuple[Mapping[str, Any], ...] = ()  # the nodes, and the others that had ended; not recorded before 0.11.0
     starts: tuple[Start, ...] = ()  # oldest first; versions up to 0.13.0 did not record them

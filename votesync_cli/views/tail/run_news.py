@@ -7,7 +7,7 @@ import time
 from collections.abc import Sequence
 
 from votesync_cli.advice import format_command_line
-from votesync_cli.cluster.deploy.failures import has_ended
+from votesync_cli.cluster.deploy.failures import has_ended, have_all_nodes_finished
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.engines.idle_clients import describe_ended_clients, describe_untested_nodes
 from votesync_cli.cluster.project.services import ComposeProject
@@ -63,6 +63,8 @@ class RunNews:
             clients = [each for each in observed if each.role == "client"]
             if has_waiting_rounds:
                 state = self._state
+            elif have_all_nodes_finished(observed):
+                state = f"All nodes have finished. To check the file: {format_command_line('verify')}"
             elif 0 < sum(map(has_ended, clients)) == len(self._project.clients) and not self._watch.is_awaiting_cause:
                 state = f"{describe_ended_clients(clients)} To check the file: {format_command_line('verify')}"
                 state = describe_untested_nodes(self._project, observed) or state

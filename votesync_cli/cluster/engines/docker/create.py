@@ -238,6 +238,7 @@ def parse_container_state(
         exit_code=state.get("ExitCode") if status in EXITED_STATES else None,
         client_address=_client_address(project, inspected, port, reachable) if port else None,
         is_address_assumed=is_assumed,
+        may_finish=project.declared_file is not None,
         oom_killed=bool(state.get("OOMKilled")) and state.get("ExitCode") == _SIGKILL_EXIT_CODE,
         is_misplaced=is_misplaced,
         has_other_files=has_other_files,

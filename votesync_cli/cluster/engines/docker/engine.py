@@ -441,7 +441,7 @@ class DockerEngine(Engine, Containers, Processes):
         self, project: ComposeProject, replicas: Sequence[Summary], network_ids: Sequence[str], *, asks_compose: bool
     ) -> ServiceState | None:
         """Return the state of the service that has these containers, or None if it is neither a node nor a client."""
-        summary = labels.choose_replica(replicas)
+        summary = labels.choose_replica(replicas, prefers_failed=bool(project.declared_file))
         name = labelled_service(summary)
         reachable = self._shares_kernel and not self.rootless
         inspected = self._api.inspect_container(summary["Id"])

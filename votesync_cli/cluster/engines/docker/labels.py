@@ -198,13 +198,17 @@ def names_own_image(summary: Mapping[str, Any]) -> bool:
     return bool(digest) and digest in {summary.get("ImageID"), (summary.get("ImageManifestDescriptor") or {}).get("digest")}
 
 
-def choose_replica(summaries: Iterable[Mapping[str, Any]]) -> Mapping[str, Any]:
-    """Return the container that stands for a service: one that runs, then the one with the lowest number, then the newest."""
+def choose_replica(summaries: Iterable[Mapping[str, Any]], *, prefers_failed: bool = False) -> Mapping[str, Any]:
+    """Return the container that stands for a service: one that runs, then the one with the lowest number, then the newest.
 
-    def rank(summary: Mapping[str, Any]) -> tuple[bool, int, int]:
+    With `prefers_failed`, one that has exited with 0 comes after the others, so that it does not hide their failure.
+    """
+
+    def rank(summary: Mapping[str, Any]) -> tuple[bool, bool, int, int]:
         number = str((summary.get("Labels") or {}).get(NUMBER, ""))
         is_running = summary.get("State") in {"running", "paused"}
-        return is_running, -int(number) if number.isdecimal() else -1, summary.get("Created", 0)
+        has_finished = prefers_failed and str(summary.get("Status")).startswith("Exited (0)")
+        return is_running, not has_finished, -int(number) if number.isdecimal() else -1, summary.get("Created", 0)
 
     return max(summaries, key=rank)
 

@@ -2,12 +2,12 @@
 
 The services that can write to the project's `shared_data` are the nodes, except for jobs that have to complete before the nodes
 start. The other services that the project builds are the clients, except those that a node depends on. A `role` under a
-service's `x-votesync` takes precedence.
+service's `x-votesync` takes precedence. If the user has declared the file, that takes the place of `shared_data`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -32,6 +32,7 @@ def assume_roles(
     sources: ComposeSources,
     environment: Mapping[str, str],
     obstacles: list[ComposeFileError],
+    declared_file: Path | None,
 ) -> dict[str, Service]:
     """Return the nodes and clients among these services, which have no role so far. Empty if the rule finds no nodes.
 
@@ -42,45 +43,67 @@ def assume_roles(
     roles = {name: read_declared_role(source, name) for name in names}
     unread: dict[str, list[ComposeFileError]] = {name: [] for name in names}
     services = {name: read_as_client(source, name, directory, environment, unread[name]) for name in names}
-    undeclared = [services[name] for name in names if roles[name] is None and count_containers(source, name) <= 1]
-    writers = _find_writers(undeclared, directory / SHARED_DIR_NAME)
-    nodes = _choose_nodes([services[name] for name in names if roles[name] == "node" or name in writers], writers, graph)
+    counts = {name: count_containers(source, name) for name in names}
+    undeclared = [services[name] for name in names if roles[name] is None and (declared_file or counts[name] <= 1)]
+    writers = _find_writers(undeclared, directory / SHARED_DIR_NAME, declared_file)
+    candidates = [services[name] for name in names if roles[name] == "node" or name in writers]
+    nodes = _choose_nodes(candidates, writers, graph, counts)
+    if declared_file:
+        nodes = (nodes or candidates) if any(each.can_write(declared_file) for each in candidates) else ()
     if not nodes:
         return {}
     assumed = {
-        node.name: replace(node, role="node", id=number, has_declared_role=node.name not in writers)
+        node.name: replace(node, role="node", id=number, has_declared_role=node.name not in writers, replicas=counts[node.name])
         for node, number in zip(nodes, _number(nodes), strict=True)
     }
     needed = graph.drop_condition(JOINED).list_needed(assumed, among=names)
     if not sources.is_composed:
         assumed |= {name: services[name] for name in writers if name not in assumed}
-    for service in undeclared:
-        if service.name not in (*writers, *needed) and source.merge_service(service.name, {"build": True}).get("build"):
-            assumed[service.name] = service
-    obstacles += [error for name in assumed for error in unread[name]]
+    images = {node.image for node in nodes if declared_file}
+    rest = [service for service in undeclared if service.name not in (*writers, *needed)]
+    assumed |= {service.name: service for service in rest if service.image in images or _is_built(source, service.name)}
+    obstacles += _list_obstacles(source, assumed, unread)
     return {name: replace(service, has_assumed_role=True, owns_data_dir=False) for name, service in assumed.items()}
 
 
-def _find_writers(services: Sequence[Service], shared_dir: Path) -> list[str]:
-    """Return the services that can write to a directory.
+def _is_built(source: ComposeDocument, name: str) -> bool:
+    return bool(source.merge_service(name, {"build": True}).get("build"))
+
+
+def _list_obstacles(
+    source: ComposeDocument, names: Iterable[str], unread: Mapping[str, Sequence[ComposeFileError]]
+) -> Iterator[ComposeFileError]:
+    """Yield why only Compose can start these services."""
+    for name in names:
+        yield from unread[name]
+        if count_containers(source, name) > 1:
+            yield ComposeFileError(*source.locate(("services", name)), f"{name}: only Compose can start replicas.", "")
+
+
+def _find_writers(services: Sequence[Service], shared_dir: Path, declared_file: Path | None) -> list[str]:
+    """Return the services that can write to the declared file, or else to a directory.
 
     A mount of a directory above it is usually there for the source code, which the clients need too. So it counts only if no
     service mounts the directory itself, and if that exists.
     """
+    if declared_file:
+        return [service.name for service in services if service.can_write(declared_file)]
     mounts = {service.name: mount for service in services if (mount := service.find_mount_of(shared_dir))}
     direct = {name: mount for name, mount in mounts.items() if mount.is_of(shared_dir)}
     candidates = mounts if not direct and shared_dir.is_dir() else direct
     return [name for name, mount in candidates.items() if not mount.read_only]
 
 
-def _choose_nodes(candidates: Sequence[Service], writers: Sequence[str], graph: DependencyGraph) -> Sequence[Service]:
+def _choose_nodes(
+    candidates: Sequence[Service], writers: Sequence[str], graph: DependencyGraph, counts: Mapping[str, int]
+) -> Sequence[Service]:
     """Return the declared nodes, and the `writers` that are no jobs. Without a declared node, it takes at least two."""
     has_declared_node = any(service.name not in writers for service in candidates)
     nodes = candidates
     while jobs := _find_first_jobs([node.name for node in nodes], graph).intersection(writers):
         remaining = [node for node in nodes if node.name not in jobs]
         # If fewer services wait than are awaited, the latter are the nodes, and the others check their file.
-        if len(remaining) < max(2, len(jobs)) and not has_declared_node:
+        if sum(max(1, counts[node.name]) for node in remaining) < max(2, len(jobs)) and not has_declared_node:
             break
         nodes = remaining
     return nodes if has_declared_node or len(nodes) >= 2 else ()
@@ -92,12 +115,14 @@ def _find_first_jobs(nodes: Sequence[str], graph: DependencyGraph) -> set[str]:
     return {name for name in jobs if jobs.isdisjoint(graph.find_jobs([name]))}
 
 
-def describe_assumed_roles(services: Sequence[Service]) -> str:
+def describe_assumed_roles(services: Sequence[Service], declared_file: Path | None) -> str:
     """Return the sentence that says which services were taken for what. Empty if the file declares its nodes."""
     if not any(service.has_assumed_role for service in services):
         return ""
     nodes = ", ".join(service.name for service in services if service.role == "node")
     clients = ", ".join(service.name for service in services if service.role == "client")
+    if declared_file:
+        return f"The nodes can write {declared_file.name}: {nodes}.{f' Taken as the clients: {clients}.' if clients else ''}"
     rest = f"Taken as the clients: {clients}." if clients else f"No client was found. {WRITING_CLIENT_HINT}"
     return f"Taken as the nodes: {nodes}. {rest}"
 

@@ -37,6 +37,7 @@ from votesync_cli.cluster.project.old_versions import add_version_guard
 from votesync_cli.cluster.project.services import (
     LOG_DRIVER,
     LOG_OPTIONS,
+    OUTPUT_VARIABLE,
     ComposeProject,
     Role,
     Service,
@@ -277,7 +278,9 @@ def _build_project(
     # Beside an obstacle, these notes would bury the reason why votesync cannot start the services.
     ignored = [] if start_obstacle else list_ignored_parts(source, name, sources.directory, services, roles.others)
     services.sort(key=lambda service: (_ROLES.index(service.role), service.id))
-    notes, start_notes = list_notes(services, roles.others, roles.dependencies, ignored)
+    notes, start_notes = list_notes(services, roles.others, roles.dependencies, ignored, roles.declared_file)
+    if environment.get(OUTPUT_VARIABLE) and not roles.declared_file:
+        notes.append(f"{OUTPUT_VARIABLE} is ignored: it is only for nodes of your own in a hand-written compose file.")
     return ComposeProject(
         name=name,
         directory=sources.directory,
@@ -297,6 +300,7 @@ def _build_project(
         is_found=sources.is_found,
         converts_windows_paths=environment.get("COMPOSE_CONVERT_WINDOWS_PATHS", "").lower() in _TRUE,
         node_kind=roles.kind,
+        declared_file=roles.declared_file,
         start_obstacle=start_obstacle,
     )
 
@@ -305,7 +309,9 @@ def _check_project(source: ComposeDocument, name: str, roles: Roles) -> tuple[Co
     """Raise the first error of a project. For unlinked nodes of the user's, return its `start_obstacle` and its `warnings`."""
     check_nodes(source, roles.services)
     if not roles.kind.has_admin_socket:
-        problems = find_hand_written_problems(source, name, roles.services, roles.others)
+        problems = find_hand_written_problems(
+            source, name, roles.services, roles.others, has_declared_file=bool(roles.declared_file)
+        )
         return find_start_obstacle(source, roles.services, problems, roles.unread), problems.warnings
     check_services(source, roles.services, roles.others)
     return None, ()

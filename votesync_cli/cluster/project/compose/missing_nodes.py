@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from node_runtime.file_system import find_relative_path
 from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.parser import count_containers, read_as_client, read_declared_role, read_profiles
-from votesync_cli.cluster.project.services import Mount, Service
+from votesync_cli.cluster.project.declared_file import advise_on_declaring, list_likely_files
+from votesync_cli.cluster.project.services import OUTPUT_VARIABLE, Mount, Service
 from votesync_cli.errors import ComposeFileError
 
 _RULE = f"Nodes have ID and PEERS in their environment, or are two or more services that can write to ./{SHARED_DIR_NAME}."
@@ -35,51 +37,50 @@ def explain_inactive_nodes(source: ComposeDocument, nodes: Sequence[str]) -> NoN
 
 
 def explain_missing_nodes(
-    source: ComposeDocument, names: Sequence[str], directory: Path, environment: Mapping[str, str]
+    source: ComposeDocument, names: Sequence[str], directory: Path, environment: Mapping[str, str], declared_file: Path | None
 ) -> NoNodeService:
     """Return the error for a file in which none of these services is a node. Raises: ComposeFileError."""
     names_by_description: dict[str, list[str]] = {}
-    names_by_place: dict[Path | str, list[str]] = {}
-    for name in names:
-        service = read_as_client(source, name, directory, environment, [])
-        exclusion = _describe_exclusion(source, name)
-        names_by_description.setdefault(exclusion or describe_mounts(service, directory), []).append(name)
-        for place in () if exclusion else _list_writable_places(service):
-            names_by_place.setdefault(place, []).append(name)
+    services = [read_as_client(source, name, directory, environment, []) for name in names]
+    services = [replace(service, replicas=count_containers(source, service.name)) for service in services]
+    for service in services:
+        description = _describe_exclusion(source, service, declared_file) or describe_mounts(service, directory, declared_file)
+        names_by_description.setdefault(description, []).append(service.name)
     descriptions = [f"  {', '.join(group)}: {description}" for description, group in names_by_description.items()]
-    lines = [f"{_RULE} The services here have:" if names else _RULE, *descriptions]
-    undeclared = [name for name in names if not _describe_exclusion(source, name)]
-    sharing = [group for group in names_by_place.values() if len(group) > 1]
-    if examples := max(sharing, key=len, default=undeclared[:2]):
-        lines.append(f"Let your nodes mount ./{SHARED_DIR_NAME}, where votesync reads output.txt, or declare them, like this:")
-        lines += [f"  {name}:\n    x-votesync: {{role: node}}" for name in examples]
+    rule = _RULE
+    problem = "the file has no node service."
+    if declared_file:
+        rule = "The nodes are the services that mount that file or a directory above it, and not read-only."
+        problem = f"no service can write {find_relative_path(declared_file, directory)}, which {OUTPUT_VARIABLE} names."
+    lines = [f"{rule} The services here have:" if names else rule, *descriptions]
+    lines.append(advise_on_declaring(list_likely_files(services, directory), directory))
     lines.append("If the cluster is in another file, name that with --file.")
-    return NoNodeService(*source.locate(("services",)), "the file has no node service.", "\n".join(lines))
+    return NoNodeService(*source.locate(("services",)), problem, "\n".join(lines))
 
 
-def _describe_exclusion(source: ComposeDocument, name: str) -> str:
+def _describe_exclusion(source: ComposeDocument, service: Service, declared_file: Path | None) -> str:
     """Return why a service cannot be a node whatever it mounts, or ""."""
-    if role := read_declared_role(source, name):
+    if role := read_declared_role(source, service.name):
         return f"`role: {role}`"
-    if (count := count_containers(source, name)) != 1:
-        return f"{count} replicas, but each node needs a service of its own"
+    if service.replicas != 1 and not (declared_file and service.replicas):
+        return f"{service.replicas} replicas, but each node needs a service of its own"
     return ""
 
 
-def describe_mounts(service: Service, directory: Path) -> str:
+def describe_mounts(service: Service, directory: Path, declared_file: Path | None = None) -> str:
     """Return what a service of the project in this directory mounts, for a sentence."""
-    mounts = [_describe_mount(mount, directory) for mount in service.volumes]
+    mounts = [_describe_mount(mount, directory, declared_file) for mount in service.volumes]
     mounts += [f"the {'named' if name else 'anonymous'} volume {name}".strip() for name in _list_volume_names(service)]
     return " and ".join(mounts) or "no mount"
 
 
-def _describe_mount(mount: Mount, directory: Path) -> str:
+def _describe_mount(mount: Mount, directory: Path, declared_file: Path | None) -> str:
     shared_dir = directory / SHARED_DIR_NAME
     relative = find_relative_path(mount.source, directory)
     path = str(mount.source) if relative is None else f"./{relative}".removesuffix(".")
     if mount.read_only:
         return f"{path} (read-only)"
-    if mount.is_of(shared_dir):
+    if declared_file or mount.is_of(shared_dir):
         return path
     if mount.source.is_relative_to(shared_dir):
         return f"{path} (only a part of ./{SHARED_DIR_NAME})"
@@ -91,8 +92,3 @@ def _describe_mount(mount: Mount, directory: Path) -> str:
 def _list_volume_names(service: Service) -> list[str]:
     """Return the name of each volume of Docker's that a service mounts, or "" for an anonymous one."""
     return ["" if text.startswith("/") else text.partition(":")[0] for text in service.other_volumes]
-
-
-def _list_writable_places(service: Service) -> list[Path | str]:
-    directories = [mount.source for mount in service.volumes if not mount.read_only]
-    return list(dict.fromkeys([*directories, *filter(None, _list_volume_names(service))]))

@@ -27,19 +27,19 @@ def list_ignored_parts(
 
 
 def list_notes(
-    services: Sequence[Service], others: Sequence[str], graph: DependencyGraph, ignored: Sequence[str]
+    services: Sequence[Service], others: Sequence[str], graph: DependencyGraph, ignored: Sequence[str], file: Path | None
 ) -> tuple[list[str], list[str]]:
     """Return all notes on a project, and those of them that do not apply if Compose creates the containers.
 
-    `ignored` is the result of `list_ignored_parts`.
+    `ignored` is the result of `list_ignored_parts`, and `file` the one that the user has declared.
     """
     dependencies = list(_notes_on_dependencies(services, others))
-    role_note = describe_assumed_roles(services)
+    role_note = describe_assumed_roles(services, file)
     if not role_note:
         return [*dependencies, *ignored, describe_other_services(others)], list(ignored)
     needed = graph.list_needed([service.name for service in services])  # with assumed roles, Compose starts these
     others_note = describe_other_services([name for name in others if name not in needed])
-    doubts = [*describe_differing_mounts(services), *describe_repeated_ids(services)]
+    doubts = [*describe_differing_mounts(() if file else services), *describe_repeated_ids(services)]
     return [role_note, *doubts, *dependencies, *ignored, others_note], [*dependencies, *ignored]
 
 

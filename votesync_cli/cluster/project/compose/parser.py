@@ -253,12 +253,14 @@ def read_service(
     obstacles: list[ComposeFileError],
     *,
     has_nodes: bool = False,
+    has_declared_file: bool = False,
 ) -> Service | None:
     """Read one service. Return None if it is not part of the cluster.
 
     Relative paths start from `directory`; `environment` supplies variables that have no value. Only its ID is needed to look
     at a service. Whatever else cannot be read is left out, and its error is added to `obstacles`. `role: node` counts only if
-    the project `has_nodes` already, since `assumed_roles` numbers the nodes of any other.
+    the project `has_nodes` already, since `assumed_roles` numbers the nodes of any other. If it `has_declared_file`,
+    ID and PEERS do not count either.
 
     Raises: ComposeFileError.
     """
@@ -270,6 +272,8 @@ def read_service(
     own_role = role_of_command(_read_command_words(fields))
     declared = None if own_role else read_declared_role(source, name)
     role = own_role or _find_users_role(fields, declared, directory, environment, has_nodes=has_nodes)
+    if has_declared_file and role == "node" and not own_role:
+        role = None
     has_program = not raw.keys().isdisjoint({"image", "build", "extends", "provider"})
     if role is None:
         if not has_program:  # such as an override for a node that is gone

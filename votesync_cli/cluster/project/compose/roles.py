@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from pathlib import Path
 from typing import NamedTuple
 
 from node_runtime.protocol.layout import STATE_DIR_NAME
@@ -19,9 +20,11 @@ from votesync_cli.cluster.project.compose.parser import (
     read_service,
 )
 from votesync_cli.cluster.project.compose.sources import ComposeSources
+from votesync_cli.cluster.project.declared_file import read_declared_file
 from votesync_cli.cluster.project.dependencies import DependencyGraph
 from votesync_cli.cluster.project.node_kinds import decide_node_kind
-from votesync_cli.cluster.project.services import NodeKind, Service
+from votesync_cli.cluster.project.services import OUTPUT_VARIABLE, NodeKind, Service
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import ComposeFileError
 
 
@@ -35,6 +38,7 @@ class Roles(NamedTuple):
     inactive: tuple[str, ...]
     unread: Sequence[ComposeFileError]
     dependencies: DependencyGraph
+    declared_file: Path | None
 
 
 def assign_roles(
@@ -49,20 +53,23 @@ def assign_roles(
 
     The services in `no_nodes` are left to Compose, even if they look like nodes.
 
-    Raises: NoNodeService, ComposeFileError.
+    Raises: NoNodeService, ComposeFileError, UsageError.
     """
     directory = sources.directory
     unread = _check_top_level(source)
     active, inactive = _split_by_profile(source, environment)
     inactive_nodes = tuple(name for name in inactive if is_node(source, name, directory, environment))
-    may_assume_roles = is_foreign and "nodes" not in source.settings and not inactive_nodes
+    is_hand_written = is_foreign and "nodes" not in source.settings
+    file = _find_declared_file(source, sources, active, environment) if is_hand_written else None
     graph = DependencyGraph({name: read_dependencies(source, name, environment) for name in active})
-    by_name = {name: read_service(source, name, directory, environment, unread) for name in active}
+    by_name = {
+        name: read_service(source, name, directory, environment, unread, has_declared_file=bool(file)) for name in active
+    }
     undecided = [name for name in active if by_name[name] is None]
     if any(service is not None and service.role != "client" for service in by_name.values()):
         by_name |= {name: read_service(source, name, directory, environment, unread, has_nodes=True) for name in undecided}
-    elif may_assume_roles:
-        by_name.update(assume_roles(source, undecided, graph, sources, environment, unread))
+    elif file or (is_hand_written and not inactive_nodes):
+        by_name.update(assume_roles(source, undecided, graph, sources, environment, unread, file))
     members, others = _split_by_membership(by_name, no_nodes)
     kind = decide_node_kind(members, source.settings, directory / STATE_DIR_NAME)
     services, switched_off = _split_by_replicas(source, members, kind)
@@ -70,15 +77,29 @@ def assign_roles(
     if unread and kind.has_admin_socket:
         raise unread[0]
     if any(service.role == "node" for service in services):
-        return Roles(kind, services, switched_off, others, inactive, unread, graph)
+        return Roles(kind, services, switched_off, others, inactive, unread, graph, file)
     if inactive_nodes:
         error = explain_inactive_nodes(source, inactive_nodes)
     else:
-        error = explain_missing_nodes(source, active, directory, environment)
+        error = explain_missing_nodes(source, active, directory, environment, file)
     error.other_services = others
     error.inactive_services = inactive
     error.inactive_nodes = inactive_nodes
     raise error
+
+
+def _find_declared_file(
+    source: ComposeDocument, sources: ComposeSources, names: Sequence[str], environment: Mapping[str, str]
+) -> Path | None:
+    """Return the file that the user has declared, unless the nodes are votesync's own or linked. Raises: UsageError."""
+    services = []
+    for name in names if environment.get(OUTPUT_VARIABLE) else ():
+        with suppress_and_log(ComposeFileError):  # reported later, if it matters for the role that the service gets
+            services.append(read_service(source, name, sources.directory, environment, []))
+    members = [service for service in services if service and service.role != "client"]
+    if members and decide_node_kind(members, source.settings, sources.directory / STATE_DIR_NAME).has_admin_socket:
+        return None
+    return read_declared_file(sources)
 
 
 def _split_by_profile(source: ComposeDocument, environment: Mapping[str, str]) -> tuple[list[str], tuple[str, ...]]:

@@ -66,7 +66,7 @@ class Problems(NamedTuple):
 
 
 def find_hand_written_problems(
-    source: ComposeDocument, project_name: str, services: Sequence[Service], others: Sequence[str]
+    source: ComposeDocument, project_name: str, services: Sequence[Service], others: Sequence[str], *, has_declared_file: bool
 ) -> Problems:
     """Check the peers, the mounts and the dependencies of the user's nodes. Their other variables are their own."""
     nodes = [service for service in services if service.role == "node"]
@@ -84,7 +84,7 @@ def find_hand_written_problems(
             if peer != node.id:
                 seen.add((peer, address))
     with collect_error(problems.mistakes):
-        for node in nodes:
+        for node in () if has_declared_file else nodes:
             _check_own_mount(source, node, nodes[0])
     with collect_error(problems.limits):  # the service may come from `include`
         _check_dependencies(source, services, others)

@@ -86,15 +86,16 @@ def test_a_mount_of_the_whole_project_counts_once_the_shared_directory_exists(tm
         ({}, "no mount"),
     ],
 )
-def test_a_refusal_says_what_the_services_mount_and_its_example_is_accepted(tmp_path, keys, seen):
+def test_a_refusal_says_what_the_services_mount_and_how_to_name_the_file(tmp_path, keys, seen):
+    (tmp_path / "shared_data").mkdir()
+    (tmp_path / "shared_data" / "output.txt").touch()
     services = {"peer1": BUILT | keys, "peer2": BUILT | keys, "db": {"image": "db", "volumes": ["./db:/db"]}}
     with pytest.raises(ComposeFileError, match="no node service") as caught:
         read(tmp_path, services)
     lines = caught.value.hint.splitlines()
     assert lines[1:3] == [f"  peer1, peer2: {seen}", "  db: ./db"]
-    example = yaml.safe_load("\n".join(lines[4:-1]))
-    project = read(tmp_path, {name: service | example.get(name, {}) for name, service in services.items()})
-    assert [node.name for node in project.nodes] == ["peer1", "peer2"]
+    name = "shared_data/output.txt" if "output.txt" in seen else "data/visits.log"
+    assert lines[4] == f"  VOTESYNC_OUTPUT={name}"
 
 
 def test_a_refusal_names_replicas_and_declared_roles(tmp_path):
