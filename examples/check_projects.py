@@ -25,6 +25,7 @@ from typing import Any, NamedTuple
 
 import yaml
 
+from votesync_cli.cluster.project.spec import BASE_IMAGE_VARIABLE, DEFAULT_BASE_IMAGE
 from votesync_cli.lab.classroom.folders import NotGraded, describe_files, prepare_copy
 from votesync_cli.lab.classroom.grading import NOT_GRADED, grade_class
 from votesync_cli.programs import end_process, find_compose
@@ -93,6 +94,8 @@ class Project:
         self.other_services: list[str] = []  # votesync gives them no role, so this script has started them
         self.environment = {**os.environ, "COMPOSE_PROJECT_NAME": name, "PWD": str(folder)}
         self.environment.pop("COMPOSE_FILE", None)
+        # votesync's own containers run this image, one with the host's processes in view. So `.env` must not choose it.
+        self.environment[BASE_IMAGE_VARIABLE] = os.environ.get(BASE_IMAGE_VARIABLE) or DEFAULT_BASE_IMAGE
 
     def run(
         self, command: list[str], title: str, seconds: float = COMMAND_SECONDS, is_done: Callable[[], bool] = lambda: False
@@ -372,11 +375,13 @@ def check_calm_run(project: Project, result: Path, options: argparse.Namespace) 
     return run._replace(commands=f"{format_commands(project, f'wait --idle {options.idle}')}; votesync verify")
 
 
-def check_slow_run(project: Project, result: Path, options: argparse.Namespace) -> Result:
+def check_slow_run(project: Project, result: Path, options: argparse.Namespace, *, has_other_services: bool) -> Result:
     """Run a project while one node after the other is slow, and keep its file. Raises: NotGraded, OSError."""
-    if failure := start_project(project):
-        raise NotGraded(failure.sentence)
     words = f"chaos --kinds slow --seed 1 --for {options.pauses}s --drain {options.idle}s"
+    if not has_other_services:  # votesync would not start those
+        words += " --fresh"
+    elif failure := start_project(project):
+        raise NotGraded(failure.sentence)
     summary = read_rows(project.run_votesync(f"{words} --json", seconds=options.pauses + COMMAND_SECONDS))[-1]
     (result / "output-under-pauses.txt").write_bytes(project.read_output())
     project.transcript.append("\n".join([f"$ votesync {words}", *summary["explanation"], ""]))
@@ -389,7 +394,7 @@ def check_slow_run(project: Project, result: Path, options: argparse.Namespace) 
     sentence = conclusion.sentence
     if conclusion.outcome == Outcome.NOT_TESTED and summary["facts"]["chaos"]["ending"] == "writing":
         sentence += f" The teacher's option --pauses has limited this test to {options.pauses} s."
-    commands = format_commands(project, words)
+    commands = format_commands(project, words) if has_other_services else f"votesync {words}"
     return Result(
         conclusion.outcome.value, sentence, summary["messages"], details, commands, conclusion.heading, conclusion.answers
     )
@@ -524,8 +529,8 @@ def check_submission(
         if not options.pauses or calm.outcome not in PASSES:
             return calm, None
         try:
-            with open_copy(submission, name, stop, transcript) as project:
-                return calm, check_slow_run(project, result, options)
+            with open_copy(submission, name, stop, transcript) as second:
+                return calm, check_slow_run(second, result, options, has_other_services=bool(project.other_services))
         except (NotGraded, OSError) as error:
             return calm, Result(NOT_GRADED, str(error))
     finally:

@@ -100,8 +100,8 @@ def advise_fresh_start(directory: Path) -> str:
 
 
 def format_fresh_chaos(options: str) -> str:
-    """Return one line that starts over and runs `chaos` with these options at once, while the clients still send."""
-    return f"{format_command_line('up --fresh')} && {format_command_line(f'chaos {options}')}"
+    """Return the command line that starts over under `chaos` with these options."""
+    return format_command_line(f"chaos {options} --fresh")
 
 
 def format_command_list(steps: Sequence[tuple[str, str]], flags: ProjectFlags | None = None) -> list[str]:

@@ -50,11 +50,11 @@ def run_solution(solution, seed, messages, kinds, is_calm):
             return python("-m", "votesync_cli", *words.split(), code=code, cwd=directory, timeout=900)
 
         try:
-            votesync("up --fresh --timeout 300", code=0)
             if is_calm:
+                votesync("up --fresh --timeout 300", code=0)
                 votesync("wait --idle 10")
             began = time.monotonic()
-            done = votesync("verify --json" if is_calm else f"chaos --kinds {kinds} --seed {seed} --drain 15s --json")
+            done = votesync("verify --json" if is_calm else f"chaos --kinds {kinds} --seed {seed} --drain 15s --fresh --json")
             seconds = time.monotonic() - began
         finally:
             wipe(name)

@@ -73,5 +73,5 @@ class Lease:
         if self.problem:
             self.close()
         self.size = answer.get("size")
-        self.was_held |= self.size is not None
+        self.was_held |= bool(self.size)
         self.waiting = [] if self.problem else answer.get("waiting", [])

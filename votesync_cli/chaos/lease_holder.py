@@ -26,11 +26,11 @@ def set_lease(descriptor: int, *, is_held: bool) -> None:
 
 
 def take_lease(file: Path) -> "int | None":
-    """Return a descriptor with a lease, or None while the file is missing, empty, or open for writing."""
+    """Return a descriptor with a lease, or None while the file is missing, or open for writing."""
     with contextlib.suppress(FileNotFoundError), contextlib.ExitStack() as cleanup:
         descriptor = os.open(file, os.O_RDONLY)
         cleanup.callback(os.close, descriptor)
-        if os.fstat(descriptor).st_size and renew_lease(descriptor, 0):
+        if renew_lease(descriptor, 0):
             cleanup.pop_all()
             return descriptor
     return None
@@ -77,6 +77,9 @@ def answer_requests(file: Path) -> None:
             if not (wants_lease and renew_lease(descriptor, _SPIN_S)):
                 os.close(descriptor)
                 descriptor = None
+        if descriptor is not None and not (os.fstat(descriptor).st_nlink or os.fstat(descriptor).st_size):
+            os.close(descriptor)  # a node has removed the empty file, to create its own
+            descriptor = None
         answer = {} if descriptor is None else {"size": file.stat().st_size, "waiting": list_waiting_processes()}
         os.write(1, json.dumps(answer).encode() + b"\n")
 

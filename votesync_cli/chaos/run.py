@@ -100,6 +100,7 @@ class ChaosRun:
     started_at: float = 0.0  # the Unix time from which the schedule counts
     is_healed: bool = False  # `undo` has ended every fault
     have_clients_ended: bool = False
+    have_nodes_ended: bool = False
     has_repeated_clients: bool = False  # it has started clients without histories again, since all had finished before it
     growth: FileGrowth = field(init=False)
     outcomes: list[FaultRecord] = field(default_factory=list)
@@ -441,7 +442,9 @@ class ChaosRun:
         clients = [observed for observed in services if observed.role == "client"]
         controls_clients = self.controls_clients
         self._running_clients = {each.service for each in clients if each.state not in EXITED_STATES}
-        self.have_clients_ended = bool(clients) and not (controls_clients or self._running_clients)
+        ended = {each.service for each in services if each.state in EXITED_STATES}
+        self.have_nodes_ended = not controls_clients and ended.issuperset(node.name for node in self.project.nodes)
+        self.have_clients_ended = not (controls_clients or self._running_clients) if clients else self.have_nodes_ended
         for observed in services:
             if observed.state not in EXITED_STATES or observed.service in self._down:
                 continue

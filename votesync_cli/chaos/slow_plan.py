@@ -12,6 +12,8 @@ from random import Random
 from typing import Literal, NamedTuple
 
 SLOW_KIND = "slow"
+FEW_WRITES = 24
+_FIRST_WRITE_S = 2.0
 _LONG_S = 6.0  # outlasts a timeout of five seconds
 _SHORT_WRITE_S = 0.25
 _SHORT_PAUSE_S = 0.6
@@ -62,6 +64,11 @@ def draw_delays(seed: int, nodes: int) -> list[Delay]:
     for node in rng.choices(order, k=_LAST_PAUSES // 2):
         delays += [draw_writer_pause(node), draw_pause(node, _SHORT_PAUSE_S)]
     return delays
+
+
+def choose_first_hold(count: int) -> float:
+    """Return for how long a fresh run holds a write that follows `count` others."""
+    return _FIRST_WRITE_S
 
 
 @dataclass(slots=True)

@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
+from itertools import takewhile
 from typing import NamedTuple
 
 from node_runtime.client.history import now_mono
@@ -57,6 +58,7 @@ class SlowRun(ChaosRun):
     check_run: Callable[[], Report]
     two_writers: TwoWriters | None = None
     _has_finding: bool = False
+    _is_cancelled: bool = False  # by another thread
     _has_file_changed: bool = False  # while writes could be held
     _checked_at: float = 0.0
     _checked_signs: set[str] = field(default_factory=set)
@@ -114,7 +116,11 @@ class SlowRun(ChaosRun):
         if reasons := [outcome.skipped for outcome in self.outcomes if outcome.skipped]:
             gaps.append(f"{plural(len(reasons), 'pause')} failed: {reasons[0]}")
         if count := self.delays.count_long_delays():
-            remedy = "raise --for" if ending == "writing" else "let the clients send more"
+            remedy = (
+                "raise --for"
+                if ending == "writing"
+                else f"let the {'clients send' if self.project.clients else 'nodes write'} more"
+            )
             gaps.append(f"The test ended before {count} of its longer delays. To get those too, {remedy}.")
         facts = super().gather_facts(file, ending, under_load)
         return facts._replace(
@@ -123,6 +129,7 @@ class SlowRun(ChaosRun):
             delays_writes=True,
             required_delays=len(self.project.nodes),
             tested_writes=len(writes),
+            tested_writers=len(writers),
             gaps=gaps,
             two_writers=self.two_writers.text if self.two_writers else "",
         )
@@ -144,17 +151,20 @@ class SlowRun(ChaosRun):
         self.started_at = self.read_time()
         with contextlib.closing(self.lease):
             self.lease.send_request("take")
-            self._inject_delays()
+            self._inject_delays(self.seconds)
         self._has_file_changed = len(self.growth.sizes) > 1
         self._check_services()
 
-    def _inject_delays(self) -> None:
+    def _poll(self, seconds: float) -> Iterator[None]:
+        return takewhile(lambda _: not self._is_cancelled, poll_for(seconds, _POLL_S))
+
+    def _inject_delays(self, limit: float) -> None:
         """Delay one node at a time. The file has to grow before each delay, so emptying it at the start is no write."""
         growth = self.growth
         earlier_messages = growth.count_entries()
         resumed_at = growth.times[0]
-        deadline = self.read_time() + self.seconds
-        for _ in poll_for(self.seconds, _POLL_S):
+        deadline = self.read_time() + limit
+        for _ in self._poll(limit):
             self._look_for_finding()
             if self._has_finding or self.start_errors:
                 return
@@ -184,10 +194,14 @@ class SlowRun(ChaosRun):
         """Return the indexes of the nodes that wait to open the file, the earliest first. Also measure the file."""
         self.lease.send_request("look")
         self.print_news()
+        if any(set(family).isdisjoint(self._pids.values()) for family in self.lease.waiting):
+            self._check_services()  # a node may have started since the last check
         indexes = {self._pids.get(node.name): index for index, node in enumerate(self.project.nodes)}
         return list(dict.fromkeys(indexes[pid] for family in self.lease.waiting for pid in family if pid in indexes))
 
     def _has_file_stopped(self, quiet_seconds: float) -> bool:
+        if self.have_nodes_ended:
+            return True
         if self.have_clients_ended:  # the nodes may still have messages, if the clients wait for no answers
             return quiet_seconds > STALL_SECONDS
         return quiet_seconds > IDLE_SECONDS and self.growth.sizes[-1] > 0
@@ -222,7 +236,7 @@ class SlowRun(ChaosRun):
         fault = self._add_fault("pause", node, seconds)
         self._begin(fault)
         self.lease.send_request("free")
-        for _ in poll_for(seconds, _POLL_S):
+        for _ in self._poll(seconds):
             self.print_news()
             if ends_at_write and self.growth.sizes[-1] != size:
                 break
@@ -238,7 +252,7 @@ class SlowRun(ChaosRun):
         active = ActiveFault((first,), self.read_time(), now_mono(), f"hold a write of {first.display_name}")
         self._active[fault.number] = active
         self._print_fault(active.begun, f"{active.title}, for up to {seconds:g} s")
-        for _ in poll_for(seconds, _POLL_S):
+        for _ in self._poll(seconds):
             waiting = self._list_waiting_nodes()
             if node not in waiting or waiting[1:]:
                 break
@@ -247,16 +261,23 @@ class SlowRun(ChaosRun):
         if node not in waiting or not waiting[1:]:
             self.lease.send_request("take")
             return now
-        second = next(self.project.nodes[index] for index in waiting if index != node)
+        other = next(index for index in waiting if index != node)
+        second = self.project.nodes[other]
         text = self._describe_two_writers(first, second)
         lines = [*self._quote_output(first), *self._quote_output(second)]  # both are still held
-        size = self.growth.sizes[-1]
-        resumed_at = self._pause(node, _HEAD_START_S, ends_at_write=True)  # the file then shows a wrong order too
-        if self.growth.find_size(now) == size:  # otherwise the second node has only just started, and has emptied the file
+        resumed_at, are_writers = self._confirm_writers(node, other)
+        if are_writers:
             self.two_writers = TwoWriters(now, text)
             self.writers_lines = lines
             self._has_finding = True
         return resumed_at
+
+    def _confirm_writers(self, first: int, second: int) -> tuple[float, bool]:
+        """Let the second of two waiting nodes go first. Return when the first could go on, and whether both were writing."""
+        now = self.read_time()
+        size = self.growth.sizes[-1]
+        resumed_at = self._pause(first, _HEAD_START_S, ends_at_write=True)  # the file then shows a wrong order too
+        return resumed_at, self.growth.find_size(now) == size  # otherwise the second has just started, and emptied the file
 
     def _describe_two_writers(self, first: Service, second: Service) -> str:
         """Return a clause with the write that has just been held, or with a longer delay that has brought them together."""

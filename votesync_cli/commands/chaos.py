@@ -47,6 +47,7 @@ DrainOption = Annotated[
     ),
 ]
 DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Only print the schedule.")]
+FreshOption = Annotated[bool, typer.Option("--fresh", help="Build and start over first, as `up --fresh` does.")]
 
 
 def chaos(
@@ -57,6 +58,7 @@ def chaos(
     nodes: NodesOption = None,
     drain: DrainOption = 60.0,
     dry_run: DryRunOption = False,
+    fresh: FreshOption = False,
 ) -> ChaosResult | CommandResult:
     """Inject random faults into a cluster under load, heal them, then verify the file.
 
@@ -64,7 +66,7 @@ def chaos(
 
     Examples:
       votesync chaos --for 30s --seed 7    the same faults every time
-      votesync chaos --kinds slow          slow writes; right after `up --fresh`
+      votesync chaos --kinds slow --fresh  tests your nodes for two writers
     """
     fault_kinds = _parse_kinds(kinds)
     if seed is None:
@@ -75,7 +77,7 @@ def chaos(
             count = len(read_project(global_options).nodes)
         return _show_schedule(seed, for_, count, fault_kinds)
     is_terminal = sys.stdout.isatty() and not global_options.json
-    settings = ChaosSettings(seed, for_, drain, fault_kinds, bool(kinds), nodes, is_terminal, _render_text)
+    settings = ChaosSettings(seed, for_, drain, fault_kinds, bool(kinds), nodes, is_terminal, _render_text, fresh)
     result = run_chaos(global_options, settings)
     if result.explanation and is_terminal:
         return CommandResult(result.explanation, (), result.exit_code)

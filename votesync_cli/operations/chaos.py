@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
-from typing import NamedTuple
+from pathlib import Path
+from typing import NamedTuple, TypeVar
 
 from node_runtime.protocol.fault_kinds import FAULT_KINDS, LOCAL_KINDS
 from votesync_cli.advice import format_command, format_command_line
 from votesync_cli.chaos import evaluation
 from votesync_cli.chaos.explanation import advise_next_step, show_violation
+from votesync_cli.chaos.fresh_run import FreshRun
 from votesync_cli.chaos.inject import RESPONSE_TIMEOUT_S, allows_faults
 from votesync_cli.chaos.lease import Lease
 from votesync_cli.chaos.news import ChaosNews
@@ -47,6 +49,8 @@ from votesync_cli.verify.run_facts import ChaosFacts, Ending, RunState, is_open_
 from votesync_cli.verify.verdict import Report, Status, Verdict, show_conclusion
 
 DEFAULT_SECONDS = 60.0
+_FRESH_HINT = "Add --fresh, which builds it and starts it over."
+_SlowRunT = TypeVar("_SlowRunT", bound=SlowRun)
 
 
 class ChaosSettings(NamedTuple):
@@ -60,28 +64,33 @@ class ChaosSettings(NamedTuple):
     nodes: int | None
     is_terminal: bool
     render_text: Callable[[Sequence[PagePart]], str]
+    fresh: bool = False
 
 
 def run_chaos(global_options: GlobalOptions, settings: ChaosSettings) -> ChaosResult:
     """Inject the faults, wait until the healed cluster has written everything, and verify the result. Raises: VotesyncError."""
-    if settings.nodes is not None:
+    if settings.nodes is not None or settings.fresh:
         global_options = context.in_current_directory(global_options)
     context.warn_of_project_above(global_options)
-    project = _ensure_cluster(global_options, settings.nodes)
-    settings = settings._replace(kinds=_choose_kinds(project, settings.kinds))
-    with context.open_engine(global_options, project) as engine:
-        if engine.hosts:
-            engine.hosts.fetch_files(project)
+    with contextlib.ExitStack() as cleanup:
         statuses: Sequence[NodeStatus] = ()
-        if project.node_protocol or evaluation.has_histories(project):  # other nodes might write a request into the file
-            wait_for_client_ports(engine, project)
-            statuses = query_node_statuses(engine, project, RESPONSE_TIMEOUT_S)
-        obstacle = note_earlier_problems(statuses) if statuses else ""
-        recorder.ensure_open_run(project, engine.name)
-        run = _create_run(global_options, engine, project, settings, statuses)
-        for part in run.describe_plan(settings.seed):
-            print_progress(settings.render_text([part]).rstrip())
-        traffic = evaluation.ClientTraffic.begin(project)
+        obstacle = ""
+        if begun := _start_over(global_options, settings, cleanup):
+            run, traffic = begun
+        else:
+            project = _ensure_cluster(global_options, settings.nodes)
+            settings = settings._replace(kinds=_choose_kinds(project, settings.kinds))
+            engine = cleanup.enter_context(context.open_engine(global_options, project))
+            if engine.hosts:
+                engine.hosts.fetch_files(project)
+            if project.node_protocol or evaluation.has_histories(project):  # other nodes might write a request into the file
+                wait_for_client_ports(engine, project)
+                statuses = query_node_statuses(engine, project, RESPONSE_TIMEOUT_S)
+            obstacle = note_earlier_problems(statuses) if statuses else ""
+            recorder.ensure_open_run(project, engine.name)
+            run = _create_run(global_options, engine, project, settings, statuses)
+            _print_plan(run, settings)
+            traffic = evaluation.ClientTraffic.begin(project)
         with run.news.follower if run.news else contextlib.nullcontext():
             with run.record_schedule():
                 if run.may_repeat_clients and not run.controls_clients:
@@ -97,14 +106,49 @@ def run_chaos(global_options: GlobalOptions, settings: ChaosSettings) -> ChaosRe
     return replace(result, report=replace(checked.report, is_brief=True).page) if settings.is_terminal else result
 
 
+def _print_plan(run: ChaosRun, settings: ChaosSettings) -> None:
+    for part in run.describe_plan(settings.seed):
+        print_progress(settings.render_text([part]).rstrip())
+
+
+def _start_over(
+    options: GlobalOptions, settings: ChaosSettings, cleanup: contextlib.ExitStack
+) -> tuple[ChaosRun, evaluation.ClientTraffic] | None:
+    """For `--fresh`, do what `up --fresh` does. Return the run if it has begun meanwhile, as the slow test does."""
+    if not (settings.fresh and context.compose_file_path(options).exists()):
+        return None
+    project = context.read_project(options)
+    _check_node_count(project, settings.nodes)
+    _choose_kinds(project, settings.kinds)  # a refusal must come before anything is moved
+    begun = []
+
+    @contextlib.contextmanager
+    def begin_run(project: ComposeProject) -> Iterator[None]:
+        engine = cleanup.enter_context(context.open_engine(options, project))
+        run = _create_slow_run(FreshRun, engine, project, settings)
+        begun.append((run, evaluation.ClientTraffic.begin(project)))
+        _print_plan(run, settings)
+        with run.watch_start():
+            cleanup.callback(run.cancel)
+            yield
+
+    is_watched = SLOW_KIND in settings.kinds and not project.node_kind.is_built_in  # those keep the file open
+    start_cluster(options, {}, fresh=True, watcher=begin_run if is_watched else contextlib.nullcontext)
+    return begun[0] if begun else None
+
+
+def _check_node_count(project: ComposeProject, nodes: int | None) -> None:
+    if nodes not in (None, len(project.nodes)):
+        raise UsageError(f"Project {project.name} has {len(project.nodes)} nodes, not {nodes}.", "Omit --nodes.")
+
+
 def _ensure_cluster(global_options: GlobalOptions, nodes: int | None) -> ComposeProject:
     """Return the running project, and start it first if necessary."""
     if context.compose_file_path(global_options).exists():
         with context.open_project(global_options) as (engine, project):
             services = engine.observe(project)
             if any(service.role == "node" for service in services):
-                if nodes not in (None, len(project.nodes)):
-                    raise UsageError(f"Project {project.name} has {len(project.nodes)} nodes, not {nodes}.", "Omit --nodes.")
+                _check_node_count(project, nodes)
                 require_all_nodes_running(project, services)
                 return project
     options = ({"nodes": nodes} if nodes else {}) | {"messages": 1_000_000, "rate": 50.0, "in_flight": 4, "faults": True}
@@ -112,8 +156,8 @@ def _ensure_cluster(global_options: GlobalOptions, nodes: int | None) -> Compose
         project = start_cluster(global_options, options).project
     except ReplacementRefused:  # it names these options, which the user has not typed
         project = context.read_project(global_options)
-        start = format_command("up" if project.node_kind.is_built_in else "up --fresh")
-        raise UsageError(f"Project {project.name} is not running.", f"Run {start}, and this command right after it.") from None
+        hint = f"Run {format_command('up')}, and this command right after it." if project.node_kind.is_built_in else _FRESH_HINT
+        raise UsageError(f"Project {project.name} is not running.", hint) from None
     print_progress(f"Started project {project.name} with {plural(len(project.nodes), 'node')}.")
     return project
 
@@ -132,9 +176,7 @@ def require_all_nodes_running(project: ComposeProject, services: Sequence[Servic
     if down:
         hint = f"Run {format_command('up')} to start them."
         if project.node_kind.is_hand_written:
-            hint = (
-                f"Run this command right after {format_command('up --fresh')}. If the run ends too soon, let the clients sleep."
-            )
+            hint = _FRESH_HINT
         raise CommandFailed(f"Some nodes are not running: {', '.join(down)}.", hint)
 
 
@@ -174,23 +216,31 @@ def _create_run(
     options: GlobalOptions, engine: Engine, project: ComposeProject, settings: ChaosSettings, statuses: Sequence[NodeStatus]
 ) -> ChaosRun:
     """Return the kind of run that the settings ask for. Nothing after this asks which kind it is."""
-
-    def check_now() -> Report:
-        return check_run(find_project_evidence(project, engine), CheckOptions(saves="never")).report
-
-    record = project.paths.chaos / f"{datetime.now(UTC):%Y%m%dT%H%M%S}-{settings.seed}"
-    is_brief = settings.is_terminal and not project.node_kind.is_built_in
-    nodes = len(project.nodes)
     if SLOW_KIND in settings.kinds:
-        delays = SlowPlan(nodes, draw_delays(settings.seed, nodes))
-        lease = Lease(engine, project)
-        return SlowRun(engine, project, (), record, settings.seconds, is_brief, delays=delays, lease=lease, check_run=check_now)
-    plan = draw_chaos_plan(settings.seed, settings.seconds, nodes, len(project.repeatable_clients), settings.kinds)
+        return _create_slow_run(SlowRun, engine, project, settings)
+    record, is_brief = _choose_outputs(project, settings)
+    plan = draw_chaos_plan(settings.seed, settings.seconds, len(project.nodes), len(project.repeatable_clients), settings.kinds)
     has_roles = any(node.report.role_name is not None for node in statuses)
     run = ChaosRun(engine, project, plan if has_roles else without_roles(plan), record, settings.seconds, is_brief)
     if settings.is_terminal and not is_brief and is_progress_on_terminal():
         run.news = ChaosNews(options, engine, project, agreed_leader(statuses))
     return run
+
+
+def _create_slow_run(kind: type[_SlowRunT], engine: Engine, project: ComposeProject, settings: ChaosSettings) -> _SlowRunT:
+    def check_now() -> Report:
+        return check_run(find_project_evidence(project, engine), CheckOptions(saves="never")).report
+
+    record, is_brief = _choose_outputs(project, settings)
+    delays = SlowPlan(len(project.nodes), draw_delays(settings.seed, len(project.nodes)))
+    lease = Lease(engine, project)
+    return kind(engine, project, (), record, settings.seconds, is_brief, delays=delays, lease=lease, check_run=check_now)
+
+
+def _choose_outputs(project: ComposeProject, settings: ChaosSettings) -> tuple[Path, bool]:
+    """Return the directory for a run's record, and whether its progress is brief."""
+    record = project.paths.chaos / f"{datetime.now(UTC):%Y%m%dT%H%M%S}-{settings.seed}"
+    return record, settings.is_terminal and not project.node_kind.is_built_in
 
 
 def _repeat_finished_clients(run: ChaosRun) -> None:

@@ -304,7 +304,8 @@ def check_writers(facts: RunFacts) -> Findings:
         if shortage := _describe_shortage(facts, chaos):
             yield Finding(Reply.NOT_TESTED, shortage, Severity.TOO_FEW_MESSAGES)
     if chaos and chaos.tested_writes:
-        text = f"in {plural(chaos.tested_writes, 'tested write')}, no second node opened the file"
+        writers = f" of {plural(chaos.tested_writers, 'node')}" if chaos.tested_writers else ""  # older records lack it
+        text = f"in {plural(chaos.tested_writes, 'tested write')}{writers}, no second node opened the file"
         yield Finding(Reply.YES, f"{text}. {gaps}" if gaps else text)
     elif gaps:
         yield Finding(Reply.NOT_TESTED, gaps[0].lower() + gaps[1:])
@@ -319,7 +320,7 @@ def _describe_shortage(facts: RunFacts, chaos: ChaosFacts) -> str:
     if not chaos.minimum or (chaos.tested and _has_file_stopped(facts, chaos)):
         return ""
     if chaos.tested < chaos.required_delays:
-        remedy = "Run the test right after `up --fresh`, with clients that send at least 20 messages, 0.5 s apart"
+        remedy = "Run the test with --fresh, and with clients that send at least 20 messages, 0.5 s apart"
         shortage = f"the file grew after only {chaos.tested} of the {chaos.required_delays} delays that a verdict needs"
         if chaos.ending == "finished" and not chaos.tested:
             shortage = "the clients had finished before the first delay"

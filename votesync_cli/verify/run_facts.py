@@ -102,6 +102,7 @@ class ChaosFacts(NamedTuple):
     proven_writers: str = ""  # the one of the `failures` that says that both had the permission
     gaps: Sequence[str] = ()  # what was not tested, and why; writes come first, with a remedy if one is known
     delays_writes: bool = False  # it was a run of that kind
+    tested_writers: int = 0  # the nodes that made the `tested_writes`
 
 
 class RunFacts(NamedTuple):

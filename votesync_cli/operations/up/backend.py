@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, contextmanager
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -20,6 +20,9 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.evidence.runs import store
 from votesync_cli.progress import print_note
 
+# Returns a context in which a project's services start. It is entered once the images and the files are ready.
+StartWatcher = Callable[[ComposeProject], AbstractContextManager[object]]
+
 
 @dataclass(frozen=True, slots=True)
 class UpOptions:
@@ -30,6 +33,7 @@ class UpOptions:
     wait: bool = True
     rollback: bool = True
     fresh: bool = False
+    watcher: StartWatcher = nullcontext
 
     def to_record(self) -> Mapping[str, Any]:
         """Return what a run stores of them."""

@@ -86,10 +86,13 @@ class UpRun:
     def start_services(self, old_compose: str | None) -> Sequence[NodeStatus] | None:
         """Start the nodes, and the clients once those are ready. Return the status of the nodes, if they were waited for."""
         backend = self._backend
-        with self.file_watch.record_starts(), backend.change_services(self._options, old_compose, self.undo_on_failure()):
+        change = backend.change_services(self._options, old_compose, self.undo_on_failure())
+        with self.file_watch.record_starts(), change, contextlib.ExitStack() as watching:
             backend.prepare_engine()
             client_steps = backend.list_client_steps()
             self._watch_file([step for step in backend.steps if step not in client_steps])
+            with backend.monitor.pause_deadline():
+                watching.enter_context(self._options.watcher(self._project))
             backend.start_nodes()
             nodes = backend.monitor.wait_until_ready(without=self._project.checkers) if self._options.wait else None
             self._watch_file(client_steps)

@@ -32,7 +32,7 @@ from votesync_cli.operations.draft import (
 from votesync_cli.operations.file_watch import FileWatch
 from votesync_cli.operations.remove import describe_recorded_run, remove_cluster, sort_for_removal
 from votesync_cli.operations.saving import create_mounted_directories
-from votesync_cli.operations.up.backend import Backend, UpOptions, record_failed_update, record_update
+from votesync_cli.operations.up.backend import Backend, StartWatcher, UpOptions, record_failed_update, record_update
 from votesync_cli.operations.up.data_check import check_data, choose_intent
 from votesync_cli.operations.up.journal_move import move_journals
 from votesync_cli.operations.up.run import UpRun, choose_backend
@@ -72,6 +72,7 @@ def start_cluster(
     wait: bool = True,
     rollback: bool = True,
     fresh: bool = False,
+    watcher: StartWatcher = contextlib.nullcontext,
 ) -> StartResult:
     """Write the compose file for these settings of `ClusterSpec`, and run it.
 
@@ -79,7 +80,7 @@ def start_cluster(
 
     Raises: VotesyncError.
     """
-    up_options = UpOptions(options, timeout=timeout, wait=wait, rollback=rollback, fresh=fresh)
+    up_options = UpOptions(options, timeout=timeout, wait=wait, rollback=rollback, fresh=fresh, watcher=watcher)
     draft = draft_compose_file(global_options, options, force=force, fresh=fresh)
     look_for_compose_early(draft.project)
     with open_engine(global_options, draft.project) as engine, selection.project_lock(draft.project):

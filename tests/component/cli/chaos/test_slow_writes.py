@@ -115,5 +115,54 @@ def test_a_file_that_stays_open_gets_only_pauses(tmp_path):
 def test_a_project_that_is_down_is_told_how_to_start(tmp_path):
     write_project(tmp_path, "lock")
     said = votesync(tmp_path, "chaos", "--kinds", "slow", "--engine", "local", code=2).stderr
-    assert "up --fresh" in said
+    assert "Add --fresh" in said
     assert "--faults" not in said
+
+
+FEW_WRITES = """
+import fcntl, os, time
+output = os.environ["SHARED_DIR"] + "/output.txt"
+open(output, os.environ["FIRST_MODE"]).close()
+open(f"{output}.{os.environ['ID']}", "w").close()
+while not os.path.exists(f"{output}.0") or not os.path.exists(f"{output}.1"):
+    time.sleep(0.01)
+for number in range(3):
+    with open(f"{output}.lock", "a") as lock:
+        if os.environ["STYLE"] == "lock":
+            fcntl.flock(lock, fcntl.LOCK_EX)
+        with open(output, "a") as file:
+            file.write(f"visit {number}\\n")
+        time.sleep(0.1)
+"""
+
+
+@pytest.mark.parametrize(
+    ("style", "first_mode", "code", "words"),
+    [
+        pytest.param("lock", "w", 0, "in 6 tested writes of 2 nodes, no second node", id="all nodes empty the file"),
+        pytest.param("lock", "a", 0, "in 6 tested writes of 2 nodes, no second node", id="all nodes create the file"),
+        pytest.param("no lock", "w", 3, "opened the file for writing too", id="no lock"),
+    ],
+)
+def test_a_fresh_test_judges_the_few_writes_of_nodes_that_exit(tmp_path, monkeypatch, style, first_mode, code, words):
+    monkeypatch.setattr(slow_plan, "_FIRST_WRITE_S", 0.5)
+    (tmp_path / "node.py").write_text(FEW_WRITES, "utf-8")
+    (tmp_path / ".env").write_text("VOTESYNC_OUTPUT=shared_data/output.txt\n", "utf-8")
+    variables = {"SHARED_DIR": "/shared", "STYLE": style, "FIRST_MODE": first_mode}
+    node = {"build": ".", "command": ["python3", "node.py"], "volumes": ["./shared_data:/shared"]}
+    services = {name: node | {"environment": variables | {"ID": index}} for index, name in enumerate("ab")}
+    (tmp_path / "compose.yml").write_text(json.dumps({"services": services}), "utf-8")
+    try:
+        done = votesync(tmp_path, "chaos", "--kinds", "slow", "--fresh", "--engine", "local", "--json", code=code)
+    finally:
+        votesync(tmp_path, "down")
+    assert words in json.loads(done.stdout.splitlines()[-1])["outcome_sentence"]
+
+
+@pytest.mark.parametrize(("option", "code"), [("--dry-run", 0), ("--nodes=3", 2), ("--kinds=partition", 1)])
+def test_a_fresh_test_that_does_not_run_leaves_the_file_in_place(tmp_path, option, code):
+    write_project(tmp_path, "lock")
+    (tmp_path / "shared_data").mkdir()
+    (tmp_path / "shared_data/output.txt").write_text("old\n", "utf-8")
+    votesync(tmp_path, "chaos", "--kinds", "slow", "--fresh", "--engine", "local", option, code=code)
+    assert (tmp_path / "shared_data/output.txt").read_text("utf-8") == "old\n"

@@ -319,7 +319,7 @@ def test_a_failure_shows_the_round_the_pause_the_reason_and_the_command(solution
         "Mistake found.",
         "Any node may be slow at any time, and a correct program then only takes longer.",
         "To repeat the same pauses:",
-        "  votesync up --fresh && votesync chaos --kinds pause --for 0.5s --seed 1",
+        "  votesync chaos --kinds pause --for 0.5s --seed 1 --fresh",
     ]
 
 

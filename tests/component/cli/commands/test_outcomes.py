@@ -183,7 +183,7 @@ def test_a_calm_run_without_a_mistake_leads_to_the_test_with_slow_nodes_also_aft
         "",
         "No mistake found.",
         "The run was calm, so a wrong vote can pass by luck. Test with slow nodes:",
-        "  votesync up --fresh && votesync chaos --kinds slow",
+        "  votesync chaos --kinds slow --fresh",
     ]
     assert list_lines(lab) == lines
     lab.remove_all()

@@ -8,6 +8,7 @@ import socket
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from node_runtime.file_system import is_same_path
 from votesync_cli.cluster.engines.docker import labels
 from votesync_cli.cluster.engines.docker.create import HOST_USER_NAMESPACE, Isolation, engine_path
 from votesync_cli.cluster.engines.docker.exec_stream import ExecFrames, open_stream
@@ -63,16 +64,19 @@ def _remove_helper(api: Any, container: str, name: str) -> None:
 @contextlib.contextmanager
 def run_lease_container(api: Any, project: ComposeProject, isolation: Isolation, program: str) -> Iterator[socket.socket]:
     """Implement `Processes.run_lease_holder`. The file usually belongs to root, so the user cannot take a lease on it."""
-    mount = {"Type": "bind", "Source": engine_path(project, project.output.parent), "Target": "/shared", "ReadOnly": True}
+    file = f"/shared/{project.output.name}"
+    is_mounted_alone = any(is_same_path(each.source, project.output) for node in project.nodes for each in node.volumes)
+    source, target = (project.output, file) if is_mounted_alone else (project.output.parent, "/shared")
+    mount = {"Type": "bind", "Source": engine_path(project, source), "Target": target, "ReadOnly": True}
     settings = {
-        "Entrypoint": [*ANY_PYTHON, "-I", "-S", "-c", program, f"/shared/{project.output.name}"],
+        "Entrypoint": [*ANY_PYTHON, "-I", "-S", "-c", program, file],
         "User": "0:0",
         "HostConfig": {
             "NetworkMode": "none",
             "PidMode": "host",  # /proc/locks names only the processes that its reader can see
             "UsernsMode": HOST_USER_NAMESPACE if isolation.remaps_users else "",
             "SecurityOpt": [SELINUX_DISABLED] if isolation.selinux else [],
-            "CapAdd": ["LEASE"],
+            "CapAdd": ["LEASE", "DAC_OVERRIDE"],  # to read a private file; DAC_READ_SEARCH would reach beyond the mount
             "Mounts": [mount],
             "LogConfig": {"Type": "none"},
         },

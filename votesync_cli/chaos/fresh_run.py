@@ -1,0 +1,128 @@
+"""Runs `chaos --kinds slow --fresh`: a thread holds the first writes while `up` still starts the services."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
+from dataclasses import dataclass, field
+
+from votesync_cli.chaos.run import list_known_clients
+from votesync_cli.chaos.slow_plan import FEW_WRITES, Write, choose_first_hold
+from votesync_cli.chaos.slow_run import SlowRun
+from votesync_cli.cluster.project.project_files import chown_to_invoking_user, make_directory
+from votesync_cli.debug_log import suppress_and_log
+from votesync_cli.evidence.reading.stall import STALL_SECONDS
+from votesync_cli.system import treat_termination_as_interrupt
+from votesync_cli.verify.run_facts import Ending
+
+
+@dataclass(kw_only=True)
+class FreshRun(SlowRun):
+    """A run that begins before the nodes. A node may open the file only to create or empty it, which is no write."""
+
+    _is_starting: bool = True
+    _worker: Future[None] = field(init=False)
+
+    @contextlib.contextmanager
+    def watch_start(self) -> Iterator[None]:
+        """Take the lease, and test while the block starts the services. `execute` waits for the rest of the test."""
+        make_directory(self.record)
+        with suppress_and_log(OSError):  # it exists, or only a node can create it, and gets the lease then
+            self.project.output.touch(exist_ok=False)
+            self.project.output.chmod(0o666)  # the nodes may run as any user
+            chown_to_invoking_user(self.project.output)
+        self.lease.send_request("take")
+        self._wait_for_lease()
+        with treat_termination_as_interrupt(), contextlib.ExitStack() as on_failure:
+            self._worker = ThreadPoolExecutor(1).submit(super()._inject_all)
+            on_failure.callback(self.cancel)
+            yield
+            on_failure.pop_all()
+        self._is_starting = False
+
+    def cancel(self) -> None:
+        """End the thread, which frees the writers and unpauses the nodes."""
+        self._is_cancelled = True
+        self._worker.exception()
+
+    def wait_for_round(self, limit: float) -> Ending:
+        """A file of another format has no rounds. Without clients, only its end shows that the nodes are done."""
+        if self.growth.count_messages() or not self.growth.sizes[-1]:
+            return super().wait_for_round(limit)
+        if self.unexpected_exits:
+            return "crashed"
+        if not self._has_file_stopped(self.read_time() - self.growth.times[-1]):
+            return "writing"
+        return "finished" if self.have_clients_ended or not list_known_clients(self.project.repeatable_clients) else "stalled"
+
+    def _inject_all(self) -> None:
+        try:
+            self._worker.result()
+        finally:
+            self.cancel()
+
+    def _inject_delays(self, seconds: float) -> None:
+        """Hold each write while there are few, and then follow the plan. Its pauses would let writes pass untested."""
+        growth = self.growth
+        writes = self.delays.writes
+        changes = 0  # of the file's size, until the last hold
+        resumed_at = self.read_time()
+        deadline = resumed_at + seconds
+        for _ in self._poll(float("inf")):
+            if self._is_starting and not writes:  # a download or a job may come before the nodes
+                deadline = self.read_time() + seconds
+            self._look_for_finding()
+            waiting = self._list_waiting_nodes()
+            seconds_left = deadline - self.read_time()
+            has_stopped = not waiting and self._has_file_stopped(self.read_time() - max(resumed_at, growth.times[-1]))
+            if self._has_finding or seconds_left <= 0 or (has_stopped and not self._is_starting):
+                return
+            few = self.delays.nodes if growth.count_messages() else FEW_WRITES  # the plan is made for rounds
+            misses_writes = self.lease.problem or len(growth.sizes) > changes + 2 * self.delays.nodes
+            if not self._is_starting and (len(writes) >= few or misses_writes):
+                super()._inject_delays(seconds_left)
+                return
+            if waiting:
+                size = self.lease.size
+                write = Write(waiting[0], growth.count_open_messages())
+                resumed_at = self._delay_write(write.node, min(choose_first_hold(len(writes)), round(seconds_left, 2)))
+                if self.plan[-1].kind != "pause" and self._has_grown(size):
+                    writes.append(write)
+                changes = len(growth.sizes)
+            elif self.lease.waiting:
+                self.lease.send_request("take")
+
+    def _wait_for_lease(self) -> None:
+        for _ in self._poll(STALL_SECONDS):
+            self._list_waiting_nodes()
+            if self.lease.size is not None or self.lease.problem:
+                return
+
+    def _has_grown(self, size: int | None) -> bool:
+        """Return whether the nodes that were let go have closed the file again, and left it larger than `size`."""
+        self._wait_for_lease()
+        return (self.lease.size or 0) > (size or 0)
+
+    def _confirm_writers(self, first: int, second: int) -> tuple[float, bool]:
+        """Unless both nodes have written before, see what each one does with the file."""
+        if {first, second} <= {write.node for write in self.delays.writes}:
+            return super()._confirm_writers(first, second)
+        are_writers = self._release_alone(second) and self._release_alone(first)
+        return self.read_time(), are_writers
+
+    def _release_alone(self, node: int) -> bool:
+        """Let a node open the file while the others that wait are paused. Return whether it has written."""
+        others = set(self._list_waiting_nodes()) - {node}
+        size = self.lease.size
+        pauses = [self._add_fault("pause", other, STALL_SECONDS) for other in others]
+        for pause in pauses:
+            self._begin(pause)
+        self.lease.send_request("take")
+        has_written = self._has_grown(size)
+        for pause in pauses:
+            self._end(pause)
+        for _ in self._poll(STALL_SECONDS):  # a pause interrupts an `open`, which then begins again
+            if others.issubset(self._list_waiting_nodes()) or self.lease.size is None:
+                break
+        return has_written
