@@ -118,6 +118,11 @@ class ChaosRun:
         self.growth = FileGrowth(self.project.output, self.read_time())
 
     @property
+    def nodes(self) -> Sequence[Service]:
+        """The nodes that the indexes in the plan refer to."""
+        return self.project.nodes
+
+    @property
     def only_pauses(self) -> bool:
         """Whether every planned fault is a pause."""
         return all(fault.kind == "pause" for fault in self.plan)
@@ -350,7 +355,7 @@ class ChaosRun:
 
     def _choose_targets(self, fault: PlannedFault) -> tuple[Service, ...]:
         """Return the services that a fault affects, without those that this run has already taken down."""
-        services = self.project.nodes
+        services = self.nodes
         roles: dict[str, int] = {}
         if fault.kind == "client":
             services = self.project.repeatable_clients
@@ -439,6 +444,7 @@ class ChaosRun:
         planned = {service.name for service in (*self.project.nodes, *self.project.repeatable_clients)}
         services = [observed for observed in self.engine.observe(self.project) if observed.service in planned]
         self._pids = {observed.service: observed.pid for observed in services}
+        self._pids.update(pair for observed in services for pair in observed.replica_pids)
         clients = [observed for observed in services if observed.role == "client"]
         controls_clients = self.controls_clients
         self._running_clients = {each.service for each in clients if each.state not in EXITED_STATES}

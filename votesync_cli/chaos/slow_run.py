@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import takewhile
 from typing import NamedTuple
 
@@ -64,6 +64,11 @@ class SlowRun(ChaosRun):
     _checked_signs: set[str] = field(default_factory=set)
 
     @property
+    def nodes(self) -> Sequence[Service]:
+        """The nodes, with each replica as one of its own."""
+        return list_replicas(self.project.nodes)
+
+    @property
     def only_pauses(self) -> bool:
         """True, because a delayed write is a pause to the program."""
         return True
@@ -107,7 +112,7 @@ class SlowRun(ChaosRun):
         """Add the writes that were tested, and what was left out."""
         writes = [] if self.lease.is_ineffective else self.delays.writes
         writers = {write.node for write in writes}
-        others = [node.display_name for index, node in enumerate(self.project.nodes) if index not in writers]
+        others = [node.display_name for index, node in enumerate(self.nodes) if index not in writers]
         gaps = []
         if self.lease.problem or not (writes or self.two_writers):
             gaps.append(f"{'Later writes' if writes else 'Writes'} were not tested. {self._explain_untested_writes()}")
@@ -127,7 +132,7 @@ class SlowRun(ChaosRun):
             tested=self._count_tested_faults(),
             minimum=1,
             delays_writes=True,
-            required_delays=len(self.project.nodes),
+            required_delays=len(self.nodes),
             tested_writes=len(writes),
             tested_writers=len(writers),
             gaps=gaps,
@@ -196,7 +201,7 @@ class SlowRun(ChaosRun):
         self.print_news()
         if any(set(family).isdisjoint(self._pids.values()) for family in self.lease.waiting):
             self._check_services()  # a node may have started since the last check
-        indexes = {self._pids.get(node.name): index for index, node in enumerate(self.project.nodes)}
+        indexes = {self._pids.get(node.name): index for index, node in enumerate(self.nodes)}
         return list(dict.fromkeys(indexes[pid] for family in self.lease.waiting for pid in family if pid in indexes))
 
     def _has_file_stopped(self, quiet_seconds: float) -> bool:
@@ -248,7 +253,7 @@ class SlowRun(ChaosRun):
     def _delay_write(self, node: int, seconds: float) -> float:
         """Hold a node inside its `open` for so long, or until another node comes. Return the time from which it could go on."""
         fault = self._add_fault(SLOW_KIND, node, seconds)
-        first = self.project.nodes[node]
+        first = self.nodes[node]
         active = ActiveFault((first,), self.read_time(), now_mono(), f"hold a write of {first.display_name}")
         self._active[fault.number] = active
         self._print_fault(active.begun, f"{active.title}, for up to {seconds:g} s")
@@ -262,7 +267,7 @@ class SlowRun(ChaosRun):
             self.lease.send_request("take")
             return now
         other = next(index for index in waiting if index != node)
-        second = self.project.nodes[other]
+        second = self.nodes[other]
         text = self._describe_two_writers(first, second)
         lines = [*self._quote_output(first), *self._quote_output(second)]  # both are still held
         resumed_at, are_writers = self._confirm_writers(node, other)
@@ -294,6 +299,15 @@ class SlowRun(ChaosRun):
         """Return the last lines that a node has printed, each with its name."""
         lines = [escape_codes(line).strip() for line in last_lines(self.engine, self.project, node.name, 5 * _QUOTED_LINES)]
         return [(node.display_name, printable_text(line.encode())) for line in lines if line][-_QUOTED_LINES:]
+
+
+def list_replicas(nodes: Iterable[Service]) -> list[Service]:
+    """Return a service for each container of these nodes, by the name under which an engine finds it."""
+    return [
+        replace(node, name=f"{node.name}#{number}") if node.replicas > 1 else node
+        for node in nodes
+        for number in range(1, node.replicas + 1)
+    ]
 
 
 def _list_signs(report: Report) -> set[str]:

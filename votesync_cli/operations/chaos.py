@@ -21,7 +21,7 @@ from votesync_cli.chaos.plan import draw_chaos_plan, without_roles
 from votesync_cli.chaos.results import MIN_MESSAGES, ChaosResult, find_inconclusive_reasons, timeline_table
 from votesync_cli.chaos.run import ChaosRun, write_json_lines
 from votesync_cli.chaos.slow_plan import SLOW_KIND, SlowPlan, draw_delays
-from votesync_cli.chaos.slow_run import SlowRun
+from votesync_cli.chaos.slow_run import SlowRun, list_replicas
 from votesync_cli.cluster.deploy.fault_hints import name_active_faults
 from votesync_cli.cluster.deploy.readiness import agreed_leader
 from votesync_cli.cluster.engines import context
@@ -232,7 +232,8 @@ def _create_slow_run(kind: type[_SlowRunT], engine: Engine, project: ComposeProj
         return check_run(find_project_evidence(project, engine), CheckOptions(saves="never")).report
 
     record, is_brief = _choose_outputs(project, settings)
-    delays = SlowPlan(len(project.nodes), draw_delays(settings.seed, len(project.nodes)))
+    nodes = len(list_replicas(project.nodes))
+    delays = SlowPlan(nodes, draw_delays(settings.seed, nodes))
     lease = Lease(engine, project)
     return kind(engine, project, (), record, settings.seconds, is_brief, delays=delays, lease=lease, check_run=check_now)
 

@@ -104,6 +104,7 @@ class ServiceState:
     restarts: int = 0
     is_address_assumed: bool = False  # the port of `client_address` is neither declared nor seen in use
     has_lost_port: bool = False  # the node is stopped, and its port for clients now leads to a copy of the project
+    replica_pids: tuple[tuple[str, int], ...] = ()  # if it has several containers: `SERVICE#NUMBER` and the pid of each
     may_finish: bool = False  # the project declares its file, so a node that exits with 0 has done its work
 
     @property

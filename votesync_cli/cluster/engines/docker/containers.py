@@ -54,7 +54,12 @@ class ContainerFinder:
         self._ids.setdefault(project.name, {})[name] = [container_id]
 
     def find_replicas(self, project: ComposeProject, name: str) -> list[Summary]:
-        """Return our containers of a service, to act on them. While its only container exists, that takes no list."""
+        """Return our containers of a service, to act on them. While its only container exists, that takes no list.
+
+        The name `SERVICE#NUMBER` selects one replica.
+        """
+        if "#" in name:
+            return [each for each in self.list_ours(project, [name.partition("#")[0]]) if labels.name_replica(each) == name]
         with self._first_list_lock:  # the services are often asked in parallel
             if project.name not in self._ids:
                 return self.list_by_service(project).get(name, [])

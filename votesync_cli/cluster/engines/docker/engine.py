@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextvars import copy_context
+from dataclasses import replace
 from functools import partial
 from itertools import chain
 from pathlib import Path
@@ -450,7 +451,11 @@ class DockerEngine(Engine, Containers, Processes):
         network = labels.network_name(project)
         facts = read_container_facts(inspected, replicas=len(replicas), network=network, network_ids=network_ids, mounts=mounts)
         hashes = chain(self._find_compose_hashes(project, name), self._confirm_hash(project, summary)) if asks_compose else ()
-        return parse_container_state(project, inspected, facts, reachable=reachable, compose_hashes=hashes)
+        state = parse_container_state(project, inspected, facts, reachable=reachable, compose_hashes=hashes)
+        if not (state and replicas[1:]):
+            return state
+        pids = [(labels.name_replica(each), self._api.inspect_container(each["Id"])["State"]["Pid"]) for each in replicas]
+        return replace(state, replica_pids=tuple(pids))
 
     def logs(
         self,

@@ -198,6 +198,11 @@ def names_own_image(summary: Mapping[str, Any]) -> bool:
     return bool(digest) and digest in {summary.get("ImageID"), (summary.get("ImageManifestDescriptor") or {}).get("digest")}
 
 
+def name_replica(summary: Mapping[str, Any]) -> str:
+    """Return the name that tells a container from the others of its service."""
+    return f"{labelled_service(summary)}#{summary['Labels'].get(NUMBER)}"
+
+
 def choose_replica(summaries: Iterable[Mapping[str, Any]], *, prefers_failed: bool = False) -> Mapping[str, Any]:
     """Return the container that stands for a service: one that runs, then the one with the lowest number, then the newest.
 
