@@ -35,7 +35,9 @@ def run_project(project):
         try:
             words = ["chaos", "--kinds", "slow", "--fresh", "--json"]
             done = python("-m", "votesync_cli", *words, code=None, cwd=directory, timeout=900)
-            assert done.stdout, done.stderr
+            if not done.stdout:
+                print(f"{project}: no verdict\n{done.stderr}", flush=True)
+                return False
             started = read_first_start(name)
         finally:
             wipe(name)

@@ -7,11 +7,13 @@ from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field
 
+from votesync_cli.advice import format_command
 from votesync_cli.chaos.run import list_known_clients
 from votesync_cli.chaos.slow_plan import FEW_WRITES, Write, choose_first_hold
 from votesync_cli.chaos.slow_run import SlowRun
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, make_directory
 from votesync_cli.debug_log import suppress_and_log
+from votesync_cli.errors import CommandFailed
 from votesync_cli.evidence.reading.stall import STALL_SECONDS
 from votesync_cli.system import treat_termination_as_interrupt
 from votesync_cli.verify.run_facts import Ending
@@ -61,6 +63,11 @@ class FreshRun(SlowRun):
             self._worker.result()
         finally:
             self.cancel()
+        if self.unexpected_exits and self.project.declared_file and not self.growth.sizes[-1]:  # the empty file may be why
+            raise CommandFailed(
+                f"Before the first write, {'; '.join(self.unexpected_exits.values())}.",
+                f"See {format_command('tail --no-follow')}. The nodes have to be able to start with an empty file.",
+            )
 
     def _inject_delays(self, seconds: float) -> None:
         """Hold each write while there are few, and then follow the plan. Its pauses would let writes pass untested."""
@@ -86,7 +93,8 @@ class FreshRun(SlowRun):
             if waiting:
                 size = self.lease.size
                 write = Write(waiting[0], growth.count_open_messages())
-                resumed_at = self._delay_write(write.node, min(choose_first_hold(len(writes)), round(seconds_left, 2)))
+                hold = choose_first_hold(len(writes), self.delays.nodes)
+                resumed_at = self._delay_write(write.node, min(hold, round(seconds_left, 2)))
                 if self.plan[-1].kind != "pause" and self._has_grown(size):
                     writes.append(write)
                 changes = len(growth.sizes)

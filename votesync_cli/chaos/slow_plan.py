@@ -12,8 +12,9 @@ from random import Random
 from typing import Literal, NamedTuple
 
 SLOW_KIND = "slow"
-FEW_WRITES = 24
+FEW_WRITES = 24  # which a fresh run holds before it follows the plan
 _FIRST_WRITE_S = 2.0
+_BRIEF_WRITE_S = 0.05
 _LONG_S = 6.0  # outlasts a timeout of five seconds
 _SHORT_WRITE_S = 0.25
 _SHORT_PAUSE_S = 0.6
@@ -66,9 +67,14 @@ def draw_delays(seed: int, nodes: int) -> list[Delay]:
     return delays
 
 
-def choose_first_hold(count: int) -> float:
-    """Return for how long a fresh run holds a write that follows `count` others."""
-    return _FIRST_WRITE_S
+def choose_first_hold(count: int, nodes: int) -> float:
+    """Return for how long a fresh run holds a write that follows `count` others.
+
+    Long holds make all nodes queue up, which hides a mistake that needs an idle node. So later ones have brief ones between.
+    """
+    if count == 2 * nodes:
+        return _LONG_S
+    return _FIRST_WRITE_S if count < nodes or count % (nodes + 1) == nodes - 1 else _BRIEF_WRITE_S
 
 
 @dataclass(slots=True)

@@ -107,7 +107,7 @@ def test_a_lock_passes_without_enter_lines_and_no_two_delays_overlap(tmp_path):
 def test_a_file_that_stays_open_gets_only_pauses(tmp_path):
     *delays, verdict = run_slow_test(tmp_path, "open file", code=3)
     assert {delay["fault"] for delay in delays} == {"pause one"}
-    assert "Writes were not tested" in verdict["outcome_sentence"]
+    assert verdict["outcome_sentence"].startswith("The writes were not tested.")
     assert verdict["explanation"][0] == verdict["facts"]["chaos"]["gaps"][0]
     assert verdict["explanation"][0].endswith("let them open it for each write, and close it afterwards.")
 
@@ -145,10 +145,11 @@ for number in range(3):
     ],
 )
 def test_a_fresh_test_judges_the_few_writes_of_nodes_that_exit(tmp_path, monkeypatch, style, first_mode, code, words):
-    monkeypatch.setattr(slow_plan, "_FIRST_WRITE_S", 0.5)
+    for name in "_FIRST_WRITE_S", "_LONG_S":
+        monkeypatch.setattr(slow_plan, name, 0.5)
     (tmp_path / "node.py").write_text(FEW_WRITES, "utf-8")
     (tmp_path / ".env").write_text("VOTESYNC_OUTPUT=shared_data/output.txt\n", "utf-8")
-    variables = {"SHARED_DIR": "/shared", "STYLE": style, "FIRST_MODE": first_mode}
+    variables = {"PEERS": VARIABLES["PEERS"], "SHARED_DIR": "/shared", "STYLE": style, "FIRST_MODE": first_mode}
     node = {"build": ".", "command": ["python3", "node.py"], "volumes": ["./shared_data:/shared"]}
     services = {name: node | {"environment": variables | {"ID": index}} for index, name in enumerate("ab")}
     (tmp_path / "compose.yml").write_text(json.dumps({"services": services}), "utf-8")

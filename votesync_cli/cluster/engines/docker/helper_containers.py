@@ -77,6 +77,8 @@ def run_lease_container(api: Any, project: ComposeProject, isolation: Isolation,
             "UsernsMode": HOST_USER_NAMESPACE if isolation.remaps_users else "",
             "SecurityOpt": [SELINUX_DISABLED] if isolation.selinux else [],
             "CapAdd": ["LEASE", "DAC_OVERRIDE"],  # to read a private file; DAC_READ_SEARCH would reach beyond the mount
+            # It has to run between one node's `close` and the next one's `open`. A rootless engine may have no CPU controller.
+            "CpuShares": 0 if isolation.rootless else 65536,
             "Mounts": [mount],
             "LogConfig": {"Type": "none"},
         },
