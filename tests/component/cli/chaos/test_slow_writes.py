@@ -14,6 +14,8 @@ from tests.support.waiting import LIMIT, until
 from votesync_cli.chaos import slow_plan
 from votesync_cli.chaos.lease import Lease
 from votesync_cli.cluster.engines.local.engine import LocalEngine
+from votesync_cli.verify.answers import Question
+from votesync_cli.verify.outcome import read_conclusion
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has leases")
 VARIABLES = {"BIND": "0.0.0.0", "PORT": "5000", "CLUSTER_PORT": "6000", "SHARED_DIR": "/shared", "PEERS": "0=a:6000,1=b:6000"}
@@ -137,27 +139,29 @@ for number in range(3):
 
 
 @pytest.mark.parametrize(
-    ("style", "first_mode", "code", "words"),
+    ("style", "first_mode", "reply", "words"),
     [
-        pytest.param("lock", "w", 0, "in 6 tested writes of 2 nodes, no second node", id="all nodes empty the file"),
-        pytest.param("lock", "a", 0, "in 6 tested writes of 2 nodes, no second node", id="all nodes create the file"),
-        pytest.param("no lock", "w", 3, "opened the file for writing too", id="no lock"),
+        pytest.param("lock", "w", "yes", "in 6 tested writes of 2 nodes, no second node", id="all nodes empty the file"),
+        pytest.param("lock", "a", "yes", "in 6 tested writes of 2 nodes, no second node", id="all nodes create the file"),
+        pytest.param("no lock", "w", "probably not", "opened the file for writing too", id="no lock"),
     ],
 )
-def test_a_fresh_test_judges_the_few_writes_of_nodes_that_exit(tmp_path, monkeypatch, style, first_mode, code, words):
+def test_a_fresh_test_judges_the_few_writes_of_nodes_that_exit(tmp_path, monkeypatch, style, first_mode, reply, words):
     for name in "_FIRST_WRITE_S", "_LONG_S":
         monkeypatch.setattr(slow_plan, name, 0.5)
     (tmp_path / "node.py").write_text(FEW_WRITES, "utf-8")
-    (tmp_path / ".env").write_text("VOTESYNC_OUTPUT=shared_data/output.txt\n", "utf-8")
     variables = {"PEERS": VARIABLES["PEERS"], "SHARED_DIR": "/shared", "STYLE": style, "FIRST_MODE": first_mode}
     node = {"build": ".", "command": ["python3", "node.py"], "volumes": ["./shared_data:/shared"]}
     services = {name: node | {"environment": variables | {"ID": index}} for index, name in enumerate("ab")}
     (tmp_path / "compose.yml").write_text(json.dumps({"services": services}), "utf-8")
-    try:
-        done = votesync(tmp_path, "chaos", "--kinds", "slow", "--fresh", "--engine", "local", "--json", code=code)
+    try:  # the exit code is for the format, since the local engine runs no project that declares its file
+        done = votesync(tmp_path, "chaos", "--kinds", "slow", "--fresh", "--engine", "local", "--json", code=1)
     finally:
         votesync(tmp_path, "down")
-    assert words in json.loads(done.stdout.splitlines()[-1])["outcome_sentence"]
+    answers = read_conclusion(json.loads(done.stdout.splitlines()[-1])).answers
+    (writers,) = (each for each in answers if each.question is Question.WRITERS)
+    assert writers.answer == reply
+    assert words in writers.evidence
 
 
 @pytest.mark.parametrize(("option", "code"), [("--dry-run", 0), ("--nodes=3", 2), ("--kinds=partition", 1)])
