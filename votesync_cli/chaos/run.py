@@ -21,7 +21,7 @@ from votesync_cli.chaos.news import ChaosNews
 from votesync_cli.chaos.plan import TARGET_ROLES, PlannedFault, fault_requests, schedule_table, select_targets, starts_and_ends
 from votesync_cli.chaos.results import MIN_MESSAGES, FaultRecord
 from votesync_cli.cluster.deploy.failures import describe_signal
-from votesync_cli.cluster.engines.base import EXITED_STATES, Engine
+from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, ServiceState
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.engines.polling import poll_for, query_in_parallel
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, write_file
@@ -438,19 +438,22 @@ class ChaosRun:
             stream.write(json.dumps(outcome.to_json(), ensure_ascii=False) + "\n")
         chown_to_invoking_user(log)
 
+    def _note_states(self, services: Sequence[ServiceState], *, are_restarted: bool) -> None:
+        """Note the processes of the services, and which have ended for good."""
+        self._pids = {name: pid for each in services for name, pid in each.replica_pids or [(each.service, each.pid)]}
+        clients = {each.service for each in services if each.role == "client"}
+        ended = {each.service for each in services if each.state in EXITED_STATES}
+        self._running_clients = clients - ended
+        self.have_nodes_ended = not are_restarted and ended.issuperset(node.name for node in self.project.nodes)
+        self.have_clients_ended = not (are_restarted or self._running_clients) if clients else self.have_nodes_ended
+
     def _check_services(self) -> None:
         """Restart clients that have finished or died; record nodes that exited unexpectedly."""
         # Other services were added by an `up` during the run, and another `up` may remove them.
         planned = {service.name for service in (*self.project.nodes, *self.project.repeatable_clients)}
         services = [observed for observed in self.engine.observe(self.project) if observed.service in planned]
-        self._pids = {observed.service: observed.pid for observed in services}
-        self._pids.update(pair for observed in services for pair in observed.replica_pids)
-        clients = [observed for observed in services if observed.role == "client"]
         controls_clients = self.controls_clients
-        self._running_clients = {each.service for each in clients if each.state not in EXITED_STATES}
-        ended = {each.service for each in services if each.state in EXITED_STATES}
-        self.have_nodes_ended = not controls_clients and ended.issuperset(node.name for node in self.project.nodes)
-        self.have_clients_ended = not (controls_clients or self._running_clients) if clients else self.have_nodes_ended
+        self._note_states(services, are_restarted=controls_clients)
         for observed in services:
             if observed.state not in EXITED_STATES or observed.service in self._down:
                 continue

@@ -1,3 +1,4 @@
+"""A node of Lamport's queue."""
 import random
 import socket
 import sys

@@ -1,3 +1,4 @@
+"""A peer of Ricart-Agrawala."""
 import json
 import os
 import random

@@ -1,3 +1,4 @@
+"""Grants the lock over HTTP."""
 import threading
 from collections import deque
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer

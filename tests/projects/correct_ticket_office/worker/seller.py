@@ -1,3 +1,4 @@
+"""Numbers tickets under the lock."""
 import os
 import random
 import socket

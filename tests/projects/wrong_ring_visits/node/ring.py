@@ -1,3 +1,4 @@
+"""A node of a token ring."""
 import argparse
 import queue
 import random
