@@ -10,6 +10,7 @@ import hashlib
 import json
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -17,15 +18,19 @@ import tempfile
 import textwrap
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
-from functools import partial
+from contextlib import contextmanager, suppress
+from functools import cached_property, partial
 from pathlib import Path
 from threading import Event
 from typing import Any, NamedTuple
 
 import yaml
 
+from votesync_cli.cluster.project.compose.sources import find_sources
+from votesync_cli.cluster.project.declared_file import read_declared_file
+from votesync_cli.cluster.project.services import OUTPUT_VARIABLE
 from votesync_cli.cluster.project.spec import BASE_IMAGE_VARIABLE, DEFAULT_BASE_IMAGE
+from votesync_cli.errors import VotesyncError
 from votesync_cli.lab.classroom.folders import NotGraded, describe_files, prepare_copy
 from votesync_cli.lab.classroom.grading import NOT_GRADED, grade_class
 from votesync_cli.programs import end_process, find_compose
@@ -88,7 +93,6 @@ class Project:
     def __init__(self, folder: Path, name: str, stop: Event, transcript: list[str]) -> None:
         self.folder = folder
         self.name = name
-        self.output = folder / "shared_data" / "output.txt"
         self.stop = stop
         self.transcript = transcript
         self.other_services: list[str] = []  # votesync gives them no role, so this script has started them
@@ -96,6 +100,17 @@ class Project:
         self.environment.pop("COMPOSE_FILE", None)
         # votesync's own containers run this image, one with the host's processes in view. So `.env` must not choose it.
         self.environment[BASE_IMAGE_VARIABLE] = os.environ.get(BASE_IMAGE_VARIABLE) or DEFAULT_BASE_IMAGE
+
+    @cached_property
+    def declared_file(self) -> Path | None:
+        """The file that the teacher's environment names, or else the submission's `.env`. It lies inside the project."""
+        with suppress(VotesyncError):  # `up` refuses the project for the same reason, and that is reported
+            return read_declared_file(find_sources(self.folder / COMPOSE_FILES[0], self.environment))
+        return None
+
+    @property
+    def output(self) -> Path:
+        return self.declared_file or self.folder / "shared_data" / "output.txt"
 
     def run(
         self, command: list[str], title: str, seconds: float = COMMAND_SECONDS, is_done: Callable[[], bool] = lambda: False
@@ -237,13 +252,15 @@ def start_project(project: Project) -> Result | None:
 def await_run(project: Project, options: argparse.Namespace) -> list[Service]:
     """Wait until the run is complete or has stopped, and return its clients. Raises: NotGraded, OSError."""
     began = time.time()
-    rows = map(json.loads, project.run_votesync("ps --json").stdout.splitlines())
+    rows = list(map(json.loads, project.run_votesync("ps --json").stdout.splitlines()))
+    nodes = {row["service"] for row in rows if row["role"] == "node"}
     names = {*project.other_services, *(row["service"] for row in rows if row["role"] == "client")}
 
     def list_clients() -> list[Service]:
         services = inspect_services(project.name)
-        if all(service.exit_code is not None for service in services):  # whichever were the clients, they have ended
-            return services
+        senders = [service for service in services if service.name in nodes or not project.declared_file]
+        if all(service.exit_code is not None for service in senders):  # whichever were the clients, they have ended
+            return senders
         return [service for service in services if service.name in names]
 
     def is_over() -> bool:
@@ -335,7 +352,9 @@ def summarize_calm_run(
     conclusion = judge_row(summary, required, [client for client in clients if client.name in others], None, idle_seconds)
     sentence = f"{conclusion.sentence} {summary['older_lines']}".strip()
     details = [*list_details(rows, conclusion.outcome), *filter(None, [summary["older_lines"]])]
-    run = Result(conclusion.outcome.value, sentence, summary["blocks"], details, "", conclusion.heading, conclusion.answers)
+    file = RunFacts.from_json(summary["facts"]).file
+    count = file.unread_lines if file.has_own_format else summary["blocks"]
+    run = Result(conclusion.outcome.value, sentence, count, details, "", conclusion.heading, conclusion.answers)
     if conclusion.outcome in PASSES and not (required or clients):
         doubt = "No service is known to be a client, so without --messages it is unknown whether all messages were sent."
         return run._replace(outcome=COMPLETION_UNKNOWN, sentence=f"{doubt} {sentence}", details=[doubt, *details])
@@ -443,7 +462,8 @@ def format_feedback(verdict: Result) -> str:
     start = [f"Outcome: {verdict.outcome}", f"{verdict.heading}." if verdict.heading else "", *format_answers(failed)]
     end = format_answers(each for each in verdict.answers if each not in failed)
     details = wrap_texts(verdict.details if verdict.answers else [verdict.sentence, *verdict.details])
-    repetition = ["transcript.txt has the full output. To repeat the run in your project:", f"  {verdict.commands}"]
+    setting = f"export {OUTPUT_VARIABLE}={shlex.quote(file)}; " if (file := os.environ.get(OUTPUT_VARIABLE)) else ""
+    repetition = ["transcript.txt has the full output. To repeat the run in your project:", f"  {setting}{verdict.commands}"]
     repetition = repetition if verdict.commands else []
     room = max(MIN_DETAIL_LINES, FEEDBACK_LINES - len(start) - len(end) - len(repetition))
     if len(details) > room:
@@ -463,7 +483,7 @@ def list_mounted_paths(project: Project) -> Iterator[Path]:
 
 
 def prepare_files(project: Project, copy: Path) -> None:
-    """Let a container of any user write to what it mounts of the copy. Empty an output.txt, as nodes may need one."""
+    """Let a container of any user write to what it mounts of the copy. Empty the shared file, as nodes may need one."""
     output = Path(os.path.realpath(project.output))
     for path in output.parent, *list_mounted_paths(project):
         if not path.is_relative_to(copy):

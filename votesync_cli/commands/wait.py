@@ -87,6 +87,8 @@ def wait(global_options: GlobalOptions, timeout: TimeoutOption = None, idle: Idl
             )
         summary = client_summary(clients, last_output, are_ours=not nodes and project.own_clients == project.clients)
         running = sum(client.state not in EXITED_STATES for client in clients)
+        if nodes and not failed:
+            return replace(summary, page=("All nodes have finished.",))
         if clients and not running:
             return summary
         rest = f", with {plural(running, 'client')} still running" if running else ""

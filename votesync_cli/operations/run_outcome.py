@@ -157,7 +157,6 @@ def gather_facts(report: Report, run_evidence: RunEvidence) -> RunFacts:
     problems = dict.fromkeys(note.problem for note in report.findings if note.is_about_run)
     have_nodes_finished = have_all_nodes_finished(services)
     state = RunState(
-        have_nodes_finished=have_nodes_finished,
         finished_clients=[each.service for each in clients if has_finished(each) and (each.ended_at or inf) > began_at],
         running_clients=[each.service for each in clients if not (has_ended(each) or have_nodes_finished)],
         stopped_clients=[each.service for each in clients if each.exit_code and not has_crashed(each)],
@@ -166,6 +165,8 @@ def gather_facts(report: Report, run_evidence: RunEvidence) -> RunFacts:
         is_past=run_evidence.has_recorded_services,
         problems=[problem for problem in problems if problem not in ("", FILE_HAS_STOPPED)],
         unanswered=report.unanswered,
+        needs_no_clients=run_evidence.has_declared_file and not clients,
+        have_nodes_finished=have_nodes_finished,
     )
     untested_code = describe_untested_code(report, run_evidence)
     return RunFacts(summarize_file(report), state, untested_code=untested_code, has_failed_start=bool(report.failed_start))

@@ -162,14 +162,22 @@ def _check_end_of_chaos(facts: RunFacts, chaos: ChaosFacts) -> Findings:
         yield Finding(Reply.PROBABLY_NOT, text, Severity.UNFINISHED)
     elif _has_file_stopped(facts, chaos):
         yield _check_stop(facts, chaos)
+    elif chaos.ending == "stalled" and _may_be_done(facts, chaos):
+        yield Finding(Reply.NOT_TESTED, "the file has stopped growing. If the nodes had more to write, the run hangs")
     elif is_within_round:
         yield Finding(Reply.NOT_TESTED, "chaos has stopped the clients within a round", Severity.UNFINISHED)
 
 
 def _has_file_stopped(facts: RunFacts, chaos: ChaosFacts) -> bool:
     """Return whether the file, or some client's part of it, has stopped although it is not known to be whole."""
-    is_whole = _has_all_messages(facts) or facts.file.most_messages == chaos.calm_messages
+    is_whole = _has_all_messages(facts) or facts.file.most_messages == chaos.calm_messages or _may_be_done(facts, chaos)
     return (chaos.ending == "stalled" or bool(chaos.lagging_clients)) and (facts.file.has_open_round or not is_whole)
+
+
+def _may_be_done(facts: RunFacts, chaos: ChaosFacts) -> bool:
+    """Return whether nothing says that the nodes of a declared file have more to write. They need not exit."""
+    is_short = facts.file.most_messages < max(1, facts.expected_messages or 0, chaos.calm_messages or 0)
+    return not is_short and (facts.file.has_own_format or facts.state.needs_no_clients)
 
 
 def _check_stop(facts: RunFacts, chaos: ChaosFacts) -> Finding:

@@ -70,6 +70,7 @@ class RunState(NamedTuple):
     unanswered: int = 0
     stalled_seconds: float = 0.0  # for how long the file has not grown, if that is a long time
     is_past: bool = False  # this is the state in which the run was recorded
+    needs_no_clients: bool = False  # the file is declared, and the project has no clients
     have_nodes_finished: bool = False  # the file is declared, and all nodes have exited with 0
 
 

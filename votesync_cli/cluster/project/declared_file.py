@@ -9,17 +9,19 @@ from collections.abc import Sequence
 from itertools import chain, islice
 from pathlib import Path
 
-from node_runtime.file_system import file_size, find_relative_path, is_inside
+from node_runtime.file_system import find_relative_path, is_inside
 from node_runtime.protocol.layout import STATE_DIR_NAME
 from votesync_cli.cluster.project.compose.sources import ComposeSources
-from votesync_cli.cluster.project.scripts import list_named_scripts
+from votesync_cli.cluster.project.project_files import HISTORY_DIR
+from votesync_cli.cluster.project.scripts import SCRIPT_SUFFIXES
 from votesync_cli.cluster.project.services import OUTPUT_VARIABLE, Service
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import UsageError
 
+EXAMPLE_LINE = f"{OUTPUT_VARIABLE}=data/visits.log"
+IGNORED_NOTE = f"{OUTPUT_VARIABLE} is ignored: it is only for nodes of your own in a hand-written compose file."
 _MAX_SEARCHED = 1000  # entries of a mounted directory
 _MAX_SHOWN = 5
-_SOURCE_SUFFIXES = frozenset({".py", ".pyc", ".pl", ".js", ".go", ".java", ".c", ".sh", ".md", ".yml", ".yaml"})
 
 
 def read_declared_file(sources: ComposeSources) -> Path | None:
@@ -45,34 +47,34 @@ def read_declared_file(sources: ComposeSources) -> Path | None:
     raise UsageError(f"{OUTPUT_VARIABLE} is {text!r}, which {problem}.", hint)
 
 
-def list_likely_files(services: Sequence[Service], directory: Path) -> list[Path]:
-    """Return the files of the project that several containers can write, and that may be their shared file, the newest first.
+def list_likely_files(services: Sequence[Service], directory: Path, since: float = 0.0) -> list[Path]:
+    """Return the files of the project that may be the shared one, the newest first. This guess is only shown.
 
-    Such a file is mounted on its own, or was changed after the compose file and is no script. The guess is only shown.
+    Several containers can write such a file, and it was changed `since` that Unix time. In a mount that has the source too, it
+    has to be newer than the compose file.
     """
     counts = Counter[Path]()
     for service in services:
         counts.update(dict.fromkeys((mount.source for mount in service.volumes if not mount.read_only), service.replicas))
-    mounts = [path for path, count in counts.items() if count > 1 and is_inside(path, directory)]
-    named = {each.host_path(script) for each in services for script in list_named_scripts(each.command, each.working_dir)}
-    since = max((path.stat().st_mtime for path in directory.glob("*compose*.y*ml") if path.is_file()), default=0)
-    times = {}
-    for mount in mounts:
+    edited_at = max((path.stat().st_mtime for path in directory.glob("*compose*.y*ml") if path.is_file()), default=0.0)
+    times: dict[Path, float] = {}
+    for mount in (path for path, count in counts.items() if count > 1):
         with suppress_and_log(OSError):  # a container may keep its files private
-            for path in islice(chain([mount], mount.glob("[!.]*"), mount.glob("[!.]*/[!.]*")), _MAX_SEARCHED):
-                is_data = path not in named and path.suffix not in _SOURCE_SUFFIXES and path.is_file()
-                if (
-                    is_data
-                    and is_inside(path, directory)
-                    and (path == mount or (file_size(path) and path.stat().st_mtime > since))
-                ):
-                    times[path] = path.stat().st_mtime
+            paths = list(islice(chain([mount], mount.glob("[!.]*"), mount.glob("[!.]*/[!.]*")), _MAX_SEARCHED))
+            earliest = max(since, edited_at) if any(map(_is_source, paths)) else since
+            files = [path for path in paths if path.is_file() and is_inside(path, directory) and not _is_source(path)]
+            files = [path for path in files if path.parent.name.partition("-")[0] != HISTORY_DIR]
+            times |= {path: time for path in files if (time := path.stat().st_mtime) > earliest}
     return sorted(times, key=lambda path: (-times[path], path))[:_MAX_SHOWN]
+
+
+def _is_source(path: Path) -> bool:
+    return path.suffix in (*SCRIPT_SUFFIXES, ".pl", ".pyc", ".c", ".yml", ".yaml")
 
 
 def advise_on_declaring(files: Sequence[Path], directory: Path) -> str:
     """Return how to declare one of these files, with a line for each. Without any, return the form of the line."""
-    names = [Path(find_relative_path(path, directory) or path).as_posix() for path in files]
-    lines = [f"\n  {OUTPUT_VARIABLE}={shlex.quote(name)}" for name in names or ["data/visits.log"]]
-    line = "one of these lines" if names[1:] else "this line" if names else "a line like this, with its path in the project,"
-    return f"To name the file that your nodes share, add {line} to .env:{''.join(lines)}"
+    names = [Path(find_relative_path(os.path.realpath(path), directory) or path).as_posix() for path in files]
+    lines = [f"{OUTPUT_VARIABLE}={shlex.quote(name)}" for name in names] or [EXAMPLE_LINE]
+    which = {0: "a line like this, with its path in the project,", 1: "this line"}.get(len(files), "one of these lines")
+    return "\n  ".join([f"To name the file that your nodes share, add {which} to .env:", *lines])

@@ -22,6 +22,7 @@ from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.file import authorship, read_project_name, read_text
 from votesync_cli.cluster.project.compose.missing_nodes import NoNodeService
 from votesync_cli.cluster.project.compose.sources import FILE_NAMES, ComposeSources, find_sources
+from votesync_cli.cluster.project.declared_file import IGNORED_NOTE, advise_on_declaring, list_likely_files
 from votesync_cli.cluster.project.node_source import PACKAGE
 from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.same_entry import is_same_entry
@@ -77,6 +78,8 @@ def find_evidence_source(
             raise
         log_suppressed_error()
         return _describe_unread_project(error, sources, read_project_name(sources, global_options.project), usual_file)
+    if sources.environment.get(OUTPUT_VARIABLE) and not project.declared_file:
+        print_note(IGNORED_NOTE)
     if problem := _find_missing_shared_dir(project):
         if needs_votes or not usual_file.is_file() or not _may_write(project, usual_file):
             raise problem
@@ -194,21 +197,17 @@ def _is_unrelated_to_votesync(path: Path) -> bool:
 def _find_missing_shared_dir(project: ComposeProject) -> UsageError | None:
     """Return the error for nodes that do not mount the directory of the shared file, as a hand-written file may have it."""
     node = project.nodes[0]
-    if (
-        project.declared_file
-        or node.shared_dir is not None
-        or any(is_same_entry(mount.source, project.shared_dir) for mount in node.volumes)
-    ):
+    if project.declared_file or node.shared_dir or any(is_same_entry(each.source, project.shared_dir) for each in node.volumes):
         return None
     if project.is_partly_read:
         return UsageError(
             f"The volumes of {node.name} are unknown, because only Compose can read all of {project.file.name}.",
             f"That takes Compose 2 or newer, and a file that {format_compose_command('config')} accepts.",
         )
-    return UsageError(
-        f"The shared file of {node.name} is in no directory of this machine.",
-        f"Mount one at its SHARED_DIR under `volumes`, such as ./{SHARED_DIR_NAME}:/shared.",
-    )
+    hint = f"Mount one at its SHARED_DIR under `volumes`, such as ./{SHARED_DIR_NAME}:/shared."
+    if project.node_kind.is_hand_written:
+        hint += f"\n{advise_on_declaring(list_likely_files(project.nodes, project.directory), project.directory)}"
+    return UsageError(f"The shared file of {node.name} is in no directory of this machine.", hint)
 
 
 def _may_write(project: ComposeProject, file: Path) -> bool:

@@ -36,6 +36,8 @@ def advise_on_missing_output(project: ComposeProject, *, is_running: bool) -> st
     if project.leaves_clients_to_compose:
         others = describe_other_services(project.other_services)
         hint = f"{format_command('up')} starts no client here. {others} {DECLARE_CLIENT_HINT}\n{hint}"
+    if project.node_kind.is_hand_written and not project.declared_file:
+        hint += f"\n{advise_on_declaring(_list_written_files(project), project.directory)}"
     return hint if is_running else f"If the nodes do not run, {format_command('up')} starts them. {hint}"
 
 
@@ -90,12 +92,19 @@ def describe_other_files(project: ComposeProject, since: float = 0.0) -> str:
             if not _KEPT_FILE.match(path.name) and path.is_file() and path.stat().st_mtime >= since:
                 with path.open("rb") as file:
                     found += [shorten_path(path)] if _BLOCK.search(file.read(_SEARCHED_BYTES)) else []
-    if not found:
-        likely = list_likely_files(project.nodes, project.directory) if project.node_kind.is_hand_written else []
-        likely = [path for path in likely if file_size(path) and not _KEPT_FILE.match(path.name)]
-        return advise_on_declaring(likely, project.directory) if likely else ""
+    likely = _list_written_files(project, since)
+    advice = advise_on_declaring(likely, project.directory) if likely else ""
+    if not found:  # beside an empty file of the right name, another one is probably a log
+        return "" if os.path.exists(output) else advice
     command = format_command_line(f"verify {quote_word(found[0])}")
-    return f"There are messages in {', '.join(found[:5])}. To check {'the first' if found[1:] else 'them'}: {command}"
+    text = f"There are messages in {', '.join(found[:5])}. To check {'the first' if found[1:] else 'them'}: {command}"
+    return f"{text}\n{advice}".rstrip()
+
+
+def _list_written_files(project: ComposeProject, since: float = 0.0) -> list[Path]:
+    """Return the files that the nodes may write in place of the project's, if the user can declare one of them."""
+    likely = list_likely_files(project.nodes, project.directory, since) if project.node_kind.is_hand_written else []
+    return [path for path in likely if file_size(path) and not _KEPT_FILE.match(path.name)]
 
 
 def _describe_place(project: ComposeProject) -> str:

@@ -255,11 +255,8 @@ def _is_stalled(pause: Pause) -> bool:
         return pause.seconds >= STALL_SECONDS and not pause.has_failures and bool(pause.services)
     if pause.is_past and not pause.file.exists():  # it may have been too large to be recorded
         return False
-    return (
-        pause.seconds >= IDLE_SECONDS
-        and not have_all_nodes_finished(pause.services)
-        and any(map(is_running_client, pause.services))
-    )
+    may_grow = any(map(is_running_client, pause.services)) and not have_all_nodes_finished(pause.services)
+    return pause.seconds >= IDLE_SECONDS and may_grow
 
 
 def _describe_stalled_services(pause: Pause) -> list[Note]:
@@ -307,10 +304,8 @@ def _list_known_obstacles(pause: Pause, running: Sequence[ServiceState]) -> list
         return []
     sentences = list(filter(None, map(not_working_reason, running)))
     sentences += [f"{each.service} is not in the project's network." for each in running if each.container_facts.is_cut_off]
-    return [
-        *sentences,
-        *describe_differing_mounts(pause.project.services if pause.project and not pause.project.declared_file else ()),
-    ]
+    guessed = pause.project.services if pause.project and not pause.project.declared_file else ()
+    return [*sentences, *describe_differing_mounts(guessed)]
 
 
 def _has_written(pause: Pause) -> bool:

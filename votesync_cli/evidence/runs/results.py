@@ -131,6 +131,8 @@ def _run_facts(run: Run) -> Iterator[tuple[str, str]]:
             yield name, f"{store.iso_time(moment)}{remark}"
     if run.continues:
         yield "continues", f"the output.txt of run {run.continues}"
+    if run.declared_file:
+        yield "file", f"{run.declared_file}, recorded as {OUTPUT_FILE}"
     if run.messages is not None:
         yield "messages", f"{run.messages:,} in {run.rounds or 0:,} rounds"
 

@@ -119,9 +119,9 @@ class RoundReader:
             'To keep earlier messages, a node has to open the file for appending: in Python with "a", not "w".'
         )
 
-    def explain_form(self, now: float, *, is_last: bool) -> str:
+    def explain_form(self, now: float, *, is_last: bool, is_declared: bool = False) -> str:
         """Return a note if the form of the file keeps messages out of the table; only once. `now` is in seconds."""
-        if self._has_explained_form or self._has_failed:
+        if self._has_explained_form or self._has_failed or (is_declared and not self._writers):  # it may have any format
             return ""
         self._lacks_rounds_since = min(self._lacks_rounds_since, now) if self._file.lacks_rounds else math.inf
         if self._file.unreadable_line is not None:

@@ -118,6 +118,8 @@ def print_output(
     display: DisplayOptions,
     take_news: TakeRunNews,
     has_caught_up: HasCaughtUp = lambda: True,
+    *,
+    is_declared: bool,
 ) -> None:
     """Print the selected lines of the nodes, whose ids `nodes` has by service, the rounds of their file, and the news."""
     selection = display.selection
@@ -147,7 +149,7 @@ def print_output(
         items = _add_rounds(batches, nodes, rounds, has_caught_up)
         sources = [
             lambda _: filter(None, [rounds.explain_overwriting()]),
-            lambda is_last: filter(None, [rounds.explain_form(time.monotonic(), is_last=is_last)]),
+            lambda is_last: filter(None, [rounds.explain_form(time.monotonic(), is_last=is_last, is_declared=is_declared)]),
             lambda is_last: take_news(is_last, rounds.has_waiting_rounds),
         ]
     last = None if hides_lines else display.last_lines

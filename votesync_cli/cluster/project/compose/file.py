@@ -32,6 +32,7 @@ from votesync_cli.cluster.project.compose.validation import (
     find_hand_written_problems,
 )
 from votesync_cli.cluster.project.compose.variables import UnsetVariable, substitute_variables
+from votesync_cli.cluster.project.declared_file import IGNORED_NOTE
 from votesync_cli.cluster.project.node_source import hash_files, read_source
 from votesync_cli.cluster.project.old_versions import add_version_guard
 from votesync_cli.cluster.project.services import (
@@ -280,7 +281,7 @@ def _build_project(
     services.sort(key=lambda service: (_ROLES.index(service.role), service.id))
     notes, start_notes = list_notes(services, roles.others, roles.dependencies, ignored, roles.declared_file)
     if environment.get(OUTPUT_VARIABLE) and not roles.declared_file:
-        notes.append(f"{OUTPUT_VARIABLE} is ignored: it is only for nodes of your own in a hand-written compose file.")
+        notes.append(IGNORED_NOTE)
     return ComposeProject(
         name=name,
         directory=sources.directory,
@@ -309,9 +310,7 @@ def _check_project(source: ComposeDocument, name: str, roles: Roles) -> tuple[Co
     """Raise the first error of a project. For unlinked nodes of the user's, return its `start_obstacle` and its `warnings`."""
     check_nodes(source, roles.services)
     if not roles.kind.has_admin_socket:
-        problems = find_hand_written_problems(
-            source, name, roles.services, roles.others, has_declared_file=bool(roles.declared_file)
-        )
+        problems = find_hand_written_problems(source, name, roles.services, roles.others, roles.declared_file)
         return find_start_obstacle(source, roles.services, problems, roles.unread), problems.warnings
     check_services(source, roles.services, roles.others)
     return None, ()

@@ -1,0 +1,217 @@
+"""VOTESYNC_OUTPUT: who the nodes are, what is refused, what a fresh start touches, and the verdict on any format."""
+
+import json
+import os
+import runpy
+from threading import Event
+
+import pytest
+import yaml
+
+from tests.support.cli import ROOT, votesync
+from tests.support.printing_nodes import open_nodes
+from tests.support.verify_builders import file_of
+from votesync_cli.cluster.engines.docker.labels import NUMBER, choose_replica
+from votesync_cli.cluster.engines.open_ports import OpenPorts, find_missing_port
+from votesync_cli.cluster.project import removal
+from votesync_cli.cluster.project.compose.file import load
+from votesync_cli.cluster.project.compose.sources import find_sources
+from votesync_cli.cluster.project.declared_file import IGNORED_NOTE
+from votesync_cli.errors import UsageError
+from votesync_cli.evidence.runs import recorder
+from votesync_cli.operations.saving import create_service_files
+from votesync_cli.verify.outcome import decide_outcome
+from votesync_cli.verify.run_facts import ChaosFacts, RunFacts
+
+WRITER = {"image": "peer", "volumes": ["./data:/data"]}
+NODES = {"a": WRITER, "b": WRITER}
+
+
+def write_project(directory, services=NODES, name="data/visits.log"):
+    (directory / "data").mkdir(exist_ok=True)
+    (directory / "compose.yml").write_text(yaml.safe_dump({"services": services}), "utf-8")
+    (directory / ".env").write_text(f"VOTESYNC_OUTPUT={name}\n", "utf-8")
+
+
+def read(directory, *args, **options):
+    write_project(directory, *args, **options)
+    return load(find_sources(directory / "compose.yml", {}))
+
+
+def list_user_files(directory):
+    paths = [path for path in directory.rglob("*") if ".votesync" not in path.relative_to(directory).parts]
+    return {path: (path.stat().st_ino, path.is_file() and path.read_bytes()) for path in paths}
+
+
+@pytest.fixture
+def lab(tmp_path, monkeypatch):
+    write_project(tmp_path)
+    return open_nodes(tmp_path, monkeypatch)
+
+
+def verify(lab, *words, code=0):
+    return json.loads(votesync(lab.project.directory, "verify", "--json", *words, code=code).stdout.splitlines()[-1])
+
+
+@pytest.mark.parametrize(
+    ("service", "role"),
+    [
+        ({"image": "x", "volumes": [".:/app"]}, "node"),
+        ({"image": "x", "volumes": ["./data/visits.log:/log"]}, "node"),
+        ({**WRITER, "deploy": {"replicas": 3}}, "node"),
+        ({**WRITER, "environment": {"ID": "first", "PEERS": "a,b"}}, "node"),
+        ({**WRITER, "x-votesync": {"role": "client"}}, "client"),
+        ({"image": "peer", "environment": {"ID": "7", "PEERS": "a,b"}}, "client"),
+        ({"image": "x", "volumes": ["./data:/data:ro"]}, None),
+        ({"image": "x", "volumes": [".:/app", "./data:/app/data:ro"]}, None),
+    ],
+)
+def test_the_services_that_can_write_the_file_are_the_nodes(tmp_path, service, role):
+    project = read(tmp_path, NODES | {"c": service})
+    assert {each.name: each.role for each in project.services} == {"a": "node", "b": "node"} | ({"c": role} if role else {})
+    assert project.output == tmp_path / "data" / "visits.log"
+    assert not project.warnings
+
+
+def test_one_service_with_replicas_is_a_cluster_that_only_compose_starts(tmp_path):
+    project = read(tmp_path, {"a": {**WRITER, "scale": 4}})
+    assert project.describe_services() == "4 nodes"
+    assert project.start_obstacle.is_left_to_compose
+
+
+def test_a_replica_that_has_finished_does_not_hide_one_that_has_failed():
+    replicas = [{"State": "exited", "Status": f"Exited ({n}) 1 second ago", "Labels": {NUMBER: str(n + 1)}} for n in (0, 1)]
+    assert choose_replica(replicas, prefers_failed=True) is replicas[1]
+
+
+@pytest.mark.parametrize(
+    ("name", "problem"),
+    [
+        ("../visits.log", "leads out of the project"),
+        ("data/out/visits.log", "leads out of the project"),
+        ("data", "is a directory"),
+        ("compose.yml", "votesync itself needs"),
+        (".env", "votesync itself needs"),
+        (".votesync/x", "votesync itself needs"),
+        ("logs/visits.log", "no service can write logs/visits.log"),
+    ],
+)
+def test_any_other_path_is_refused(tmp_path, name, problem):
+    (tmp_path / "lab" / "data").mkdir(parents=True)
+    (tmp_path / "lab" / "data" / "out").symlink_to(tmp_path)
+    with pytest.raises(UsageError, match=problem):
+        read(tmp_path / "lab", name=name)
+
+
+def test_built_in_nodes_ignore_the_variable_and_say_so(tmp_path):
+    votesync(tmp_path, "generate")
+    project = load(find_sources(next(tmp_path.glob("compose.yml")), {"VOTESYNC_OUTPUT": "../x"}))
+    assert project.output == tmp_path / "shared_data" / "output.txt"
+    assert IGNORED_NOTE in project.notes
+
+
+def test_only_a_node_that_a_client_needs_has_to_listen(tmp_path):
+    project = read(tmp_path, NODES | {"c": {"image": "peer", "depends_on": ["b"]}})
+    ports = OpenPorts(frozenset(), 5000, is_declared=False, scope="container")
+    assert [find_missing_port(project, node, ports) is None for node in project.nodes] == [True, False]
+
+
+def test_a_fresh_start_and_its_rollback_touch_only_the_content_of_the_file(tmp_path):
+    node = {"image": "x", "volumes": [".:/shared"], "environment": {"ID": "0", "PEERS": "a", "DATA_DIR": "/shared/data"}}
+    project = read(tmp_path, {"a": node, "b": node}, name="log")
+    (tmp_path / "history").mkdir()
+    for name in "log", "output.txt", "history/client_0.jsonl", "data/state":
+        (tmp_path / name).write_bytes(b"old\n")
+    before = list_user_files(tmp_path)
+    create_service_files(project)
+    moves = removal.plan_fresh_start(project)
+    removal.start_fresh(project, moves)
+    removal.remove_journals(project)
+    removal.remove_markers(project)
+    assert list_user_files(tmp_path) == before | {project.output: (before[project.output][0], b"")}
+    assert [path.read_bytes() for path in project.state_dir.glob("old-*/log")] == [b"old\n"]
+    assert removal.undo_fresh_start(project, moves)
+    assert list_user_files(tmp_path) == before
+
+
+def test_a_fresh_start_does_not_empty_another_name_of_the_file(tmp_path):
+    project = read(tmp_path)
+    project.output.write_bytes(b"old\n")
+    os.link(project.output, tmp_path / "saved")
+    removal.start_fresh(project, removal.plan_fresh_start(project))
+    assert (project.output.read_bytes(), (tmp_path / "saved").read_bytes()) == (b"", b"old\n")
+
+
+def test_a_missing_file_that_is_mounted_on_its_own_becomes_no_directory(tmp_path):
+    project = read(tmp_path, {"a": {"image": "x", "volumes": ["./logs/a.txt:/a.txt"]}}, name="logs/a.txt")
+    create_service_files(project)
+    assert project.output.read_bytes() == b""
+
+
+@pytest.mark.parametrize("text", [b"a\nb\nc\n", b"a\nb\nc", b"Container 3\nMensagem de 3\nContainer 3\n", b"a\r\n\0\n###\n"])
+def test_a_format_of_the_users_is_no_mistake_also_after_down(lab, text):
+    lab.project.output.write_bytes(text)
+    lab.change_all(state="exited", exit_code=0, may_finish=True)
+    assert "All nodes have finished." in lab.run("wait")
+    assert "No mistake found in 3 lines, whose order is not tested." in lab.run("verify", is_terminal=True)
+    assert "table" not in lab.run("tail", "--no-follow", is_terminal=True)
+    running = verify(lab)
+    recorder.finish_run(lab, lab.project)
+    lab.services.clear()
+    (lab.project.directory / ".env").unlink()
+    for row in running, verify(lab, "--run", "latest"):
+        assert (row["outcome"], row["failed"]) == ("order-not-tested", [])
+        assert [each["answer"] for each in row["answers"]] == ["yes", *["not tested"] * 4]
+
+
+def test_every_rule_applies_to_the_assignments_format(lab):
+    lab.project.output.write_bytes(file_of([[(0, "0", 200, "1"), (1, "1", 100, "1")]]) + b"hello\n")
+    assert verify(lab, code=1)["failed"] == ["framing", "order"]
+
+
+def test_wait_fails_if_a_node_has(lab):
+    lab.change_all(state="exited", exit_code=0, may_finish=True)
+    lab.end(1, 3)
+    assert "b failed with exit code 3" in lab.run("wait", code=1)
+
+
+@pytest.mark.parametrize(
+    ("ending", "writes", "calm", "outcome"),
+    [
+        ("finished", 12, None, "no-mistake"),
+        ("stalled", 12, None, "no-mistake"),
+        ("stalled", 12, 20, "not-finished"),
+        ("stalled", 2, None, "not-tested"),
+    ],
+)
+def test_the_slow_test_passes_nodes_that_need_not_exit(lab, ending, writes, calm, outcome):
+    lab.project.output.write_bytes(b"line\n" * 12)
+    chaos = ChaosFacts(ending, "delay", writes, minimum=10, required_delays=5, tested_writes=writes, delays_writes=True)
+    facts = RunFacts.from_json(verify(lab)["facts"])._replace(chaos=chaos._replace(calm_messages=calm))
+    assert decide_outcome(facts).outcome == outcome
+
+
+@pytest.mark.parametrize("folder", ["shared_data", "dados"])
+@pytest.mark.parametrize("keys", [{}, {"x-votesync": {"role": "node"}}])
+def test_the_line_that_a_refusal_prints_is_accepted(tmp_path, folder, keys):
+    node = {"image": "x", "volumes": [f"./{folder}:/app/out", "./node.py:/node.py"], **keys}
+    write_project(tmp_path, {"a": node, "b": node}, name="")
+    (tmp_path / folder).mkdir()
+    for name in f"{folder}/a saida.txt", "node.py":
+        (tmp_path / name).write_bytes(b"one\n")
+    refusal = votesync(tmp_path, "verify", "--engine", "local", code=3 if folder == "shared_data" else 2)
+    (line,) = (line for line in refusal.stderr.splitlines() if "VOTESYNC_OUTPUT=" in line)
+    (tmp_path / ".env").write_text(line, "utf-8")
+    assert "has 1 line in a format of your own" in votesync(tmp_path, "verify", "--engine", "local").stdout
+
+
+@pytest.mark.parametrize(
+    ("name", "teachers", "expected"),
+    [("data/a", None, "data/a"), ("data/a", "data/b", "data/b"), ("../a", None, "shared_data/output.txt")],
+)
+def test_the_script_for_a_class_uses_a_declared_file_only_inside_the_project(tmp_path, monkeypatch, name, teachers, expected):
+    write_project(tmp_path, name=name)
+    if teachers:
+        monkeypatch.setenv("VOTESYNC_OUTPUT", teachers)
+    project = runpy.run_path(str(ROOT / "examples/check_projects.py"))["Project"](tmp_path, "lab", Event(), [])
+    assert project.output == tmp_path / expected
