@@ -35,8 +35,6 @@ from votesync_cli.views.steps import show_steps
 
 REQUEST_TIMEOUT = 30.0  # seconds for starting a Python process next to a client
 _SIGNAL_OUTCOMES = {137: "was killed", 143: "was stopped"}  # by exit code
-_IDLE_FILE = "the file to stop growing"  # what is awaited if no client is known
-_ENDING_NODES = "the nodes to exit (if they never do, add --idle 5)"
 
 TimeoutOption = Annotated[
     float | None,
@@ -125,7 +123,6 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float, idle
 
     Raises: CommandFailed if one does not exist; TimedOut; OSError.
     """
-    awaited = _ENDING_NODES if idle is None else _IDLE_FILE
     waiting = -1  # the number of running clients that was last reported
     reported: set[str] = set()
     has_looked_again = False
@@ -139,10 +136,8 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float, idle
         clients = _find_clients(project, observed)
         running = [client for client in clients if client.state not in EXITED_STATES]
         has_exit_codes = has_looked_again or all(client.exit_code is not None for client in clients)
-        is_over = bool(clients) and not running and has_exit_codes
-        if _list_ended_nodes(project, observed):
-            is_over = True
-        elif is_over:
+        is_over = any([_list_ended_nodes(project, observed), clients and not running and has_exit_codes])
+        if is_over:
             _await_late_write(watch, observed, deadline)
         elif idle is not None:
             size = _measure_file(engine, project)
@@ -156,7 +151,7 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float, idle
                 print_note(untested)
             return clients
         has_looked_again = not running  # the exit code of a process is known a moment after its end
-        activity = f"Waiting for {f'{len(running)} of {len(clients)} clients' if clients else awaited}"
+        activity = f"Waiting for {f'{len(running)} of {len(clients)} clients' if clients else _name_end(idle)}"
         can_count = is_showing_steps() and not engine.hosts
         if can_count and (count := growth.count_messages()) is not None:
             activity += f"; the file has {plural(count, 'message')}"
@@ -171,7 +166,7 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float, idle
         reported = idle_reasons
     for statement in watch.take_news(observed, time.time(), is_last=True):
         print_progress(str(statement))
-    raise _timeout_error(project, running, awaited, [*sorted(idle_reasons), *watch.summarize(observed, time.time())], watch)
+    raise _timeout_error(project, running, _name_end(idle), [*sorted(idle_reasons), *watch.summarize(observed, time.time())], watch)
 
 
 def _find_clients(project: ComposeProject, observed: Sequence[ServiceState]) -> list[ServiceState]:
@@ -183,6 +178,11 @@ def _find_clients(project: ComposeProject, observed: Sequence[ServiceState]) -> 
     if missing or not observed:
         raise no_such_service_error(project, (missing or project.nodes)[0].name)
     return [seen[client.name] for client in project.clients]
+
+
+def _name_end(idle: float | None) -> str:
+    """Return what is awaited if no client is known."""
+    return "the nodes to exit (if they never do, add --idle 5)" if idle is None else "the file to stop growing"
 
 
 def _list_ended_nodes(project: ComposeProject, observed: Sequence[ServiceState]) -> list[ServiceState]:

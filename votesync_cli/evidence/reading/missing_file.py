@@ -92,7 +92,7 @@ def describe_other_files(project: ComposeProject, since: float = 0.0) -> str:
             if not _KEPT_FILE.match(path.name) and path.is_file() and path.stat().st_mtime >= since:
                 with path.open("rb") as file:
                     found += [shorten_path(path)] if _BLOCK.search(file.read(_SEARCHED_BYTES)) else []
-    likely = _list_written_files(project, since)
+    likely = [path for path in _list_written_files(project, since) if not found or shorten_path(path) in found]
     advice = advise_on_declaring(likely, project.directory) if likely else ""
     if not found:  # beside an empty file of the right name, another one is probably a log
         return "" if os.path.exists(output) else advice

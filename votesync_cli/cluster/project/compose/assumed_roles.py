@@ -59,15 +59,17 @@ def assume_roles(
     needed = graph.drop_condition(JOINED).list_needed(assumed, among=names)
     if not sources.is_composed:
         assumed |= {name: services[name] for name in writers if name not in assumed}
-    images = {node.image for node in nodes if declared_file}
     rest = [service for service in undeclared if service.name not in (*writers, *needed)]
-    assumed |= {service.name: service for service in rest if service.image in images or _is_built(source, service.name)}
+    assumed |= _choose_clients(source, rest, nodes if declared_file else ())
     obstacles += _list_obstacles(source, assumed, unread)
     return {name: replace(service, has_assumed_role=True, owns_data_dir=False) for name, service in assumed.items()}
 
 
-def _is_built(source: ComposeDocument, name: str) -> bool:
-    return bool(source.merge_service(name, {"build": True}).get("build"))
+def _choose_clients(source: ComposeDocument, services: Sequence[Service], nodes: Sequence[Service]) -> dict[str, Service]:
+    """Return the services that the project builds, or that have the image of one of these nodes."""
+    images = {node.image for node in nodes}
+    built = {each.name for each in services if source.merge_service(each.name, {"build": True}).get("build")}
+    return {each.name: each for each in services if each.name in built or each.image in images}
 
 
 def _list_obstacles(
