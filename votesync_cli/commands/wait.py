@@ -166,7 +166,9 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float, idle
         reported = idle_reasons
     for statement in watch.take_news(observed, time.time(), is_last=True):
         print_progress(str(statement))
-    raise _timeout_error(project, running, _name_end(idle), [*sorted(idle_reasons), *watch.summarize(observed, time.time())], watch)
+    raise _timeout_error(
+        project, running, _name_end(idle), [*sorted(idle_reasons), *watch.summarize(observed, time.time())], watch
+    )
 
 
 def _find_clients(project: ComposeProject, observed: Sequence[ServiceState]) -> list[ServiceState]:

@@ -98,7 +98,7 @@ def describe_other_files(project: ComposeProject, since: float = 0.0) -> str:
         return "" if os.path.exists(output) else advice
     command = format_command_line(f"verify {quote_word(found[0])}")
     text = f"There are messages in {', '.join(found[:5])}. To check {'the first' if found[1:] else 'them'}: {command}"
-    return f"{text}\n{advice}".rstrip()
+    return f"{advice}\n{text}".lstrip()
 
 
 def _list_written_files(project: ComposeProject, since: float = 0.0) -> list[Path]:

@@ -161,9 +161,10 @@ def test_the_built_in_node_and_graded_ones_need_it(lab, options):
 
 def test_a_file_with_another_name_is_named_with_a_command_that_works(lab):
     lab.project.output.with_name("node.log").write_bytes(b"Container 1 has started\n")
-    assert "node.log" not in lab.run("verify", code=3)
+    assert "There are messages" not in lab.run("verify", code=3)
     lab.project.output.with_name("o resultado.txt").write_bytes(rounds(0, 1).encode())
     sentence, _, command = lab.run("verify", code=3).partition(" To check them: votesync ")
+    assert "node.log" not in sentence
     assert sentence.endswith("There are messages in shared_data/o resultado.txt.")
     assert "(2 blocks in 2 rounds)" in lab.run(*shlex.split(command))
 
