@@ -12,7 +12,6 @@ from pathlib import Path
 from node_runtime.file_system import find_relative_path, is_inside
 from node_runtime.protocol.layout import STATE_DIR_NAME
 from votesync_cli.cluster.project.compose.sources import ComposeSources
-from votesync_cli.cluster.project.project_files import HISTORY_DIR
 from votesync_cli.cluster.project.scripts import SCRIPT_SUFFIXES
 from votesync_cli.cluster.project.services import OUTPUT_VARIABLE, Service
 from votesync_cli.debug_log import suppress_and_log
@@ -63,7 +62,6 @@ def list_likely_files(services: Sequence[Service], directory: Path, since: float
             paths = list(islice(chain([mount], mount.glob("[!.]*"), mount.glob("[!.]*/[!.]*")), _MAX_SEARCHED))
             earliest = max(since, edited_at) if any(map(_is_source, paths)) else since
             files = [path for path in paths if path.is_file() and is_inside(path, directory) and not _is_source(path)]
-            files = [path for path in files if path.parent.name.partition("-")[0] != HISTORY_DIR]
             times |= {path: time for path in files if (time := path.stat().st_mtime) > earliest}
     return sorted(times, key=lambda path: (-times[path], path))[:_MAX_SHOWN]
 

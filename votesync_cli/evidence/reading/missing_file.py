@@ -9,6 +9,7 @@ from pathlib import Path
 from node_runtime.file_system import file_size
 from votesync_cli.advice import format_command, format_command_line, quote_word
 from votesync_cli.cluster.project.declared_file import advise_on_declaring, list_likely_files
+from votesync_cli.cluster.project.project_files import HISTORY_DIR
 from votesync_cli.cluster.project.services import DECLARE_CLIENT_HINT, ComposeProject, describe_other_services
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.evidence.runs import store
@@ -104,6 +105,7 @@ def describe_other_files(project: ComposeProject, since: float = 0.0) -> str:
 def _list_written_files(project: ComposeProject, since: float = 0.0) -> list[Path]:
     """Return the files that the nodes may write in place of the project's, if the user can declare one of them."""
     likely = list_likely_files(project.nodes, project.directory, since) if project.node_kind.is_hand_written else []
+    likely = [path for path in likely if path.parent.name.partition("-")[0] != HISTORY_DIR]
     return [path for path in likely if file_size(path) and not _KEPT_FILE.match(path.name)]
 
 
