@@ -390,7 +390,7 @@ def _save_verdict(run: ChaosRun, run_evidence: RunEvidence, result: ChaosResult,
 
 def _stop_clients(run: ChaosRun, ending: Ending) -> None:
     """Stop the clients, unless they were stopped before the check, or are meant to go on."""
-    if run.stops_clients(ending) and not run.controls_clients:
+    if run.project.clients and run.stops_clients(ending) and not run.controls_clients:
         run.print_step("Stopping the clients. The nodes keep running.")
         problems = evaluation.stop_clients(run.engine, run.project, run.stop_grace)
         show_status_line("")

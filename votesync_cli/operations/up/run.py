@@ -86,8 +86,8 @@ class UpRun:
     def start_services(self, old_compose: str | None) -> Sequence[NodeStatus] | None:
         """Start the nodes, and the clients once those are ready. Return the status of the nodes, if they were waited for."""
         backend = self._backend
-        change = backend.change_services(self._options, old_compose, self.undo_on_failure())
-        with self.file_watch.record_starts(), change, contextlib.ExitStack() as watching:
+        watching = contextlib.ExitStack()
+        with self.file_watch.record_starts(), backend.change_services(self._options, old_compose, self._undo_after(watching)):
             backend.prepare_engine()
             client_steps = backend.list_client_steps()
             self._watch_file([step for step in backend.steps if step not in client_steps])
@@ -128,6 +128,12 @@ class UpRun:
                 self._undo()
                 raise
             raise self._handle_interruption() from None
+
+    @contextlib.contextmanager
+    def _undo_after(self, watching: contextlib.ExitStack) -> Iterator[None]:
+        """Like `undo_on_failure`, but the watcher ends first, since it may have paused a node."""
+        with self.undo_on_failure(), watching:
+            yield
 
     def _handle_interruption(self) -> Interrupted:
         """Roll back after Ctrl-C, and return an error that says what runs now."""

@@ -1,6 +1,8 @@
 """examples/check_projects.py gives `no-mistake` only with evidence that the run was complete, and one verdict on both runs."""
 
 import runpy
+import sys
+from threading import Event
 
 import pytest
 
@@ -173,3 +175,19 @@ def test_a_long_error_keeps_its_beginning_and_its_end_within_20_lines():
     lines = SCRIPT["format_feedback"](Result("does-not-build", error, commands="votesync up --fresh")).splitlines()
     assert len(lines) == 20
     assert {"The build has failed.", "No such package.", "  votesync up --fresh"} <= set(lines)
+
+
+@pytest.mark.parametrize(("of_teacher", "image"), [("", "python:3.12-slim"), ("teachers", "teachers")])
+def test_a_submission_does_not_choose_the_image_that_holds_the_lease(tmp_path, monkeypatch, of_teacher, image):
+    monkeypatch.setenv("VOTESYNC_BASE_IMAGE", of_teacher)
+    if not of_teacher:
+        monkeypatch.delenv("VOTESYNC_BASE_IMAGE")
+    (tmp_path / ".env").write_text("VOTESYNC_BASE_IMAGE=students\n", "utf-8")
+    project = SCRIPT["Project"](tmp_path, "class", Event(), [])
+    program = (
+        "from votesync_cli.cluster.engines.context import read_project; from votesync_cli.global_options import GlobalOptions;"
+        "print(read_project(GlobalOptions()).python_image)"
+    )
+    node = "{image: any, volumes: ['./shared_data:/shared']}"
+    (tmp_path / "compose.yml").write_text(f"services: {{a: {node}, b: {node}}}", "utf-8")
+    assert project.run([sys.executable, "-c", program], "").stdout.strip() == image
