@@ -43,7 +43,7 @@ POLL_SECONDS = 0.5
 FAILED = 1  # this and the next two are exit codes of votesync
 ENVIRONMENT = 4
 TIMED_OUT = 124
-FEEDBACK_LINES = 20
+FEEDBACK_LINES = 30
 FEEDBACK_WIDTH = 120
 MIN_DETAIL_LINES = 3
 COMPLETION_UNKNOWN = "completion-unknown"
@@ -283,7 +283,8 @@ def judge_row(
         crashed=[*facts.state.crashed, *(client.name for client in clients if client.exit_code)],
     )
     file = facts.file
-    if calm and file.has_uneven_numbers and not RunFacts.from_json(calm["facts"]).file.has_uneven_numbers:
+    has_own_gaps = file.has_uneven_numbers and not file.has_damaged_lines  # damage hides messages from the count
+    if calm and has_own_gaps and not RunFacts.from_json(calm["facts"]).file.has_uneven_numbers:
         file = file._replace(problems=[*file.problems, "a client's numbers repeat or have gaps, unlike in the calm run"])
     if calm and facts.chaos and facts.chaos.ending == "stalled":
         facts = facts._replace(chaos=facts.chaos._replace(calm_messages=RunFacts.from_json(calm["facts"]).file.most_messages))
@@ -308,7 +309,7 @@ def list_details(rows: list[Row], outcome: str) -> list[str]:
         return list(rows[-1]["signs"])
     causes = [cause["cause"] for cause in rows[-1]["causes"]]  # the other violations may follow from the first one
     mistakes = RunFacts.from_json(rows[-1]["facts"]).file.broken_rules  # a difference in the format is none
-    first_cause = [cause for cause in causes if cause in mistakes][:1] or causes[:1]
+    first_cause = [cause for cause in causes if cause in mistakes][:1] or (causes[:1] if mistakes else ["complete"])
     for row in sorted(rows, key=lambda row: row.get("rule") not in first_cause):
         if example := row.get("counterexample"):
             quote = [f"  {place['line'] or ''} | {' '.join(place['text'].split())}" for place in example["places"]]

@@ -116,7 +116,7 @@ def _recall_chaos(facts: RunFacts, run_evidence: RunEvidence) -> RunFacts:
     A run that has finished under random faults is judged by its file, even if those had too little load.
     """
     rows = run_evidence.read_chaos_verdict()
-    if not (rows and facts.file.messages):
+    if not (rows and facts.file.most_messages):
         return facts
     with suppress_and_log(KeyError, TypeError):  # another version has stored no facts, or other ones
         file, state, chaos, _, expected, _ = RunFacts.from_json(rows[-1]["facts"])

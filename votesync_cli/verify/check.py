@@ -167,18 +167,25 @@ class _Checker:
             whole_lines=end.torn_line - 1,
             message_counts=tuple(self._tally.messages.values()),
             client_names=tuple(map(printable_text, self._tally.messages)),
+            first_number=self._sessions.first_number,
             malformed=self._classify_malformed_lines(),
         )
         return add_notes(report, *self._notes, *self._tally.describe_constant_times())
 
     def _classify_malformed_lines(self) -> str:
-        """Return `Report.malformed`. Without any whole message, nothing shows that the others were meant to be like it."""
+        """Return `Report.malformed`. The format of a file is the one that most of its messages have."""
         framing = self._framing
         if self._has_mixed_blocks:
             return "mixed"
+        if not framing.findings.count:
+            return ""
         if framing.has_zeros or (framing.blocks and framing.lone_headers):
             return "broken"
-        return "unread" if framing.has_unread_messages or (framing.findings.count and not framing.blocks) else ""
+        if framing.unread_messages:
+            return "unread" if framing.unread_messages >= framing.blocks else "broken"
+        if framing.blocks:
+            return "extra" if framing.has_unknown_words else ""
+        return "unread" if framing.has_unknown_words else "broken"
 
     def _list_repairs(self, size: int) -> tuple[FileRepair, ...]:
         """Return the logged repairs. Those that are shown get their lines, if they are in the first `size` bytes."""
@@ -297,7 +304,7 @@ class _Checker:
             missing = messages.describe_missing()
             if messages.shares_counter and not missing:
                 return
-        if self._framing.has_unread_messages:
+        if self._framing.unread_messages:
             return
         if missing:
             self._notes += missing

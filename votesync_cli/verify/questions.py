@@ -90,7 +90,7 @@ def check_running(facts: RunFacts) -> Findings:
     elif facts.expected_messages and _has_all_messages(facts):
         yield Finding(Reply.YES, "nothing has crashed")
     else:
-        yield Finding(Reply.NOT_TESTED, "no crash is known, but neither is a client that has finished")
+        yield Finding(Reply.NOT_TESTED, "it is not known whether any client has finished")
 
 
 def _has_all_messages(facts: RunFacts) -> bool:
@@ -208,7 +208,12 @@ def check_messages(facts: RunFacts) -> Findings:
     has_ended = not chaos or (chaos.ending in ("finished", "stalled") and not chaos.two_writers)
     if has_ended and facts.expected_messages and not _has_all_messages(facts):
         count = f"only {_count_content(file)} for" if file.unread_lines else f"{file.messages:,} of"
-        yield Finding(Reply.NO, f"the file has {count} the {facts.expected_messages:,} expected messages", Severity.UNFINISHED)
+        text = f"the file has {count} the {facts.expected_messages:,} expected messages"
+        if file.is_numbered and not facts.state.running_clients:
+            text += ". Their numbers have no gap, so the nodes may have hung while the clients went on"
+        yield Finding(Reply.NO, text, Severity.UNFINISHED)
+    if file.has_extra_text and _are_counts_uneven(facts):
+        yield Finding(Reply.PROBABLY_NOT, "a client has fewer messages, and other text may have overwritten one", Severity.SIGN)
     yield from (Finding(Reply.PROBABLY_NOT, problem, Severity.SIGN) for problem in file.problems)
     finished = len(facts.state.finished_clients)
     # A guess must not change the exit code of `chaos`.
@@ -228,6 +233,12 @@ def _has_lost_end(facts: RunFacts) -> bool:
     is_even = len(set(counts)) == 1 and len(counts) >= max(2, len(facts.state.finished_clients))
     is_whole = is_even or file.is_lossless or (facts.expected_messages and _has_all_messages(facts))
     return file.has_open_round and _is_over(facts) and not is_whole
+
+
+def _are_counts_uneven(facts: RunFacts) -> bool:
+    """Return whether some client has ended with fewer messages than another, and nothing shows that it has sent fewer."""
+    is_whole = facts.file.is_lossless or facts.file.messages == facts.expected_messages
+    return len(set(facts.file.by_client.values())) > 1 and _is_over(facts) and not is_whole
 
 
 def _count_content(file: FileFacts) -> str:
@@ -252,16 +263,20 @@ def _count_messages(facts: RunFacts) -> Finding:
     if doubt := _explain_doubtful_count(facts):
         return Finding(Reply.NOT_TESTED, f"{text}{doubt}")
     if file.is_lossless:
-        return Finding(Reply.YES, f"{text}, as in the histories")
+        return Finding(Reply.YES, f"{text}, as in the histories{' so far' if facts.state.running_clients else ''}")
     if facts.expected_messages == file.messages:
         return Finding(Reply.YES, f"{text}, as expected")
     if not file.is_numbered:
         return Finding(Reply.NOT_TESTED, f"{text}. To see a lost one, let each client send the numbers 1, 2, 3 and so on")
+    if file.first_number > 1:
+        return Finding(
+            Reply.NOT_TESTED, f"{text}. But a client begins with {file.first_number}, so earlier ones may be missing"
+        )
     if facts.chaos and facts.chaos.ending == "writing":
         return Finding(Reply.YES, f"{text}, without a gap in their numbers so far")
     if not facts.state.finished_clients or not _is_over(facts):
-        return Finding(Reply.NOT_TESTED, f"{text}. Their numbers have no gap, but later ones may be missing")
-    return Finding(Reply.YES, f"{text}, without a gap in their numbers")
+        return Finding(Reply.NOT_TESTED, f"{text}. Their numbers have no gap, but the clients may have more to send")
+    return Finding(Reply.YES, f"{text}, without a gap in their numbers. Check that they sent no more")
 
 
 def _explain_doubtful_count(facts: RunFacts) -> str:
@@ -273,6 +288,10 @@ def _explain_doubtful_count(facts: RunFacts) -> str:
         return f"{text} That is a mistake unless clients share a name, or the other services send nothing"
     if file.has_uneven_numbers:
         return ". But their numbers are not consecutive, which is a mistake if the clients are meant to count"
+    if facts.state.unanswered:
+        return ". Others were sent, and have no answer"
+    if file.is_numbered and _are_counts_uneven(facts):
+        return ". Check that some clients have really sent fewer"
     if facts.expected_messages and file.messages > facts.expected_messages:
         return f". That is more than the {facts.expected_messages:,} expected ones"
     if chaos and file.messages == chaos.calm_messages and not _has_all_messages(facts):

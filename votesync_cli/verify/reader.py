@@ -23,6 +23,7 @@ MAX_LINE = 64 * 1024
 MAX_DIGITS = 19  # of a time, before the decimal point; so many has a Unix time in nanoseconds
 _OTHER_SEPARATOR = b"?"  # in `gaps`, for a line that only resembles a separator
 LONE_HEADER = "a `Container` line without its `Mensagem` line"
+UNKNOWN_LINE = "not a block and not a separator"
 NO_TRAILING_SPACE = "the `Container` line lacks its trailing space"
 _QUOTED_BYTES = 200  # of a malformed line
 
@@ -242,7 +243,7 @@ class _Scanner:
         lines = chunk.split(b"\n")
         del lines[-1]  # chunks end with a newline
         if self._header is None and b"Container " not in chunk and _SEPARATOR_LINE not in chunk and b"Mensagem:" not in chunk:
-            yield Malformed(self.line, lines[0][:_QUOTED_BYTES], "not a block and not a separator", len(lines), chunk)
+            yield Malformed(self.line, lines[0][:_QUOTED_BYTES], UNKNOWN_LINE, len(lines), chunk)
             self.line += len(lines)
             self.offset += len(chunk)
             return
@@ -285,7 +286,7 @@ class _Scanner:
         elif not line.strip():
             yield Malformed(self.line, line[:_QUOTED_BYTES], "an empty line, which is not a block and not a separator")
         else:
-            reason = "not a block and not a separator"
+            reason = UNKNOWN_LINE
             if not line.strip(b"#"):
                 reason = f"a separator has 56 #, but this line has {len(line)}"
             yield Malformed(self.line, line[:_QUOTED_BYTES], reason)
@@ -332,7 +333,7 @@ class _Scanner:
             yield from self.take_lines(rest[:complete_size])
         torn = rest[complete_size:]
         if torn and not self._is_valid_prefix(torn):
-            yield Malformed(self.line, torn[:_QUOTED_BYTES], "not a block and not a separator")
+            yield Malformed(self.line, torn[:_QUOTED_BYTES], UNKNOWN_LINE)
             torn = b""
         if torn == _SEPARATOR_LINE:
             self._close_round(self.offset + len(torn))

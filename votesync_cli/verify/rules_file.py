@@ -24,7 +24,7 @@ from votesync_cli.verify.findings import (
     parse_number,
     printable_text,
 )
-from votesync_cli.verify.reader import LONE_HEADER, BlockBatch, FileEnd, IndexedBlock, Malformed
+from votesync_cli.verify.reader import LONE_HEADER, UNKNOWN_LINE, BlockBatch, FileEnd, IndexedBlock, Malformed
 from votesync_cli.verify.verdict import Coverage, Place
 from votesync_cli.verify.wording import NEEDS_ALL_TIMES, NEEDS_BLOCK, NEEDS_ONE_TIME, capitalize, rename_blocks
 
@@ -54,7 +54,8 @@ class FramingChecker:
         self.first_free_form: Place | None = None
         self.first_message: tuple[bytes, bytes, bytes] | None = None  # its session, time and text
         self.has_zeros = False
-        self.has_unread_messages = False  # malformed lines have messages, which no other rule sees
+        self.unread_messages = 0  # in malformed lines, so that no other rule sees them
+        self.has_unknown_words = False  # in a malformed line that is neither empty nor only a row of symbols
         self.lone_headers: list[Malformed] = []  # the first ones
         self._last: BlockBatch | None = None
 
@@ -80,7 +81,8 @@ class FramingChecker:
     def add_malformed(self, malformed: Malformed) -> None:
         """Record malformed lines as violations."""
         self.has_zeros |= b"\0" in malformed.text
-        self.has_unread_messages |= b"Mensagem" in malformed.text
+        self.unread_messages += b"Mensagem" in malformed.text
+        self.has_unknown_words |= malformed.reason == UNKNOWN_LINE and any(map(str.isalnum, printable_text(malformed.text)))
         if malformed.text == SEPARATOR.rstrip():  # one without a block before it
             self.separator_forms.add(SEPARATOR)
         if malformed.reason == LONE_HEADER and len(self.lone_headers) < _MAX_LONE_HEADERS:
@@ -258,6 +260,11 @@ class SessionOrderChecker:
     def session_count(self) -> int:
         """How many sessions there are."""
         return len(self._next_number) + len(self.unnumbered - {b""})
+
+    @property
+    def first_number(self) -> int:
+        """The highest number with which a session begins to count."""
+        return max(self._first_number.values(), default=0)
 
     def feed(self, batch: BlockBatch) -> None:
         """Compare the texts with one counter per session; on a mismatch, check each block."""

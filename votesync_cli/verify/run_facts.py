@@ -16,7 +16,7 @@ Ending = Literal["writing", "writing without rounds", "finished", "stalled", "cr
 # The values of `Report.malformed` that no format explains, each as a broken rule.
 _DAMAGE = {
     "mixed": {"one-writer": "the lines of two messages are mixed in the file"},
-    "broken": {"framing": "the file has only a part of some message"},
+    "broken": {"framing": "a message in the file is broken, or missing from its place"},
 }
 
 
@@ -42,6 +42,8 @@ class FileFacts(NamedTuple):
     has_damaged_lines: bool = False  # they break `framing`, but not because the format is another
     unread_lines: int = 0  # all lines of the file, if some messages are in another format and could not be counted
     is_numbered: bool = False  # each client has several messages, with consecutive numbers
+    first_number: int = 0  # the highest one with which a client begins
+    has_extra_text: bool = False  # between the messages, which may be a part of the format or of an overwritten message
     writer_problems: Sequence[str] = ()  # signs of two writers
     has_checked_writers: bool = False  # by the votes or the critical sections that the nodes have printed
 
@@ -153,6 +155,8 @@ def summarize_file(report: Report) -> FileFacts:
         has_damaged_lines=report.malformed in _DAMAGE,
         unread_lines=max(1, report.whole_lines) if is_unread else 0,
         is_numbered="session-order" in passed and report.blocks > report.sessions,
+        first_number=report.first_number,
+        has_extra_text=report.malformed == "extra",
         writer_problems=[problem for problem in problems if problem == MAY_OVERLAP],
         has_checked_writers="one-writer" in passed,
     )

@@ -269,7 +269,8 @@ class Report:
         client_names: The clients of `message_counts`.
         outcome_fields: What `--json` says about the outcome.
         malformed: What the lines that break `framing` show besides another format: "mixed" messages of two writers,
-            "broken" parts of messages, or "unread" messages. Otherwise it is empty.
+            "broken" messages, "unread" ones, or "extra" text between whole ones. Otherwise it is empty.
+        first_number: The highest number with which a client begins to count its messages.
     """
 
     file: str
@@ -309,6 +310,7 @@ class Report:
     client_names: tuple[str, ...] = ()
     outcome_fields: Mapping[str, Any] = field(default_factory=dict, compare=False)
     malformed: str = ""
+    first_number: int = 0
 
     def __post_init__(self) -> None:
         given = Sentences(*(getattr(self, name) for name in Sentences._fields))

@@ -107,7 +107,7 @@ def test_a_lock_passes_without_enter_lines_and_no_two_delays_overlap(tmp_path):
 def test_a_file_that_stays_open_gets_only_pauses(tmp_path):
     *delays, verdict = run_slow_test(tmp_path, "open file", code=3)
     assert {delay["fault"] for delay in delays} == {"pause one"}
-    assert "Writes were not tested" in verdict["outcome_sentence"]
+    assert verdict["heading"].startswith("The writes were not tested.")
     assert verdict["explanation"][0] == verdict["facts"]["chaos"]["gaps"][0]
     assert verdict["explanation"][0].endswith("let them open it for each write, and close it afterwards.")
 

@@ -103,6 +103,7 @@ RUNS = {
         "not-finished",
         3,
     ),
+    "a format of its own": (b"", b"node 0 wrote a line\n" * 50, {}, "order-not-tested", 1),
     "a lock prints nothing": (b"", file_of([[row] for rows in ROUNDS for row in rows]), {}, "order-not-tested", 3),
 }
 

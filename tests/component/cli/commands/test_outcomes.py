@@ -28,6 +28,7 @@ UNSORTED = file_of([ROUNDS[0][::-1]])
 WITHOUT_VOTING = file_of([[row] for rows in ROUNDS for row in rows])
 WITHOUT_SEPARATORS = GOOD.replace(b"#" * 56 + b"\n", b"")
 MIXED = re.sub(rb"(Mensagem.*\n)(Container.*\n)", rb"\2\1", GOOD, count=1)
+OVERWRITTEN = file_of(ROUNDS[:2]) + blocks(ROUNDS[2][0]) + b"ssage: 3\n" + b"#" * 56 + b"\n"
 RUNNING = {"client1": {"state": "running", "exit_code": None}}
 CRASHED = {"node1": {"state": "exited", "exit_code": 1}}
 
@@ -92,7 +93,13 @@ RUNS = {
     "empty lines": (GOOD.replace(b"#\n", b"#\n\n"), {}, 1, "no-mistake", "Only the format differs"),
     "a format of its own": (b"node 1 wrote 1\nnode 0 wrote 1\n", {}, 1, "order-not-tested", "2 lines, but only messages"),
     "two nodes write at once": (MIXED, {}, 1, "mistake", "the lines of two messages are mixed"),
-    "a message lacks its second line": (GOOD + b"Container 1 \n" + b"#" * 56 + b"\n", {}, 1, "mistake", "only a part of"),
+    "a message lacks its second line": (GOOD + b"Container 1 \n" + b"#" * 56 + b"\n", {}, 1, "mistake", "is broken"),
+    "one message lacks its first line": (GOOD.replace(b"Container 1 \n", b"", 1), {}, 1, "mistake", "is broken"),
+    "only the separators arrive": ((b"#" * 56 + b"\n") * 3, {}, 1, "mistake", "is broken"),
+    "a title above the rounds": (b"Lab 3\n" + GOOD, {}, 1, "no-mistake", "Only the format differs"),
+    "the last message is overwritten": (OVERWRITTEN, {}, 1, "possible-mistake", "may have overwritten"),
+    "one client's last message is lost": (file_of([*ROUNDS[:2], ROUNDS[2][:1]]), {}, 0, "no-mistake", "really sent fewer"),
+    "the first round is lost": (file_of(ROUNDS[1:]), {}, 0, "no-mistake", "earlier ones may be missing"),
     "one node never writes": (file_of([rows[:1] for rows in ROUNDS]), {}, 0, "possible-mistake", "messages of only 1"),
 }
 
@@ -175,7 +182,8 @@ def test_a_calm_run_without_a_mistake_leads_to_the_test_with_slow_nodes_also_aft
         "QUESTION               ANSWER      EVIDENCE",
         "Starts and runs?       yes         2 clients finished",
         "Every message, once?   yes         6 messages, 3 from each of 2 clients, without",
-        "                                   a gap in their numbers",
+        "                                   a gap in their numbers. Check that they sent",
+        "                                   no more",
         "One writer at a time?  not tested  two writers show only in the test with slow",
         "                                   nodes",
         "Earliest time first?   yes         3 rounds are sorted by timestamp",

@@ -22,7 +22,8 @@ def test_the_waiting_messages_and_the_ended_nodes_are_named(nodes, command):
     nodes.write(ROUNDS[:2], answered=2, age=1000)
     deadlock = nodes.run(command)
     assert "Message 3 of client 1, sent to node 1, has had no answer for 1" in deadlock
-    assert "Every message" not in deadlock
+    assert "Every message is" not in deadlock
+    assert "Every message, once? yes" not in deadlock
     assert "ended" not in deadlock
 
     nodes.printed["node1"] = TRACEBACK

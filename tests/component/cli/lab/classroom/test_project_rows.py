@@ -168,8 +168,8 @@ def test_the_feedback_quotes_the_mistake_and_not_an_earlier_difference_in_the_fo
     assert SCRIPT["list_details"]([*rows, totals], "mistake")[0] == "The first case: order."
 
 
-def test_a_long_error_keeps_its_beginning_and_its_end_within_20_lines():
+def test_a_long_error_keeps_its_beginning_and_its_end_within_30_lines():
     error = "\n".join(["The build has failed.", *["step " * 50] * 40, "No such package."])
     lines = SCRIPT["format_feedback"](Result("does-not-build", error, commands="votesync up --fresh")).splitlines()
-    assert len(lines) == 20
+    assert len(lines) == 30
     assert {"The build has failed.", "No such package.", "  votesync up --fresh"} <= set(lines)
