@@ -119,8 +119,10 @@ def _choose_heading(severity: Severity, answers: Sequence[Answer], facts: RunFac
         return "The run is either done or hangs"
     if outcome not in PASSES:
         return heading
-    if failed:
-        heading = "Only the format differs"
+    if failed == [Question.FORMAT]:
+        heading = (
+            "The format differs, so the messages were not tested" if facts.file.unread_lines else "Only the format differs"
+        )
     elif is_calm_lock:
         heading = "No mistake found, and there are no rounds to sort"
     elif outcome is Outcome.NO_MISTAKE and chaos:

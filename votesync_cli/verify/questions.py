@@ -17,6 +17,7 @@ from votesync_cli.verify.run_facts import ChaosFacts, FileFacts, RunFacts
 
 _HARMLESS_OPENS = "That is correct only if your nodes open the file before their turn, or lock it with flock"
 _LOCK_ADVICE = "To test a lock, print `ENTER <Unix time>` before each write, and `LEAVE <Unix time>` after it"
+_ONE_PERMISSION = "by what the nodes printed, only one had the permission at a time"
 _NOTHING_WRITTEN = "the nodes have written nothing to the file"
 # A rule that is not listed is about the messages.
 _QUESTION_OF_RULE = {
@@ -318,13 +319,18 @@ def check_writers(facts: RunFacts) -> Findings:
         yield from (Finding(Reply.NOT_TESTED, doubt, Severity.DOUBT) for doubt in chaos.doubts)
         if shortage := _describe_shortage(facts, chaos):
             yield Finding(Reply.NOT_TESTED, shortage, Severity.TOO_FEW_MESSAGES)
-    if chaos and chaos.tested_writes:
+    if chaos and 0 < chaos.tested_writes < chaos.required_delays:
+        text = f"only {plural(chaos.tested_writes, 'write')} could be tested"
+        yield Finding(Reply.NOT_TESTED, f"{text}. {gaps}" if gaps else text)
+    elif chaos and chaos.tested_writes:
         text = f"in {plural(chaos.tested_writes, 'tested write')}, no second node opened the file"
         yield Finding(Reply.YES, f"{text}. {gaps}" if gaps else text)
     elif gaps:
         yield Finding(Reply.NOT_TESTED, gaps[0].lower() + gaps[1:])
+    elif file.has_checked_writers and chaos:
+        yield Finding(Reply.YES, _ONE_PERMISSION)
     elif file.has_checked_writers:
-        yield Finding(Reply.YES, "by what the nodes printed, only one had the permission at a time")
+        yield Finding(Reply.NOT_TESTED, f"{_ONE_PERMISSION}, but without slow nodes that may be luck")
     else:
         yield Finding(Reply.NOT_TESTED, "two writers show only in the test with slow nodes")
 
@@ -375,17 +381,20 @@ def check_order(facts: RunFacts) -> Findings:
         yield Finding(Reply.NOT_TESTED, "there is no message to sort")
     elif not file.untested_order:
         yield Finding(Reply.YES, f"{plural(file.rounds, 'round')} {'is' if file.rounds == 1 else 'are'} sorted by timestamp")
-    elif chaos and (file.has_compared or chaos.has_histories or (file.is_of_lock and _has_tested_lock(facts, chaos))):
+    elif chaos and (file.has_compared or chaos.has_histories or _is_order_irrelevant(facts, chaos)):
         yield Finding(Reply.NOT_TESTED, file.untested_order)
     else:
         advice = f". {_LOCK_ADVICE}" if chaos and file.is_of_lock else ""
         yield Finding(Reply.NOT_TESTED, file.untested_order + advice, Severity.UNTESTED_ORDER)
 
 
-def _has_tested_lock(facts: RunFacts, chaos: ChaosFacts) -> bool:
-    """Return whether enough writes were delayed, or another answer says why not."""
-    is_explained = chaos.two_writers or _describe_shortage(facts, chaos) or _has_file_stopped(facts, chaos)
-    return bool(chaos.delays_writes and (is_explained or chaos.tested_writes >= chaos.required_delays))
+def _is_order_irrelevant(facts: RunFacts, chaos: ChaosFacts) -> bool:
+    """Return whether the delayed writes of a lock take the place of its order, or a hang or too few messages matter more."""
+    file = facts.file
+    is_delayed_lock = file.is_of_lock and chaos.delays_writes
+    if chaos.two_writers or _describe_shortage(facts, chaos) or _has_file_stopped(facts, chaos):
+        return is_delayed_lock or bool(file.format_differences)
+    return is_delayed_lock and chaos.tested_writes >= chaos.required_delays
 
 
 # --- Is the file in the assignment's format? ---

@@ -38,6 +38,9 @@ UNFINISHED = "not-finished", "Not finished"
 DOUBT = "possible-mistake", "Possible mistake"
 FORMAT = "no-mistake", "Only the format differs"
 FORMAT_WITHOUT_ORDER = "order-not-tested", "Only the format differs"
+UNREAD = "order-not-tested", "The format differs, so the messages were not tested"
+HANG = SLOW._replace(ending="stalled", calm_messages=9)
+SECTIONS = Verdict("one-writer", Status.PASS, "")
 LETTERS = {"yes": "y", "no": "n", "probably not": "p", "not tested": "-"}
 # The answers are in the order of the questions: it runs, every message, one writer, earliest first, the format.
 ANSWERS = {
@@ -54,7 +57,10 @@ ANSWERS = {
     "empty lines, and a wrong order": (make_report(UNFRAMED, FAILED, NUMBERED, **EVEN), FINISHED, {}, "yy-nn", MISTAKE),
     "only the last separator is missing": (make_report(PASSED, NUMBERED, UNENDED, **EVEN), FINISHED, {}, "yy-yn", FORMAT),
     "the last round lacks a message": (make_report(PASSED, UNENDED, message_counts=(3, 1)), FINISHED, {}, "yn-yy", MISTAKE),
-    "a format of its own": (OWN_FORMAT, FINISHED, {"expected_messages": 4}, "y---n", FORMAT_WITHOUT_ORDER),
+    "a format of its own": (OWN_FORMAT, FINISHED, {"expected_messages": 4}, "y---n", UNREAD),
+    "a hang with slow nodes in any format": (OWN_FORMAT, STALLED, {"chaos": HANG}, "p-y-n", UNFINISHED),
+    "a single tested write": (CORRECT, FINISHED, {"chaos": SLOW._replace(tested_writes=1)}, "yy-yy", SLOW_PASS),
+    "ENTER lines of a calm run": (make_report(PASSED, NUMBERED, SECTIONS, **EVEN), FINISHED, {}, "yy-yy", PASSES),
     "too few lines in any format": (OWN_FORMAT, FINISHED, {"expected_messages": 5}, "yn--n", UNFINISHED),
     "a crash in any format": (OWN_FORMAT, CRASHED, {}, "n---n", UNFINISHED),
     "mixed lines": (make_report(UNFRAMED, PASSED, malformed="mixed"), FINISHED, {}, "y-ny-", MISTAKE),
