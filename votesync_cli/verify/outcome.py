@@ -119,7 +119,9 @@ def _choose_heading(severity: Severity, answers: Sequence[Answer], facts: RunFac
         return "The run is either done or hangs"
     if outcome not in PASSES:
         return heading
-    if failed:
+    if failed == [Question.FORMAT] and facts.file.unread_lines:
+        heading = "The format differs, so the messages were not tested"
+    elif failed == [Question.FORMAT]:
         heading = "Only the format differs"
     elif is_calm_lock and facts.file.has_own_format:
         heading = f"No mistake found in {plural(facts.file.unread_lines, 'line')}, whose order is not tested"

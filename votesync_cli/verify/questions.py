@@ -17,6 +17,7 @@ from votesync_cli.verify.run_facts import ChaosFacts, FileFacts, RunFacts
 
 _HARMLESS_OPENS = "That is correct only if your nodes open the file before their turn, or lock it with flock"
 _LOCK_ADVICE = "To test a lock, print `ENTER <Unix time>` before each write, and `LEAVE <Unix time>` after it"
+_ONE_PERMISSION = "by what the nodes printed, only one had the permission at a time"
 _NOTHING_WRITTEN = "the nodes have written nothing to the file"
 # A rule that is not listed is about the messages.
 _QUESTION_OF_RULE = {
@@ -94,7 +95,7 @@ def check_running(facts: RunFacts) -> Findings:
     elif facts.file.has_own_format:
         yield Finding(Reply.NOT_TESTED, "no crash is known, but nothing shows that the nodes are done")
     else:
-        yield Finding(Reply.NOT_TESTED, "no crash is known, but neither is a client that has finished")
+        yield Finding(Reply.NOT_TESTED, "it is not known whether any client has finished")
 
 
 def _has_all_messages(facts: RunFacts) -> bool:
@@ -220,7 +221,12 @@ def check_messages(facts: RunFacts) -> Findings:
     has_ended = not chaos or (chaos.ending in ("finished", "stalled") and not chaos.two_writers)
     if has_ended and facts.expected_messages and not _has_all_messages(facts):
         count = f"only {_count_content(file)} for" if file.unread_lines else f"{file.messages:,} of"
-        yield Finding(Reply.NO, f"the file has {count} the {facts.expected_messages:,} expected messages", Severity.UNFINISHED)
+        text = f"the file has {count} the {facts.expected_messages:,} expected messages"
+        if file.is_numbered and not facts.state.running_clients:
+            text += ". Their numbers have no gap, so the nodes may have hung while the clients went on"
+        yield Finding(Reply.NO, text, Severity.UNFINISHED)
+    if file.has_extra_text and _are_counts_uneven(facts):
+        yield Finding(Reply.PROBABLY_NOT, "a client has fewer messages, and other text may have overwritten one", Severity.SIGN)
     yield from (Finding(Reply.PROBABLY_NOT, problem, Severity.SIGN) for problem in file.problems)
     finished = len(facts.state.finished_clients)
     # A guess must not change the exit code of `chaos`.
@@ -240,6 +246,12 @@ def _has_lost_end(facts: RunFacts) -> bool:
     is_even = len(set(counts)) == 1 and len(counts) >= max(2, len(facts.state.finished_clients))
     is_whole = is_even or file.is_lossless or (facts.expected_messages and _has_all_messages(facts))
     return file.has_open_round and _is_over(facts) and not is_whole
+
+
+def _are_counts_uneven(facts: RunFacts) -> bool:
+    """Return whether some client has ended with fewer messages than another, and nothing shows that it has sent fewer."""
+    is_whole = facts.file.is_lossless or facts.file.messages == facts.expected_messages
+    return len(set(facts.file.by_client.values())) > 1 and _is_over(facts) and not is_whole
 
 
 def _count_content(file: FileFacts) -> str:
@@ -264,16 +276,20 @@ def _count_messages(facts: RunFacts) -> Finding:
     if doubt := _explain_doubtful_count(facts):
         return Finding(Reply.NOT_TESTED, f"{text}{doubt}")
     if file.is_lossless:
-        return Finding(Reply.YES, f"{text}, as in the histories")
+        return Finding(Reply.YES, f"{text}, as in the histories{' so far' if facts.state.running_clients else ''}")
     if facts.expected_messages == file.messages:
         return Finding(Reply.YES, f"{text}, as expected")
     if not file.is_numbered:
         return Finding(Reply.NOT_TESTED, f"{text}. To see a lost one, let each client send the numbers 1, 2, 3 and so on")
+    if file.first_number > 1:
+        return Finding(
+            Reply.NOT_TESTED, f"{text}. But a client begins with {file.first_number}, so earlier ones may be missing"
+        )
     if facts.chaos and facts.chaos.ending == "writing":
         return Finding(Reply.YES, f"{text}, without a gap in their numbers so far")
     if not (facts.state.finished_clients or facts.state.have_nodes_finished) or not _is_over(facts):
-        return Finding(Reply.NOT_TESTED, f"{text}. Their numbers have no gap, but later ones may be missing")
-    return Finding(Reply.YES, f"{text}, without a gap in their numbers")
+        return Finding(Reply.NOT_TESTED, f"{text}. Their numbers have no gap, but the clients may have more to send")
+    return Finding(Reply.YES, f"{text}, without a gap in their numbers. Check that they sent no more")
 
 
 def _explain_doubtful_count(facts: RunFacts) -> str:
@@ -285,6 +301,10 @@ def _explain_doubtful_count(facts: RunFacts) -> str:
         return f"{text} That is a mistake unless clients share a name, or the other services send nothing"
     if file.has_uneven_numbers:
         return ". But their numbers are not consecutive, which is a mistake if the clients are meant to count"
+    if facts.state.unanswered:
+        return ". Others were sent, and have no answer"
+    if file.is_numbered and _are_counts_uneven(facts):
+        return ". Check that some clients have really sent fewer"
     if facts.expected_messages and file.messages > facts.expected_messages:
         return f". That is more than the {facts.expected_messages:,} expected ones"
     if chaos and file.messages == chaos.calm_messages and not _has_all_messages(facts):
@@ -311,14 +331,19 @@ def check_writers(facts: RunFacts) -> Findings:
         yield from (Finding(Reply.NOT_TESTED, doubt, Severity.DOUBT) for doubt in chaos.doubts)
         if shortage := _describe_shortage(facts, chaos):
             yield Finding(Reply.NOT_TESTED, shortage, Severity.TOO_FEW_MESSAGES)
-    if chaos and chaos.tested_writes:
+    if chaos and 0 < chaos.tested_writes < chaos.required_delays:
+        text = f"only {plural(chaos.tested_writes, 'write')} could be tested"
+        yield Finding(Reply.NOT_TESTED, f"{text}. {gaps}" if gaps else text)
+    elif chaos and chaos.tested_writes:
         writers = f" of {plural(chaos.tested_writers, 'node')}" if chaos.tested_writers else ""  # older records lack it
         text = f"in {plural(chaos.tested_writes, 'tested write')}{writers}, no second node opened the file"
         yield Finding(Reply.YES, f"{text}. {gaps}" if gaps else text)
     elif gaps:
         yield Finding(Reply.NOT_TESTED, gaps[0].lower() + gaps[1:])
+    elif file.has_checked_writers and chaos:
+        yield Finding(Reply.YES, _ONE_PERMISSION)
     elif file.has_checked_writers:
-        yield Finding(Reply.YES, "by what the nodes printed, only one had the permission at a time")
+        yield Finding(Reply.NOT_TESTED, f"{_ONE_PERMISSION}, but without slow nodes that may be luck")
     else:
         yield Finding(Reply.NOT_TESTED, "two writers show only in the test with slow nodes")
 
@@ -369,17 +394,20 @@ def check_order(facts: RunFacts) -> Findings:
         yield Finding(Reply.NOT_TESTED, "there is no message to sort")
     elif not file.untested_order:
         yield Finding(Reply.YES, f"{plural(file.rounds, 'round')} {'is' if file.rounds == 1 else 'are'} sorted by timestamp")
-    elif chaos and (file.has_compared or chaos.has_histories or (file.is_of_lock and _has_tested_lock(facts, chaos))):
+    elif chaos and (file.has_compared or chaos.has_histories or _is_order_irrelevant(facts, chaos)):
         yield Finding(Reply.NOT_TESTED, file.untested_order)
     else:
         advice = f". {_LOCK_ADVICE}" if chaos and file.is_of_lock else ""
         yield Finding(Reply.NOT_TESTED, file.untested_order + advice, Severity.UNTESTED_ORDER)
 
 
-def _has_tested_lock(facts: RunFacts, chaos: ChaosFacts) -> bool:
-    """Return whether enough writes were delayed, or another answer says why not."""
-    is_explained = chaos.two_writers or _describe_shortage(facts, chaos) or _has_file_stopped(facts, chaos)
-    return bool(chaos.delays_writes and (is_explained or chaos.tested_writes >= chaos.required_delays))
+def _is_order_irrelevant(facts: RunFacts, chaos: ChaosFacts) -> bool:
+    """Return whether the delayed writes of a lock take the place of its order, or a hang or too few messages matter more."""
+    file = facts.file
+    is_delayed_lock = file.is_of_lock and chaos.delays_writes
+    if chaos.two_writers or _describe_shortage(facts, chaos) or _has_file_stopped(facts, chaos):
+        return is_delayed_lock or bool(file.format_differences)
+    return is_delayed_lock and chaos.tested_writes >= chaos.required_delays
 
 
 # --- Is the file in the assignment's format? ---
