@@ -109,7 +109,9 @@ def test_a_broken_rule_is_red_and_leads_to_its_round(open_page, made):
 def test_the_open_panel_of_a_verdict_follows_the_next_verdict(open_page, made):
     page = open_page(made.as_uri())
     expect(page.locator("#detail pre")).to_have_count(1)
-    page.evaluate("votesync.showVerdict({ verdict: 'PASS', text: 'The file passes.', before: '', rules: [], quotes: [] })")
+    page.evaluate(
+        "votesync.showVerdict({ verdict: 'PASS', text: 'The file passes.', before: '', rules: [], quotes: [], answers: [] })"
+    )
     expect(page.locator("#detail h3")).to_have_text("What was checked")
     expect(page.locator("#detail pre")).to_have_count(0)
 

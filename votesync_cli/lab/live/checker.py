@@ -118,8 +118,9 @@ class FileChecker(threading.Thread):
         """Return each broken rule at the round that its counterexample names, or else at the present."""
         feed = self._watcher.feed
         violations = []
+        is_mistake = rows[-1].get("outcome", Outcome.MISTAKE) == Outcome.MISTAKE  # another format or a hang breaks no promise
         for row in rows:
-            if row.get("status") != "FAIL":
+            if row.get("status") != "FAIL" or not is_mistake:
                 continue
             example = row.get("counterexample") or {}
             named_rounds = [vote["round"] for vote in example.get("votes") or () if isinstance(vote.get("round"), int)]

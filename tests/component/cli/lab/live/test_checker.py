@@ -53,6 +53,16 @@ def test_a_check_without_a_verdict_is_not_green_and_the_next_one_counts(failure,
     assert proofs[1]["text"].startswith(reason)
 
 
+@pytest.mark.parametrize(("outcome", "count"), [("mistake", 1), ("order-not-tested", 0), ("not-finished", 0)])
+def test_a_rule_that_fails_is_a_broken_promise_only_if_it_is_a_mistake(outcome, count):
+    rows = [{"rule": "complete", "status": "FAIL", "detail": "no separator"}, {"verdict": "FAIL", "outcome": outcome}]
+    done = subprocess.CompletedProcess([], 1, "\n".join(map(json.dumps, rows)), "")
+    events = {}
+    watcher = SimpleNamespace(feed=RoundFeed(lambda *_: []))
+    FileChecker(lambda: done, watcher, SimpleNamespace(publish=events.__setitem__)).check()
+    assert len(events["violations"]) == count
+
+
 def test_a_cancelled_command_is_killed(tmp_path):
     global_options = GlobalOptions("class", tmp_path / "compose.yml", "local", no_color=True, plain=False)
     endless = [sys.executable, "-c", "import threading; open('started', 'w').close(); threading.Event().wait()"]
