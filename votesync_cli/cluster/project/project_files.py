@@ -134,6 +134,8 @@ def replace_atomically(path: Path) -> Iterator[Path]:
 
     Raises: EnvironmentFault.
     """
+    if os.path.exists(path) and path.is_char_device():  # root would replace /dev/null for the whole machine
+        raise EnvironmentFault(f"Cannot replace {path}, which is a device.", "Name a regular file.")
     make_directory(path.parent)
     temporary = path.with_name(f".{os.urandom(6).hex()}.new")
     try:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -111,5 +112,9 @@ def render_page_data(data: Mapping[str, Any]) -> str:
 
 def save_page(path: Path, parts: Iterable[str]) -> None:
     """Write a file, and report its path and size."""
+    if os.path.exists(path) and path.is_char_device():  # such as /dev/null
+        with project_files.translate_os_errors(path), path.open("w", encoding="utf-8") as device:
+            device.writelines(parts)
+        return
     project_files.write_chunks(path, parts)
     print_progress(f"Wrote {path} ({path.stat().st_size:,} bytes).")

@@ -27,6 +27,7 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.draft import draft_compose_file, warn_of_other_version
 from votesync_cli.operations.remove import remove_cluster
 from votesync_cli.operations.survey import diagnose_project
+from votesync_cli.views.timeline.building import save_page
 
 
 @pytest.fixture
@@ -306,3 +307,12 @@ def test_an_edited_file_of_another_version_names_the_image_to_upgrade_to(tmp_pat
         common.file.write_text(draft.text.replace(current, image) + "# edited\n")
         warn_of_other_version(MemoryEngine(), draft_compose_file(common, {}, force=False).project)
         assert (f"replace each {image} in it with {current}" in capfd.readouterr().err) is is_outdated
+
+
+def test_a_device_gets_a_page_and_is_never_replaced(tmp_path):
+    link = tmp_path / "null"  # a mistake then replaces only this link
+    link.symlink_to(os.devnull)
+    save_page(link, ["text"])
+    with pytest.raises(EnvironmentFault, match="which is a device"):
+        project_files.write_file(link, "text")
+    assert link.is_char_device()
