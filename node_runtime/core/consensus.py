@@ -286,7 +286,8 @@ def _on_forward(core: CoreState, _: NodeId, forward: Forward) -> None:
     role = core.role
     if isinstance(role, Leader):
         demo_sessions = core.timing.demo_sessions
-        messages = role.demo.hold_messages(forward.messages, demo_sessions, core.now) if demo_sessions else forward.messages
+        has_demo = demo_sessions or role.demo.held  # the sessions may have changed since a message was held
+        messages = role.demo.hold_messages(forward.messages, demo_sessions, core.now) if has_demo else forward.messages
         role.pending.add(messages, core.log.sessions)
         if role.round_opened_at is None and role.pending.count:
             role.round_opened_at = core.now

@@ -218,7 +218,7 @@ class NodeConfig:
             addresses=parse_peers("ADDRESSES", env["ADDRESSES"]) if env.get("ADDRESSES") else None,
             local_engine_dir=env.get(LOCAL_ENGINE_DIR) or None,
             fresh_peers=parse_peers(FRESH_PEERS, env[FRESH_PEERS]) if env.get(FRESH_PEERS) else None,
-            demo_sessions=tuple(_split_list(env[DEMO_SESSIONS])) if DEMO_SESSIONS in env else None,
+            demo_sessions=parse_sessions(env.get(DEMO_SESSIONS)),
         )
 
     def to_env(self) -> dict[str, str]:
@@ -533,6 +533,13 @@ class LoadConfig:
             text_logs=_has_text_logs(env),
             answer_timeout=_read_number(env, "ANSWER_TIMEOUT", 3.0, 0.01, 1e6),
         )
+
+
+def parse_sessions(value: object) -> tuple[str, ...] | None:
+    """Return the sessions in a value of DEMO_SESSIONS, or None for the default. Raises: ValueError."""
+    if not isinstance(value, str | None):
+        raise ValueError(f'sessions is {value!r}. It must be a text like "0,1,2", or null.')
+    return None if value is None else tuple(_split_list(value))
 
 
 def list_client_sessions(count: int) -> tuple[str, ...]:

@@ -82,6 +82,14 @@ def test_a_client_with_several_messages_in_flight_does_not_wait(group):
     assert list_writers(group)[1:] == [[1, 1]]
 
 
+def test_a_held_message_is_not_overtaken_after_the_demo_sessions_are_gone(group):
+    send(group, 2, 1)
+    group.peers[0].state.timing = replace(group.peers[0].state.timing, demo_sessions=frozenset())
+    send(group, 3, 1)
+    group.advance(12)
+    assert list_writers(group)[1:] == [[1, 1]]
+
+
 def test_fast_clients_wait_for_each_other_for_one_batch_only(group):
     for seq in range(2, 53):
         send(group, seq, 0, 1)
