@@ -440,7 +440,12 @@ def combine_runs(calm: Result, slow: Result | None) -> Result:
         return slow._replace(details=details, heading=heading, answers=answers)
     sentence = f"Calm run. {calm.sentence}\nWith slow nodes. {slow.sentence}"
     outcome = calm.outcome if slow.outcome == calm.outcome else f"{calm.outcome} (with slow nodes: {slow.outcome})"
-    details = [SLOW_PASS] if slow.outcome in PASSES else [NO_SLOW_RESULT, *(() if slow.answers else [slow.sentence])]
+    has_tested_writers = any(each.question is Question.WRITERS and each.answer is Reply.YES for each in slow.answers)
+    details = (
+        [SLOW_PASS]
+        if slow.outcome in PASSES and has_tested_writers
+        else [NO_SLOW_RESULT, *(() if slow.answers else [slow.sentence])]
+    )
     return calm._replace(outcome=outcome, sentence=sentence, details=[*calm.details, *details], answers=answers)
 
 

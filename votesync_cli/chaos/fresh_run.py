@@ -15,8 +15,11 @@ from votesync_cli.cluster.project.project_files import chown_to_invoking_user, m
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed
 from votesync_cli.evidence.reading.stall import STALL_SECONDS
+from votesync_cli.progress import print_note
 from votesync_cli.system import treat_termination_as_interrupt
 from votesync_cli.verify.run_facts import Ending
+
+_EMPTY_FILE_HINT = "The nodes have to be able to start with an empty file."
 
 
 @dataclass(kw_only=True)
@@ -24,6 +27,7 @@ class FreshRun(SlowRun):
     """A run that begins before the nodes. A node may open the file only to create or empty it, which is no write."""
 
     _is_starting: bool = True
+    _openers: set[int] = field(default_factory=set)  # the nodes that have opened the file for writing
     _worker: Future[None] = field(init=False)
 
     @contextlib.contextmanager
@@ -38,6 +42,7 @@ class FreshRun(SlowRun):
         self._wait_for_lease()
         with treat_termination_as_interrupt(), contextlib.ExitStack() as on_failure:
             self._worker = ThreadPoolExecutor(1).submit(super()._inject_all)
+            on_failure.callback(self._mention_empty_file)
             on_failure.callback(self.cancel)
             yield
             on_failure.pop_all()
@@ -48,6 +53,10 @@ class FreshRun(SlowRun):
         self._is_cancelled = True
         self._worker.exception()
 
+    def _mention_empty_file(self) -> None:
+        if self.project.declared_file and self.unexpected_exits and not self.growth.sizes[-1]:
+            print_note(_EMPTY_FILE_HINT)
+
     def wait_for_round(self, limit: float) -> Ending:
         """A file of another format has no rounds. Without clients, only its end shows that the nodes are done."""
         if self.growth.count_messages() or not self.growth.sizes[-1]:
@@ -56,7 +65,8 @@ class FreshRun(SlowRun):
             return "crashed"
         if not self._has_file_stopped(self.read_time() - self.growth.times[-1]):
             return "writing"
-        return "finished" if self.have_clients_ended or not list_known_clients(self.project.repeatable_clients) else "stalled"
+        may_hang = self.project.declared_file or list_known_clients(self.project.repeatable_clients)
+        return "stalled" if may_hang and not (self.have_clients_ended or self.have_nodes_ended) else "finished"
 
     def _inject_all(self) -> None:
         try:
@@ -66,7 +76,7 @@ class FreshRun(SlowRun):
         if self.unexpected_exits and self.project.declared_file and not self.growth.sizes[-1]:  # the empty file may be why
             raise CommandFailed(
                 f"Before the first write, {'; '.join(self.unexpected_exits.values())}.",
-                f"See {format_command('tail --no-follow')}. The nodes have to be able to start with an empty file.",
+                f"See {format_command('tail --no-follow')}. {_EMPTY_FILE_HINT}",
             )
 
     def _inject_delays(self, seconds: float) -> None:
@@ -95,7 +105,7 @@ class FreshRun(SlowRun):
                 write = Write(waiting[0], growth.count_open_messages())
                 hold = choose_first_hold(len(writes), self.delays.nodes)
                 resumed_at = self._delay_write(write.node, min(hold, round(seconds_left, 2)))
-                if self.plan[-1].kind != "pause" and self._has_grown(size):
+                if self.plan[-1].kind != "pause" and self._has_written(write.node, size):
                     writes.append(write)
                 changes = len(growth.sizes)
             elif self.lease.waiting:
@@ -107,10 +117,15 @@ class FreshRun(SlowRun):
             if self.lease.size is not None or self.lease.problem:
                 return
 
-    def _has_grown(self, size: int | None) -> bool:
-        """Return whether the nodes that were let go have closed the file again, and left it larger than `size`."""
+    def _has_written(self, node: int, size: int | None) -> bool:
+        """Return whether a node that was let go has written, once it has closed the file, which had this `size` before.
+
+        Its first `open` may only set the file up, so that counts only if the file grows. A later one may rewrite a counter.
+        """
         self._wait_for_lease()
-        return (self.lease.size or 0) > (size or 0)
+        minimum = 0 if node in self._openers else size or 0
+        self._openers.add(node)
+        return (self.lease.size or 0) > minimum
 
     def _confirm_writers(self, first: int, second: int) -> tuple[float, bool]:
         """Unless both nodes have written before, see what each one does with the file."""
@@ -127,7 +142,7 @@ class FreshRun(SlowRun):
         for pause in pauses:
             self._begin(pause)
         self.lease.send_request("take")
-        has_written = self._has_grown(size)
+        has_written = self._has_written(node, size)
         for pause in pauses:
             self._end(pause)
         for _ in self._poll(STALL_SECONDS):  # a pause interrupts an `open`, which then begins again

@@ -85,7 +85,7 @@ def check_running(facts: RunFacts) -> Findings:
     if chaos or not state.crashed:  # they would name the crash again
         yield from (Finding(Reply.PROBABLY_NOT, problem, Severity.SIGN) for problem in state.problems)
     if chaos and chaos.tested:
-        yield Finding(Reply.YES, f"the file grew after {plural(chaos.tested, chaos.noun)}")
+        yield Finding(Reply.YES, f"the nodes still wrote after {plural(chaos.tested, chaos.noun)}")
     elif state.have_nodes_finished:
         yield Finding(Reply.YES, "all nodes finished with exit code 0")
     elif state.finished_clients and not state.running_clients:

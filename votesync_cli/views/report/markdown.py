@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from votesync_cli.evidence.votelog.text import sparkline
 from votesync_cli.result import Table
+from votesync_cli.verify.outcome import PASSES
 from votesync_cli.views.report import tables
 from votesync_cli.views.report.model import RunReport
 from votesync_cli.views.report.tables import ShortenedTable
@@ -42,6 +43,8 @@ def code_block(lines: str) -> str:
 
 def _blocks(model: RunReport) -> Iterator[str]:
     word, sentence = tables.build_headline(model)
+    if model.verdict and model.verdict.outcome and not model.verdict.failed and model.verdict.outcome not in PASSES:
+        word, _ = tables.build_headline(model.reword_for_people())  # the rules pass, but the run does not
     yield f"# votesync report: {escape_markdown(model.title)}"
     yield from map(escape_markdown, model.story)
     yield f"**{word}.** {escape_markdown(sentence)}"

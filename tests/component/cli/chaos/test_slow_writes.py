@@ -132,7 +132,7 @@ for number in range(3):
     with open(f"{output}.lock", "a") as lock:
         if os.environ["STYLE"] == "lock":
             fcntl.flock(lock, fcntl.LOCK_EX)
-        with open(output, "a") as file:
+        with open(output, "w" if os.environ["STYLE"] == "rewrite" else "a") as file:
             file.write(f"visit {number}\\n")
         time.sleep(0.1)
 """
@@ -144,6 +144,7 @@ for number in range(3):
         pytest.param("lock", "w", "yes", "in 6 tested writes of 2 nodes, no second node", id="all nodes empty the file"),
         pytest.param("lock", "a", "yes", "in 6 tested writes of 2 nodes, no second node", id="all nodes create the file"),
         pytest.param("no lock", "w", "probably not", "opened the file for writing too", id="no lock"),
+        pytest.param("rewrite", "a", "probably not", "opened the file for writing too", id="a counter without a lock"),
     ],
 )
 def test_a_fresh_test_judges_the_few_writes_of_nodes_that_exit(tmp_path, monkeypatch, style, first_mode, reply, words):

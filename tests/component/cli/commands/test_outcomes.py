@@ -125,6 +125,12 @@ def test_a_pipe_ends_with_what_the_rules_do_not_show(lab):
     assert votesync(lab.project.directory, "verify").stdout.splitlines()[-1] == "Possible mistake: messages may be missing."
 
 
+def test_a_report_in_markdown_does_not_begin_with_a_pass_after_a_crash(lab):
+    set_up_run(lab, GOOD, CRASHED)
+    lab.run("report", "--markdown", "run.md")
+    assert "**UNFINISHED.**" in (lab.project.directory / "run.md").read_text("utf-8")
+
+
 def test_a_file_without_separators_fails_only_complete(lab):
     lab.project.output.write_bytes(file_of(ROUNDS[::-1]).replace(b"#" * 56 + b"\n", b""))
     assert read_totals(lab, 1)["failed"] == ["complete"]
@@ -135,6 +141,13 @@ PAGES = {
     "a correct lock": (WITHOUT_VOTING, {}, 0, "PASS", "No mistake found, and there are no rounds to sort."),
     "no separators": (WITHOUT_SEPARATORS, {}, 1, "PASS", "Only the format differs."),
     "a round is lost": (file_of(ROUNDS[::2]), {}, 0, "INCONCLUSIVE", "Possible mistake: messages may be missing."),
+    "one client has fewer messages": (
+        file_of([*ROUNDS[:2], ROUNDS[2][:1]]),
+        {},
+        0,
+        "INCONCLUSIVE",
+        "No mistake found. 5 messages, 2 to 3 from each of 2 clients. Check that some clients have really sent fewer.",
+    ),
     "a node has crashed": (GOOD, CRASHED, 0, "FAIL", "Not finished: node1 crashed."),
 }
 
