@@ -9,6 +9,7 @@ from pathlib import Path
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.advice import format_command, format_fresh_chaos
 from votesync_cli.chaos.run import ChaosRun
+from votesync_cli.evidence.reading.missing_file import describe_other_files
 from votesync_cli.result import FileContent, PagePart, Quote
 from votesync_cli.sections.reader import find_overlaps
 from votesync_cli.verify.check import Evidence
@@ -31,6 +32,8 @@ def show_violation(run: ChaosRun, report: Report, evidence: Evidence, facts: Cha
         yield from _show_sign(run, report, facts)
     else:
         yield from _show_broken_rule(run, report, evidence, facts)
+    if report.is_empty and (other_files := describe_other_files(run.project)):
+        yield other_files
     if run.writers_lines:
         yield "When two nodes opened the file at once, their last lines were:"
         yield Quote(tuple(run.writers_lines))

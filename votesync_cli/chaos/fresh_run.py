@@ -6,6 +6,7 @@ import contextlib
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from votesync_cli.advice import format_command
 from votesync_cli.chaos.run import list_known_clients
@@ -20,6 +21,12 @@ from votesync_cli.system import treat_termination_as_interrupt
 from votesync_cli.verify.run_facts import Ending
 
 _EMPTY_FILE_HINT = "The nodes have to be able to start with an empty file."
+_COMPARED_BYTES = 4096
+
+
+class _Content(NamedTuple):
+    size: int
+    start: bytes
 
 
 @dataclass(kw_only=True)
@@ -101,11 +108,11 @@ class FreshRun(SlowRun):
                 super()._inject_delays(seconds_left)
                 return
             if waiting:
-                size = self.lease.size
+                before = self._read_content()
                 write = Write(waiting[0], growth.count_open_messages())
                 hold = choose_first_hold(len(writes), self.delays.nodes)
                 resumed_at = self._delay_write(write.node, min(hold, round(seconds_left, 2)))
-                if self.plan[-1].kind != "pause" and self._has_written(write.node, size):
+                if self.plan[-1].kind != "pause" and self._has_written(write.node, before):
                     writes.append(write)
                 changes = len(growth.sizes)
             elif self.lease.waiting:
@@ -117,15 +124,23 @@ class FreshRun(SlowRun):
             if self.lease.size is not None or self.lease.problem:
                 return
 
-    def _has_written(self, node: int, size: int | None) -> bool:
-        """Return whether a node that was let go has written, once it has closed the file, which had this `size` before.
+    def _read_content(self) -> _Content:
+        start = b""
+        with suppress_and_log(OSError), self.project.output.open("rb") as file:  # a container may keep it private
+            start = file.read(_COMPARED_BYTES)
+        return _Content(self.lease.size or 0, start)
 
-        Its first `open` may only set the file up, so that counts only if the file grows. A later one may rewrite a counter.
+    def _has_written(self, node: int, before: _Content) -> bool:
+        """Return whether a node that was let go has written, once it has closed the file.
+
+        Its first `open` may only set the file up, so that counts only if it appends. A later one may rewrite a counter.
         """
         self._wait_for_lease()
-        minimum = 0 if node in self._openers else size or 0
+        after = self._read_content()
+        if node in self._openers:
+            return after.size > 0
         self._openers.add(node)
-        return (self.lease.size or 0) > minimum
+        return after.size > before.size and after.start.startswith(before.start)
 
     def _confirm_writers(self, first: int, second: int) -> tuple[float, bool]:
         """Unless both nodes have written before, see what each one does with the file."""
@@ -137,12 +152,12 @@ class FreshRun(SlowRun):
     def _release_alone(self, node: int) -> bool:
         """Let a node open the file while the others that wait are paused. Return whether it has written."""
         others = set(self._list_waiting_nodes()) - {node}
-        size = self.lease.size
+        before = self._read_content()
         pauses = [self._add_fault("pause", other, STALL_SECONDS) for other in others]
         for pause in pauses:
             self._begin(pause)
         self.lease.send_request("take")
-        has_written = self._has_written(node, size)
+        has_written = self._has_written(node, before)
         for pause in pauses:
             self._end(pause)
         for _ in self._poll(STALL_SECONDS):  # a pause interrupts an `open`, which then begins again

@@ -353,10 +353,11 @@ def _describe_shortage(facts: RunFacts, chaos: ChaosFacts) -> str:
     if not chaos.minimum or (chaos.tested and _has_file_stopped(facts, chaos)):
         return ""
     if chaos.tested < chaos.required_delays:
-        remedy = "Run the test with --fresh, and with clients that send at least 20 messages, 0.5 s apart"
+        load = "a dozen writes" if facts.state.needs_no_clients else "clients that send at least 20 messages, 0.5 s apart"
+        remedy = f"The test needs --fresh, and {load}"
         shortage = f"the file grew after only {chaos.tested} of the {chaos.required_delays} delays that a verdict needs"
         if chaos.ending == "finished" and not chaos.tested:
-            shortage = "the clients had finished before the first delay"
+            shortage = f"the {'nodes' if facts.state.needs_no_clients else 'clients'} had finished before the first delay"
         return f"{shortage}. {'Raise --for' if chaos.ending == 'writing' else remedy}"
     if chaos.has_histories:
         return ""

@@ -212,7 +212,4 @@ def _explain_untested_order(report: Report) -> str:
         return ""
     if report.blocks > report.rounds + bool(any(verdict.rule == "complete" for verdict in (*report.unchecked, *report.failed))):
         return "the messages of each round have the same time, so no times were compared. Check how the clients take the time"
-    text = "each round has only one message, so nothing was compared. That is normal for a lock"
-    if any(verdict.rule == "one-writer" and verdict.status is Status.PASS for verdict in report.verdicts):
-        return f"{text}, which one-writer has tested"
-    return text
+    return "each round has only one message, so nothing was compared. That is normal for a lock"

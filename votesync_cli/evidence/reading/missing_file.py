@@ -95,8 +95,8 @@ def describe_other_files(project: ComposeProject, since: float = 0.0) -> str:
                     found += [shorten_path(path)] if _BLOCK.search(file.read(_SEARCHED_BYTES)) else []
     likely = [path for path in _list_written_files(project, since) if not found or shorten_path(path) in found]
     advice = advise_on_declaring(likely, project.directory) if likely else ""
-    if not found:  # beside an empty file of the right name, another one is probably a log
-        return "" if os.path.exists(output) else advice
+    if not found:  # beside an empty file of the right name, another one is probably a log; but votesync creates a declared one
+        return "" if os.path.exists(output) and not project.declared_file else advice
     command = format_command_line(f"verify {quote_word(found[0])}")
     text = f"There are messages in {', '.join(found[:5])}. To check {'the first' if found[1:] else 'them'}: {command}"
     return f"{advice}\n{text}".lstrip()

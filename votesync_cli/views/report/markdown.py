@@ -43,8 +43,8 @@ def code_block(lines: str) -> str:
 
 def _blocks(model: RunReport) -> Iterator[str]:
     word, sentence = tables.build_headline(model)
-    if model.verdict and model.verdict.outcome and not model.verdict.failed and model.verdict.outcome not in PASSES:
-        word, _ = tables.build_headline(model.reword_for_people())  # the rules pass, but the run does not
+    if model.verdict and model.verdict.outcome and bool(model.verdict.failed) == (model.verdict.outcome in PASSES):
+        word, _ = tables.build_headline(model.reword_for_people())  # the rules alone would misrepresent the run
     yield f"# votesync report: {escape_markdown(model.title)}"
     yield from map(escape_markdown, model.story)
     yield f"**{word}.** {escape_markdown(sentence)}"

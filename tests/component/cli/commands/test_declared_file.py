@@ -79,8 +79,10 @@ def test_one_service_with_replicas_is_a_cluster_that_only_compose_starts(tmp_pat
     assert project.start_obstacle.is_left_to_compose
 
 
-def test_a_replica_that_has_finished_does_not_hide_one_that_has_failed():
-    replicas = [{"State": "exited", "Status": f"Exited ({n}) 1 second ago", "Labels": {NUMBER: str(n + 1)}} for n in (0, 1)]
+@pytest.mark.parametrize(("state", "status"), [("exited", "Exited (0) 1 second ago"), ("running", "Up 1 second")])
+def test_a_replica_does_not_hide_one_that_has_failed(state, status):
+    replicas = [{"State": state, "Status": status, "Labels": {NUMBER: "1"}}]
+    replicas.append({"State": "exited", "Status": "Exited (3) 1 second ago", "Labels": {NUMBER: "2"}})
     assert choose_replica(replicas, prefers_failed=True) is replicas[1]
 
 

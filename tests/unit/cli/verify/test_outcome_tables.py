@@ -157,10 +157,6 @@ UNTESTED_ORDERS = {
     "some messages have another form": (make_report(PARTLY), "not every message has the form"),
     "the clients' clock is too coarse": (make_report(NOTHING_COMPARED), "have the same time"),
     "a lock that prints nothing": (make_report(NOTHING_COMPARED, rounds=4), "That is normal for a lock."),
-    "a lock that prints ENTER and LEAVE": (
-        make_report(NOTHING_COMPARED, Verdict("one-writer", Status.PASS, ""), rounds=4),
-        "normal for a lock, which one-writer has tested.",
-    ),
 }
 
 

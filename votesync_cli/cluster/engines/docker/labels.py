@@ -206,14 +206,14 @@ def name_replica(summary: Mapping[str, Any]) -> str:
 def choose_replica(summaries: Iterable[Mapping[str, Any]], *, prefers_failed: bool = False) -> Mapping[str, Any]:
     """Return the container that stands for a service: one that runs, then the one with the lowest number, then the newest.
 
-    With `prefers_failed`, one that has exited with 0 comes after the others, so that it does not hide their failure.
+    With `prefers_failed`, one that has exited with another code than 0 comes first, so that the others do not hide that.
     """
 
     def rank(summary: Mapping[str, Any]) -> tuple[bool, bool, int, int]:
         number = str((summary.get("Labels") or {}).get(NUMBER, ""))
         is_running = summary.get("State") in {"running", "paused"}
-        has_finished = prefers_failed and str(summary.get("Status")).startswith("Exited (0)")
-        return is_running, not has_finished, -int(number) if number.isdecimal() else -1, summary.get("Created", 0)
+        has_failed = summary.get("State") == "exited" and not str(summary.get("Status")).startswith("Exited (0)")
+        return prefers_failed and has_failed, is_running, -int(number) if number.isdecimal() else -1, summary.get("Created", 0)
 
     return max(summaries, key=rank)
 
