@@ -22,5 +22,5 @@ def check_short_loop(workspace):
     assert workspace.output.read_bytes().count(b"Mensagem") == old_file.count(b"Mensagem")
     assert [run["state"] for run in workspace.rows("runs")] == ["kept", "open"]
     assert len(started) <= 11
-    assert len(lines) <= 20
+    assert len(lines) <= 24, "the three commands and the five answers fit on one screen"
     return screen

@@ -22,6 +22,7 @@ from votesync_cli.verify.run_facts import Ending
 
 _EMPTY_FILE_HINT = "The nodes have to be able to start with an empty file."
 _COMPARED_BYTES = 4096
+_START_WAIT_S = 3.0  # for which two nodes are held until `up` has ended
 
 
 class _Content(NamedTuple):
@@ -35,6 +36,8 @@ class FreshRun(SlowRun):
 
     _is_starting: bool = True
     _openers: set[int] = field(default_factory=set)  # the nodes that have opened the file for writing
+    _writers: set[int] = field(default_factory=set)  # those of them that have changed it, other than to set it up
+    _meetings: int = 0  # how often two nodes have waited at once
     _worker: Future[None] = field(init=False)
 
     @contextlib.contextmanager
@@ -111,8 +114,9 @@ class FreshRun(SlowRun):
                 before = self._read_content()
                 write = Write(waiting[0], growth.count_open_messages())
                 hold = choose_first_hold(len(writes), self.delays.nodes)
+                meetings = self._meetings
                 resumed_at = self._delay_write(write.node, min(hold, round(seconds_left, 2)))
-                if self.plan[-1].kind != "pause" and self._has_written(write.node, before):
+                if self._meetings == meetings and self._has_written(write.node, before):
                     writes.append(write)
                 changes = len(growth.sizes)
             elif self.lease.waiting:
@@ -133,21 +137,37 @@ class FreshRun(SlowRun):
     def _has_written(self, node: int, before: _Content) -> bool:
         """Return whether a node that was let go has written, once it has closed the file.
 
-        Its first `open` may only set the file up, so that counts only if it appends. A later one may rewrite a counter.
+        Its first `open` may only set the file up, so that counts only if it appends. A later one may rewrite a counter. Once
+        a node has changed the file, each of its opens counts, because a lost update changes nothing.
         """
         self._wait_for_lease()
         after = self._read_content()
-        if node in self._openers:
-            return after.size > 0
+        has_appended = after.size > before.size and after.start.startswith(before.start)
+        if has_appended or (node in self._openers and after.size > 0 and after != before):
+            self._writers.add(node)
         self._openers.add(node)
-        return after.size > before.size and after.start.startswith(before.start)
+        return node in self._writers
+
+    def _count_tested_faults(self) -> int:
+        return max(super()._count_tested_faults(), len(self.delays.writes))  # a counter does not grow
 
     def _confirm_writers(self, first: int, second: int) -> tuple[float, bool]:
         """Unless both nodes have written before, see what each one does with the file."""
-        if {first, second} <= {write.node for write in self.delays.writes}:
+        self._meetings += 1
+        have_written = {first, second} <= self._writers
+        if not any(self._may_pause() for _ in self._poll(_START_WAIT_S)):  # `up` may be waiting for these two
+            self._openers.update(self._list_waiting_nodes())
+            self.lease.send_request("take")
+            return self.read_time(), have_written
+        if have_written:
             return super()._confirm_writers(first, second)
         are_writers = self._release_alone(second) and self._release_alone(first)
         return self.read_time(), are_writers
+
+    def _may_pause(self) -> bool:
+        """Return False while a service that depends on a node may have to be started, which fails if that is paused."""
+        services = self.project.services if self._is_starting else ()
+        return not any(node.name in service.depends_on for node in self.project.nodes for service in services)
 
     def _release_alone(self, node: int) -> bool:
         """Let a node open the file while the others that wait are paused. Return whether it has written."""

@@ -65,7 +65,7 @@ def test_tail_on_a_terminal_follows_the_lines_and_the_rounds(cluster):
         until(lambda: re.search("node 3 .* later", terminal.read()), "a new round")
         until(lambda: "All 5 clients have finished." in terminal.read(), "the end of the clients")
         cluster.cli("kill", "2")
-        until(lambda: "node 2 was killed" in terminal.read(), "the end of a node")
+        until(lambda: "Node 2 was killed" in terminal.read(), "the end of a node")
         assert terminal.read().count("have finished") == 1
         terminal.process.send_signal(signal.SIGINT)
         assert terminal.wait() == 0

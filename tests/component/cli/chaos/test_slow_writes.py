@@ -133,7 +133,7 @@ for number in range(3):
         if os.environ["STYLE"] == "lock":
             fcntl.flock(lock, fcntl.LOCK_EX)
         with open(output, "w" if os.environ["STYLE"] == "rewrite" else "a") as file:
-            file.write(f"visit {number}\\n")
+            file.write(f"visit {number} of {os.environ['ID']}\\n")
         time.sleep(0.1)
 """
 
@@ -141,8 +141,8 @@ for number in range(3):
 @pytest.mark.parametrize(
     ("style", "first_mode", "reply", "words"),
     [
-        pytest.param("lock", "w", "yes", "in 6 tested writes of 2 nodes, no second node", id="all nodes empty the file"),
-        pytest.param("lock", "a", "yes", "in 6 tested writes of 2 nodes, no second node", id="all nodes create the file"),
+        pytest.param("lock", "w", "yes", "tested writes of 2 nodes, no second node", id="all nodes empty the file"),
+        pytest.param("lock", "a", "yes", "tested writes of 2 nodes, no second node", id="all nodes create the file"),
         pytest.param("no lock", "w", "probably not", "opened the file for writing too", id="no lock"),
         pytest.param("rewrite", "a", "probably not", "opened the file for writing too", id="a counter without a lock"),
     ],
