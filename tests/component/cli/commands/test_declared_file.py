@@ -11,6 +11,7 @@ import yaml
 from tests.support.cli import ROOT, votesync
 from tests.support.printing_nodes import open_nodes
 from tests.support.verify_builders import file_of
+from votesync_cli.cluster.engines.docker.create import Isolation, needs_adaptation
 from votesync_cli.cluster.engines.docker.labels import NUMBER, choose_replica
 from votesync_cli.cluster.engines.open_ports import OpenPorts, find_missing_port
 from votesync_cli.cluster.project import removal
@@ -71,6 +72,17 @@ def test_the_services_that_can_write_the_file_are_the_nodes(tmp_path, service, r
     assert {each.name: each.role for each in project.services} == {"a": "node", "b": "node"} | ({"c": role} if role else {})
     assert project.output == tmp_path / "data" / "visits.log"
     assert not project.warnings
+
+
+@pytest.mark.parametrize(
+    ("isolation", "is_adapted"),
+    [
+        pytest.param(Isolation(rootless=True, hides_addresses=True), False, id="Compose starts a coordinator too"),
+        pytest.param(Isolation(remaps_users=True), True, id="Compose's nodes could not write the file"),
+    ],
+)
+def test_votesync_creates_the_containers_only_if_the_nodes_need_that_to_write(tmp_path, isolation, is_adapted):
+    assert needs_adaptation(read(tmp_path), isolation) is is_adapted
 
 
 def test_one_service_with_replicas_is_a_cluster_that_only_compose_starts(tmp_path):

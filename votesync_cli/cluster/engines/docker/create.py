@@ -102,7 +102,7 @@ def needs_adaptation(project: ComposeProject, isolation: Isolation) -> bool:
     """Return whether the containers that votesync creates on this engine can do something that Compose's cannot.
 
     That is writing to the project's directories. It is also being reached from this machine, unless votesync would have to
-    ignore a key of the file or a job for that.
+    ignore a key of the file or a job for that. The nodes of a declared file need not be reached.
     """
     services = project.services
     cannot_write = (
@@ -112,7 +112,7 @@ def needs_adaptation(project: ComposeProject, isolation: Isolation) -> bool:
     )
     cannot_be_reached = any(_published_ports(service, isolation) != service.ports for service in services)
     needs_compose = project.needs_other_job or any(service.has_ignored_keys for service in services)
-    return cannot_write or (cannot_be_reached and not needs_compose)
+    return cannot_write or (cannot_be_reached and not needs_compose and not project.declared_file)
 
 
 def engine_path(project: ComposeProject, path: PurePath) -> str:
