@@ -93,7 +93,8 @@ def build_exchange_row(number: int, steps: Sequence[ExchangeStep]) -> list[Any]:
 def _describe_lines(step: Written, start: int) -> Iterator[tuple[Any, ...]]:
     """Yield the first messages of a step, the first unsorted pairs and the last, as `decodeLine` in data.js reads them."""
     blocks = step.round.blocks
-    has_rounds = step.round.start > 0 or step.round.end is not None  # a lock may never write a separator
+    # A lock may never write a separator. That shows once a client has a second message before the first one.
+    has_rounds = step.round.start > 0 or step.round.end is not None or len({block.session for block in blocks}) == len(blocks)
     misplaced = {block.line for block in list_misplaced_blocks(blocks)[:MAX_SHOWN_MESSAGES] if has_rounds}
     for index, block in enumerate(blocks[step.first :], step.first):
         if index - step.first < MAX_SHOWN_MESSAGES or block is blocks[-1] or misplaced & {block.line, blocks[index + 1].line}:

@@ -71,6 +71,14 @@ def test_each_message_is_shown_once_and_whole_without_waiting_for_its_separator(
     ]
 
 
+def test_a_file_without_separators_has_no_unsorted_round(tmp_path):
+    (tmp_path / "output.txt").write_bytes(native_block(0, "c0", 9, "1") + native_block(0, "c0", 8, "2") * 2)
+    feed = ExchangeFeed(NOW * 10**6)
+    feed.add_file_rounds(SharedFileReader(tmp_path / "output.txt").read_new_rounds(), NOW * 10**6)
+    (row,) = take_rows_at(feed, 1500)
+    assert {line[-1] for line in row[10]} == {False}
+
+
 def test_the_reader_notices_that_the_user_has_removed_the_file(tmp_path):
     file = tmp_path / "output.txt"
     file.write_bytes(native_block(0, "c0", 9, "one") + SEPARATOR)
