@@ -62,7 +62,6 @@ NODE_VARIABLES = {
     "ID": ("required", "the node's number"),
     "PEERS": ("required", "the peer addresses of [the first members](limits.md#members)"),
     "FRESH_PEERS": ("", "the first members of a new cluster, if they differ from `PEERS`"),
-    "DEMO_SESSIONS": ("one per member, from `0`", "the demo clients' sessions. `up` sets it"),
     "ADDRESSES": ("", "the members' current addresses, if they differ from those in the log"),
     "LOCAL_ENGINE_DIR": ("", "set by the local engine: the node dials only the ports that are recorded there"),
     "CLUSTER": ("`votesync`", "the cluster's name"),

@@ -75,9 +75,6 @@ class RunningNode(Protocol):
     def schedule_step(self) -> None:
         """Schedule a step of the core, after which the queued events are written."""
 
-    def set_demo_sessions(self, value: str | None) -> None:
-        """Use and store this value of DEMO_SESSIONS. Raises: ValueError."""
-
     def on_refused(self, port: str, reason: str) -> None:
         """Record that a connection or request was refused."""
 
@@ -263,14 +260,6 @@ class Backend:
                 return {"ok": False, "error": f"{problem}.", "leader": state.role.leader}
             self._node.enqueue_input(change)
         return {"ok": True, **describe_members(state)}
-
-    def set_demo_sessions(self, request: dict[str, Any]) -> dict[str, Any]:
-        """Handle `{"op":"demo"}`, which replaces the node's DEMO_SESSIONS."""
-        try:
-            self._node.set_demo_sessions(request.get("sessions"))
-        except ValueError as error:
-            return {"ok": False, "error": str(error)}
-        return {"ok": True}
 
     def fault(self, request: dict[str, Any]) -> dict[str, Any]:
         """Handle a request to inject, heal or list faults, if the cluster allows faults."""

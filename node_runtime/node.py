@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Callable, Iterable
-from dataclasses import replace
 
 from node_runtime import platform
 from node_runtime.backend import Backend
@@ -29,7 +28,6 @@ from node_runtime.core.steps import (
     Submitted,
     new_received,
 )
-from node_runtime.demo_sessions import restore_demo_sessions, save_demo_sessions
 from node_runtime.disk.faulty import FaultyDisks
 from node_runtime.disk.journal import Journal
 from node_runtime.disk.shared_file import SharedFile
@@ -39,7 +37,7 @@ from node_runtime.event_log import EventLog
 from node_runtime.net.faults.rules import LinkFaults
 from node_runtime.net.peers.faulty_transport import create_transport
 from node_runtime.protocol import votelog
-from node_runtime.protocol.config import Address, NodeConfig, parse_sessions
+from node_runtime.protocol.config import Address, NodeConfig
 from node_runtime.protocol.messages import ANY_JOURNAL, Member, NodeId, PeerMessage
 
 PAUSE_THRESHOLD_TICKS = 100_000  # a longer delay means that the process was paused or waited for its disk
@@ -61,7 +59,7 @@ class Node:
         disks: FaultyDisks | None = None,
     ) -> None:
         """`log` writes lines to the vote log and returns False if it is full. Disk faults are injected into `disks`."""
-        self._config = restore_demo_sessions(config)
+        self._config = config
         self._core = core
         self._journal = journal
         self._file = file
@@ -197,14 +195,6 @@ class Node:
     def defer_input(self, item: Input) -> None:
         """Keep an input for the next step of the core, without scheduling one."""
         self._deferred.append(item)
-
-    def set_demo_sessions(self, value: str | None) -> None:
-        """Use and store this value of DEMO_SESSIONS. Raises: ValueError."""
-        sessions = parse_sessions(value)
-        if sessions != self._config.demo_sessions:
-            self._config = replace(self._config, demo_sessions=sessions)
-            self._core.state.set_timing(Timing.from_config(self._config, len(self._core.state.log.members)))
-            save_demo_sessions(self._config.data_dir, value)
 
     def start_file_sync(self, index: int) -> None:
         """Fsync the shared file in a thread. Acknowledgements do not wait for it: the journals can rebuild the file."""

@@ -78,7 +78,7 @@ class RefusingNode:
         """Refuse a request of the operator."""
         return {"ok": False, "error": f"{WHY}."}
 
-    fault = set_demo_sessions = members
+    fault = members
 
     def submit(self, messages: list[RoundMessage], client: Replies) -> None:
         """Refuse messages."""

@@ -45,6 +45,7 @@ class Link:
         self.hello_reply: HelloReply | None = None
         self.awaits_status = False  # the first reply is the node's status
         self.has_named_cluster = False
+        self.needs_demo_hello = False
         self.is_ready = False  # it carries the session's messages
         self.waiting_since = math.inf  # for an acknowledgement; or, before it is ready, for a link to the leader
         self.acked_before_hello = 0

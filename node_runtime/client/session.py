@@ -138,6 +138,7 @@ class Session:
         self.has_tls = False  # the certificate of a node shows its cluster, so it need not tell the id
         self.last_rejection: tuple[str, str] | None = None  # error code and message of the last rejection, until a node accepts
         self.error: NodeError | None = None  # why the session has ended
+        self.is_demo = False  # with DEMO_ROUNDS, its messages wait for those of the other demo clients
         self.waits_for_credentials = False
         self.refusal: ClientProtocolError | None = None  # set while it waits for credentials
         self._invoked = invoked  # the highest number that a node may have received
@@ -198,6 +199,9 @@ class Session:
         link = self.failover.link
         if link is None or not link.is_ready:
             return b""
+        if link.needs_demo_hello:
+            link.needs_demo_hello = False
+            return hello_request(self.name, demo=True)
         in_flight = link.sent_seq - self.acked_seq
         window = self._invoked - self.acked_seq if self._is_name_shared else self.window
         if in_flight >= len(self.pending) or in_flight >= window:
@@ -346,6 +350,8 @@ class Session:
             return
         if type(reply.get("node")) is int:
             link.node = reply["node"]
+        # Only a built-in node is told, in a second `hello`, because a user's node may refuse a field that it does not know.
+        link.needs_demo_hello = self.is_demo and "cluster" in reply
         hello_reply = HelloReply(reply["last_seq"], reply.get("in_use") is True, reply.get("offsets") is True)
         self.failover.note_hello(link, hello_reply, self._read_leader(reply), now)
         self._use_best_link(now)

@@ -285,9 +285,7 @@ def _on_forward(core: CoreState, _: NodeId, forward: Forward) -> None:
     """Add forwarded messages to those that wait for the next round. A node that is not the leader drops them."""
     role = core.role
     if isinstance(role, Leader):
-        demo_sessions = core.timing.demo_sessions
-        has_demo = demo_sessions or role.demo.held  # the sessions may have changed since a message was held
-        messages = role.demo.hold_messages(forward.messages, demo_sessions, core.now) if has_demo else forward.messages
+        messages = role.demo.hold_messages(forward.messages, core.now) if core.timing.demo_window else forward.messages
         role.pending.add(messages, core.log.sessions)
         if role.round_opened_at is None and role.pending.count:
             role.round_opened_at = core.now

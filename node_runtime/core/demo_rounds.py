@@ -1,12 +1,13 @@
 """With DEMO_ROUNDS, the leader holds back the demo clients' messages until each has sent one, so that they share a round.
 
-Their sessions are in DEMO_SESSIONS. Other messages do not wait for them, as they would with a longer round window.
+Other messages do not wait for them, as they would with a longer round window.
 """
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable
+from collections.abc import Iterable
 
+from node_runtime.protocol.blocks import DemoBlock
 from node_runtime.protocol.config import DEMO_MESSAGES
 from node_runtime.protocol.messages import RoundMessage
 
@@ -15,7 +16,7 @@ SILENCE = 2_500_000  # ticks after which a client is no longer expected: it has 
 
 
 class DemoRound:
-    """The demo clients' messages for one round."""
+    """The demo clients' messages for one round. Such a client has declared itself, and has a number below 100 as its name."""
 
     def __init__(self) -> None:
         self.held: dict[str, RoundMessage] = {}  # by session
@@ -24,18 +25,20 @@ class DemoRound:
         self._heard_at: dict[str, int] = {}
         self._last_seq_to_hold: dict[str, int] = {}
 
-    def hold_messages(self, messages: Iterable[RoundMessage], demo_sessions: Container[str], now: int) -> list[RoundMessage]:
+    def hold_messages(self, messages: Iterable[RoundMessage], now: int) -> list[RoundMessage]:
         """Keep at most one message of each demo client, and return the others."""
         others = []
         for message in messages:
             if message.session in self.held:  # a message must not overtake the one before it (invariant 36)
                 others += [self.held.pop(message.session), message]
-            elif message.session not in demo_sessions or not self._hold_message(message, now):
+            elif len(message.session) > 2 or not self._hold_message(message, now):
                 others.append(message)
         return others
 
     def _hold_message(self, message: RoundMessage, now: int) -> bool:
         session = message.session
+        if type(message.block) is not DemoBlock or not session.isdigit():
+            return False
         if not self.held:
             self.opened_at = now
             self._expected = {name for name, heard_at in self._heard_at.items() if now - heard_at < SILENCE}

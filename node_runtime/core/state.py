@@ -22,7 +22,7 @@ from node_runtime.core.repeats import RepeatFilter
 from node_runtime.core.rounds import PendingMessages, turns_of
 from node_runtime.core.steps import Damage, Output
 from node_runtime.protocol.checkpoint import HashedRange
-from node_runtime.protocol.config import DEMO_WINDOW_MS, NodeConfig, list_client_sessions, scale_timeouts
+from node_runtime.protocol.config import DEMO_WINDOW_MS, NodeConfig, scale_timeouts
 from node_runtime.protocol.messages import (
     ANY_JOURNAL,
     Digest,
@@ -272,7 +272,7 @@ Role = Follower | Candidate | Leader  # each has the attribute `leader`: the lea
 
 @value_class
 class Timing:
-    """Timeouts and intervals, in ticks, and the sessions that have a window of their own."""
+    """Timeouts and intervals, in ticks."""
 
     election_min: int
     election_max: int
@@ -282,15 +282,12 @@ class Timing:
     ack_timeout: int  # how long a client's request may make no progress before it is refused
     sync_interval: int = 1_000_000  # between fsyncs of the file
     retry: int = 500_000  # before a forwarded message or a read request is sent again
-    demo_window: int = 0  # how long the messages of `demo_sessions` wait for each other
-    demo_sessions: frozenset[str] = frozenset()
+    demo_window: int = 0  # how long the demo clients' messages wait for each other
 
     @classmethod
     def from_config(cls, config: NodeConfig, members: int | None = None) -> Timing:
         """Convert the milliseconds of a node's configuration to ticks. `members` defaults to the number of first nodes."""
-        members = members or len(config.peers)
-        tunables = scale_timeouts(config.tunables, members)
-        demo_sessions = list_client_sessions(members) if config.demo_sessions is None else config.demo_sessions
+        tunables = scale_timeouts(config.tunables, members or len(config.peers))
         return cls(
             election_min=round(tunables.election_min_ms * 1000),
             election_max=round(tunables.election_max_ms * 1000),
@@ -298,8 +295,7 @@ class Timing:
             turn_timeout=round(tunables.turn_timeout_ms * 1000),
             round_window=round(tunables.round_window_ms * 1000),
             ack_timeout=round(tunables.ack_timeout_ms * 1000),
-            demo_window=round(max(DEMO_WINDOW_MS, tunables.round_window_ms) * 1000),
-            demo_sessions=frozenset(demo_sessions if tunables.demo_rounds else ()),
+            demo_window=round(max(DEMO_WINDOW_MS, tunables.round_window_ms) * 1000) if tunables.demo_rounds else 0,
         )
 
 

@@ -101,6 +101,14 @@ class SendSchedule:
         return due - now
 
 
+class _DemoClient(Client):
+    """A client that declares itself to its node, so that the nodes need no list of the project's clients."""
+
+    async def start(self) -> None:
+        self._session.is_demo = True
+        await super().start()
+
+
 async def run_batch(
     config: LoadConfig,
     stop: asyncio.Event,
@@ -179,7 +187,7 @@ async def _send_batch(
     report: Callable[[dict[str, object]], None],
     credentials: Credentials,
 ) -> bool:
-    client = Client(
+    client = _DemoClient(
         [address for _, address in config.nodes],
         config.session,
         nodes=[node for node, _ in config.nodes],

@@ -39,9 +39,6 @@ class AdminBackend(Protocol):
     def fault(self, request: dict[str, Any]) -> dict[str, Any]:
         """Carry out `{"op": "fault" | "faults" | "heal", …}`; a refusal is `{"ok": false, "error": …}`."""
 
-    def set_demo_sessions(self, request: dict[str, Any]) -> dict[str, Any]:
-        """Carry out `{"op": "demo", …}`; a refusal is `{"ok": false, "error": …}`."""
-
 
 class AdminServer:
     """Listens on the admin socket of a node."""
@@ -87,9 +84,7 @@ class AdminServer:
             return self._backend.fault(request)
         if op in ("members", "lead"):
             return self._backend.members(request)
-        if op == "demo":
-            return self._backend.set_demo_sessions(request)
-        return {"ok": False, "error": f"op is {op!r}. It must be status, health, members, lead, demo, fault, faults or heal."}
+        return {"ok": False, "error": f"op is {op!r}. It must be status, health, members, lead, fault, faults or heal."}
 
     def admit(self, connection: _AdminConnection) -> None:
         """Register a new connection. Above the limit, close the oldest, so that idle ones cannot lock anybody out."""

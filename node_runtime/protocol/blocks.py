@@ -42,6 +42,12 @@ class TimedBlock(bytes):
     __slots__ = ()
 
 
+class DemoBlock(bytes):
+    """A block from a client that has declared itself a demo client. The leader learns that, but it is not stored."""
+
+    __slots__ = ()
+
+
 def is_session(name: str) -> bool:
     """Return True if `name` is a valid session name: 1 to 64 letters, digits or `_ . : -`."""
     return _SESSION.match(name) is not None

@@ -18,7 +18,6 @@ from typing import Any, NamedTuple
 from node_runtime.errors import ClientProtocolError
 from node_runtime.protocol.blocks import (
     SESSION,
-    TimedBlock,
     are_plain_ascii,
     find_text_problem,
     is_session,
@@ -77,7 +76,7 @@ def read_request(line: str) -> dict[str, Any]:
     return value
 
 
-def read_single_append(data: bytes, node: NodeId, *, match_time: bool = False) -> RoundMessage | None:
+def read_single_append(data: bytes, node: NodeId, mark: type[bytes] | None = None) -> RoundMessage | None:
     """Return the message if `data` is exactly one short line that appends one printable text. Otherwise return None.
 
     This is the fast path for what most clients send, with the fields in the documented order. It gives the same result as
@@ -99,7 +98,7 @@ def read_single_append(data: bytes, node: NodeId, *, match_time: bool = False) -
     if line[end:] != "}\n" or seq > MAX_SEQ or time > MAX_TIME or not text.isprintable():
         return None
     block = native_block(node, session, time, text)
-    return new_message((time, node, session, seq, TimedBlock(block) if match_time else block))
+    return new_message((time, node, session, seq, block if mark is None else mark(block)))
 
 
 def garbage_error(why: str, code: str = "garbage") -> ClientProtocolError:
@@ -119,8 +118,10 @@ def read_session(request: dict[str, Any]) -> str:
     return session
 
 
-def read_append(request: dict[str, Any], node: NodeId, into: list[RoundMessage], *, match_time: bool = False) -> Append:
+def read_append(request: dict[str, Any], node: NodeId, into: list[RoundMessage], mark: type[bytes] | None = None) -> Append:
     """Validate an append request and add its messages to `into`: all of them, or none if any is invalid.
+
+    `mark` is the class that their blocks get: `TimedBlock` or `DemoBlock`.
 
     Raises: ClientProtocolError, with the sequence number of the invalid message.
     """
@@ -138,8 +139,8 @@ def read_append(request: dict[str, Any], node: NodeId, into: list[RoundMessage],
         _validate_pairs(seq, pairs)
     times = [pair[0] for pair in pairs]
     blocks: Iterable[bytes] = native_blocks(node, session, pairs)
-    if match_time:
-        blocks = map(TimedBlock, blocks)
+    if mark is not None:
+        blocks = map(mark, blocks)
     into += map(new_message, zip(times, repeat(node), repeat(session), count(seq), blocks))
     return _new_append((session, seq, seq + len(pairs) - 1, is_batch))
 

@@ -10,12 +10,13 @@ from __future__ import annotations
 import struct
 import zlib
 from array import array
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from itertools import accumulate
 from operator import attrgetter
 from typing import NamedTuple
 
 from node_runtime.errors import PeerProtocolError, PeerVersionError
+from node_runtime.protocol.blocks import DemoBlock
 from node_runtime.protocol.messages import (
     ANY_JOURNAL,
     LEVEL,
@@ -277,12 +278,17 @@ def _decode_ballot(payload: memoryview) -> Ballot:
 
 
 def _encode_forward(forward: Forward) -> bytes:
-    """Encode forwarded messages like a round: the names of the sessions, columns of integers, then the blocks."""
+    """Encode forwarded messages like a round: the names of the sessions, columns of integers, then the blocks.
+
+    The names of demo clients are repeated after all names. No message refers to these, so nodes before 0.18.0 ignore them.
+    """
     messages = forward.messages
     message_sessions = list(map(_session_of, messages))
-    names = dict.fromkeys(message_sessions)  # each name once, in order of appearance
+    names = list(dict.fromkeys(message_sessions))  # each name once, in order of appearance
     index_by_session = dict(zip(names, range(len(names)), strict=True))
     blocks = list(map(_block_of, messages))
+    if DemoBlock in map(type, blocks):
+        names += dict.fromkeys(message.session for message in messages if type(message.block) is DemoBlock)
     columns = encode_columns(
         array("q", map(_time_of, messages)),
         array("H", map(_node_of, messages)),
@@ -300,8 +306,9 @@ def _decode_forward(payload: memoryview) -> Forward:
     (names,) = reader.read_names(name_count)
     times, nodes, session_indexes, seqs, lengths = reader.read_columns("qHIQI", count)
     data = reader.read_rest()
+    used_count = max(session_indexes) + 1 if count else 0
     is_in_range = not count or (
-        max(session_indexes) < name_count
+        used_count <= name_count
         and max(nodes) < MAX_NODES
         and 0 <= min(times) <= max(times) <= MAX_TIME
         and 0 < min(seqs) <= max(seqs) <= MAX_SEQ
@@ -312,7 +319,11 @@ def _decode_forward(payload: memoryview) -> Forward:
 
     # `map` and `zip` build the messages in C, without running Python code for each.
     bounds = list(accumulate(lengths, initial=0))
-    blocks = map(data.__getitem__, map(slice, bounds, bounds[1:]))
+    blocks: Iterable[bytes] = map(data.__getitem__, map(slice, bounds, bounds[1:]))
+    if used_count < name_count:
+        demo_names = set(names[used_count:])
+        pairs = zip(session_indexes, blocks, strict=True)
+        blocks = [DemoBlock(block) if names[index] in demo_names else block for index, block in pairs]
     sessions = map(names.__getitem__, session_indexes)
     messages = map(new_message, zip(times, nodes, sessions, seqs, blocks, strict=True))
     return Forward(term, tuple(messages))

@@ -149,7 +149,6 @@ class NodeConfig:
     addresses: Mapping[NodeId, Address] | None = None  # of the present members; the log may have another engine's addresses
     local_engine_dir: str | None = None  # the state file there has the only addresses that this node dials (invariant 122)
     fresh_peers: Mapping[NodeId, Address] | None = None  # the first members of a new cluster, if they differ from `peers`
-    demo_sessions: tuple[str, ...] | None = None  # those that `demo_rounds` applies to; None means one client for each member
 
     @property
     def policy(self) -> Policy:
@@ -218,7 +217,6 @@ class NodeConfig:
             addresses=parse_peers("ADDRESSES", env["ADDRESSES"]) if env.get("ADDRESSES") else None,
             local_engine_dir=env.get(LOCAL_ENGINE_DIR) or None,
             fresh_peers=parse_peers(FRESH_PEERS, env[FRESH_PEERS]) if env.get(FRESH_PEERS) else None,
-            demo_sessions=parse_sessions(env.get(DEMO_SESSIONS)),
         )
 
     def to_env(self) -> dict[str, str]:
@@ -236,8 +234,6 @@ class NodeConfig:
         }
         if self.fresh_peers is not None:
             env[FRESH_PEERS] = format_peers(self.fresh_peers)
-        if self.demo_sessions is not None:
-            env[DEMO_SESSIONS] = ",".join(self.demo_sessions)
         if self.has_copy:
             env["FILE"] = "copies"
         if self.generation:
@@ -268,7 +264,6 @@ class NodeConfig:
 
 
 DEMO_MESSAGES = 50  # in a batch of a demo client
-DEMO_SESSIONS = "DEMO_SESSIONS"
 DEMO_WINDOW_MS = 200.0  # enough for messages that are sent together to arrive, on a busy machine too
 FRESH_PEERS = "FRESH_PEERS"
 LOCAL_ENGINE_DIR = "LOCAL_ENGINE_DIR"
@@ -533,18 +528,6 @@ class LoadConfig:
             text_logs=_has_text_logs(env),
             answer_timeout=_read_number(env, "ANSWER_TIMEOUT", 3.0, 0.01, 1e6),
         )
-
-
-def parse_sessions(value: object) -> tuple[str, ...] | None:
-    """Return the sessions in a value of DEMO_SESSIONS, or None for the default. Raises: ValueError."""
-    if not isinstance(value, str | None):
-        raise ValueError(f'sessions is {value!r}. It must be a text like "0,1,2", or null.')
-    return None if value is None else tuple(_split_list(value))
-
-
-def list_client_sessions(count: int) -> tuple[str, ...]:
-    """Return the sessions of the first `count` clients, if none of them has a SESSION."""
-    return tuple(map(str, range(count)))
 
 
 def find_group_file(shared_dir: Path, client_id: int) -> Path:

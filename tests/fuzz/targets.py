@@ -240,8 +240,6 @@ def admin(data: bytes) -> None:
         def members(self, request: dict[str, Any]) -> dict[str, Any]:
             return {"ok": True, "asked": request}
 
-        set_demo_sessions = members
-
         def health(self) -> tuple[bool, str]:
             """Report good health."""
             return True, ""

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from node_runtime.protocol.blocks import DemoBlock
 from tests.scenarios.harness import MILLISECOND, TIMING, Group
 from tests.support.node_builders import make_message
 
@@ -12,7 +13,7 @@ from tests.support.node_builders import make_message
 def group():
     """Return three nodes whose demo clients have sent their first messages a second ago."""
     group = Group(3)
-    group.peers[0].state.timing = replace(TIMING, demo_window=200 * MILLISECOND, demo_sessions=frozenset({"0", "1", "2"}))
+    group.peers[0].state.timing = replace(TIMING, demo_window=200 * MILLISECOND)
     group.elect(0)
     send(group, 1, 0, 1)
     group.advance(150)
@@ -24,7 +25,8 @@ def group():
 def send(group, seq, *clients):
     """Send a message of each of these clients. A higher client has an earlier timestamp."""
     for client in clients:
-        group.submit(client, make_message(str(client), seq, 10 * seq - client, client))
+        message = make_message(str(client), seq, 10 * seq - client, client)
+        group.submit(client, message._replace(block=DemoBlock(message.block)))
         group.deliver()
 
 
@@ -77,14 +79,6 @@ def test_a_client_that_has_stopped_is_not_awaited(group):
 
 def test_a_client_with_several_messages_in_flight_does_not_wait(group):
     send(group, 2, 1)
-    send(group, 3, 1)
-    group.advance(12)
-    assert list_writers(group)[1:] == [[1, 1]]
-
-
-def test_a_held_message_is_not_overtaken_after_the_demo_sessions_are_gone(group):
-    send(group, 2, 1)
-    group.peers[0].state.timing = replace(group.peers[0].state.timing, demo_sessions=frozenset())
     send(group, 3, 1)
     group.advance(12)
     assert list_writers(group)[1:] == [[1, 1]]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from node_runtime.core.steps import ReadRequested, Submitted
-from node_runtime.protocol.blocks import native_body, render_block
+from node_runtime.protocol.blocks import DemoBlock, native_body, render_block
 from node_runtime.protocol.messages import MessagePosition, RoundMessage
 from tests.simulation.plan import MILLI
 
@@ -29,6 +29,8 @@ class SimConnection:
 
     def send(self, messages: list[RoundMessage]) -> None:
         """Send messages to the node."""
+        if self.client.world.plan.demo_rounds:
+            messages = [message._replace(block=DemoBlock(message.block)) for message in messages]
         self.sent.update({(message.session, message.seq): message.block for message in messages})
         self._to_node(Submitted(messages, self))
 

@@ -80,7 +80,7 @@ class Plan:
     checkpoint_bytes: int = 16 * 1024 * 1024
     keep: str = "all"
     heartbeat_ms: float = 80.0  # elections begin after five to ten of them
-    demo_rounds: bool = False  # the clients are named like the demo clients, whose messages the leader holds back
+    demo_rounds: bool = False  # the clients are demo clients, whose messages the leader holds back
 
     @classmethod
     def draw(cls, seed: int, *, copies: bool = False) -> Plan:

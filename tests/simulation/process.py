@@ -483,5 +483,4 @@ class SimNode:
             tunables=tunables,
             has_copy=plan.copies,
             marks_dir=marks_dir,
-            demo_sessions=tuple(map(str, range(plan.clients))),
         )

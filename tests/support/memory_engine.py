@@ -106,8 +106,6 @@ class MemoryEngine(Engine, Processes):
             self.leader = request["node"]
             self._call("lead", self.leader)
             return {"ok": True}
-        if request["op"] == "demo":
-            return {"ok": True}
         if request["op"] != "status":
             self.asked.append((name, request))
             return self.panels[name].handle(request, 0)

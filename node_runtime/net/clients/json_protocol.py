@@ -17,6 +17,7 @@ from weakref import WeakValueDictionary
 from node_runtime.errors import RECOVER_HINT, ClientProtocolError
 from node_runtime.net.clients.interfaces import GatewayBackend, ReplySink, WaitReason, check_cluster
 from node_runtime.net.clients.pacing import SLICE
+from node_runtime.protocol.blocks import DemoBlock, TimedBlock
 from node_runtime.protocol.client_lines import (
     MAX_LINE,
     Append,
@@ -180,7 +181,7 @@ class JsonHandler:
         self._pending_hellos = 0  # unanswered `hello` requests
         self._has_room = True  # in the node's queue
         self.wait_reason = WaitReason.MORE_INPUT
-        self._match_time = False
+        self._mark: type[bytes] | None = None  # the class of this client's blocks
         self._with_offsets = False  # the acknowledgement of a batch has the offset of each message
         self._owners = SessionOwners() if owners is None else owners
         self._writer: str | None = None  # the identity that the client gave in `hello`
@@ -195,7 +196,7 @@ class JsonHandler:
         """
         if self._single is not None or self._sessions or not self._may_write or not self._backend.can_take():
             return False
-        message = read_single_append(data, self._node, match_time=self._match_time)
+        message = read_single_append(data, self._node, self._mark)
         if message is None or message.session == self._lost_session:
             return False
         self._single = message
@@ -346,7 +347,7 @@ class JsonHandler:
         try:
             if self._lost_session is not None:
                 self._refuse_if_taken(request)
-            append = read_append(request, self._node, self._unsubmitted, match_time=self._match_time)
+            append = read_append(request, self._node, self._unsubmitted, self._mark)
         except ClientProtocolError as error:
             self._reply_error(error, request.get("session"))
             return
@@ -377,7 +378,9 @@ class JsonHandler:
         if writer is not None and (type(writer) is not str or len(writer) > MAX_SESSION):
             raise ClientProtocolError("bad_request", f"writer: must be a string of at most {MAX_SESSION} characters")
         if request.get("match_time") is True:
-            self._match_time = True
+            self._mark = TimedBlock
+        elif request.get("demo") is True:
+            self._mark = self._mark or DemoBlock
         if request.get("offsets") is True:
             self._with_offsets = True
         is_in_use = writer is not None and not self._claim(session, writer)

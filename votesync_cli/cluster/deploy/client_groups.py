@@ -1,28 +1,15 @@
-"""Tells clients how many of them a command starts, and nodes which ones exist, so that they wait for nobody else."""
+"""Tells clients how many of them a command starts, so that they wait for each other and for nobody else."""
 
 from __future__ import annotations
 
 from collections.abc import Collection
 
-from node_runtime.protocol.config import DEMO_SESSIONS, find_group_file
+from node_runtime.protocol.config import find_group_file
 from votesync_cli.cluster.engines.base import Engine
-from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.project.project_files import write_file
-from votesync_cli.cluster.project.services import ComposeProject, Service
-from votesync_cli.debug_log import suppress_and_log
-from votesync_cli.errors import EnvironmentFault, VotesyncError
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.errors import EnvironmentFault
 from votesync_cli.progress import print_note
-
-
-def announce_demo_sessions(engine: Engine, project: ComposeProject) -> None:
-    """Give the running nodes the project's DEMO_SESSIONS. Those before 0.18.0 refuse the request, and do not need it."""
-
-    def tell_node(node: Service) -> None:
-        with suppress_and_log(VotesyncError):  # it only splits rounds, and the next `up` tries again
-            engine.admin_request(project, node.name, {"op": "demo", "sessions": node.environment.get(DEMO_SESSIONS)}, 2.0)
-
-    nodes = [node for node in project.nodes if node.runs_votesync and "DEMO_ROUNDS" in node.environment]
-    change_in_parallel(nodes, tell_node, engine.parallel_limit)
 
 
 def announce_client_group(engine: Engine, project: ComposeProject, names: Collection[str]) -> None:

@@ -42,7 +42,7 @@ from votesync_cli.errors import CheckFailed, EnvironmentFault
 from votesync_cli.progress import is_showing_steps, print_note, print_progress
 
 Move = tuple[Path, Path]  # a source and its target
-_NODE_FILE_STEMS = {"state", "promised", "journal", "lock", "faults", "votes", "admin", "demo_sessions"}  # in a data directory
+_NODE_FILE_STEMS = {"state", "promised", "journal", "lock", "faults", "votes", "admin"}  # in a data directory
 
 
 def choose_target(project: ComposeProject, source: Path, usual: Path, folder: str) -> Path:

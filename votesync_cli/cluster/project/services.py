@@ -220,14 +220,15 @@ class Service:
     def config_hash(self) -> str:
         """A hash of the configuration. A service whose hash changes has to be recreated.
 
-        The variables that list other services are left out, so that it is not recreated when those are added or removed.
+        A client's `NODES` and `CLIENTS` are left out too, so that it is not recreated when others are added or removed.
         """
         configuration = asdict(self, dict_factory=_without_empty_newer_fields)
         for name in "depends_on", *DERIVED_FIELDS:
             del configuration[name]
-        lists = ("NODES", "CLIENTS") if self.role == "client" else ("DEMO_SESSIONS",)
-        if self.runs_votesync:
-            configuration["environment"] = {name: value for name, value in self.environment.items() if name not in lists}
+        if self.role == "client" and self.runs_votesync:
+            configuration["environment"] = {
+                name: value for name, value in self.environment.items() if name not in ("NODES", "CLIENTS")
+            }
         # Paths are resolved, so that a directory has the same hash through any symlink.
         return hashlib.sha256(json.dumps(configuration, sort_keys=True, default=encode_resolved_path).encode()).hexdigest()
 

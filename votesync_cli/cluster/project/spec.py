@@ -13,16 +13,7 @@ from itertools import dropwhile, permutations, takewhile
 from typing import Any, Literal, get_args, get_origin, get_type_hints
 
 from node_runtime.errors import ConfigError
-from node_runtime.protocol.config import (
-    Address,
-    NodeConfig,
-    TlsFiles,
-    Tunables,
-    format_links,
-    format_peers,
-    format_variable,
-    list_client_sessions,
-)
+from node_runtime.protocol.config import Address, NodeConfig, TlsFiles, Tunables, format_links, format_peers, format_variable
 from node_runtime.protocol.layout import MARKER_DIR
 from node_runtime.protocol.messages import MAX_NODES
 from votesync_cli.advice import format_command, quote_word
@@ -236,8 +227,6 @@ class ClusterSpec(Tunables):
         if self.is_secured:
             tls_files = TlsFiles(f"{TLS_DIR}/ca.pem", f"{TLS_DIR}/cert.pem", f"{TLS_DIR}/key.pem")
             token_file = f"{TLS_DIR}/token"
-        # Compose recreates a node whose variables change, so the file names the sessions only if the default lacks some.
-        has_extra_clients = self.demo_rounds and self.client_count > self.nodes
         config = NodeConfig(
             node=node,
             cluster=self.cluster,
@@ -245,7 +234,6 @@ class ClusterSpec(Tunables):
             peer_address=Address("0.0.0.0", PEER_PORT + node),
             peers=_list_peers(self.first or self.nodes),
             fresh_peers=None if self.first in (None, self.nodes) else _list_peers(self.nodes),
-            demo_sessions=list_client_sessions(self.client_count) if has_extra_clients else None,
             shared_dir=f"/shared/node_{node}" if self.copies else "/shared",
             data_dir="/data",
             faults_allowed=self.allows_faults,

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from votesync_cli.advice import format_command
-from votesync_cli.cluster.deploy.client_groups import announce_client_group, announce_demo_sessions
+from votesync_cli.cluster.deploy.client_groups import announce_client_group
 from votesync_cli.cluster.deploy.monitor import StartMonitor
 from votesync_cli.cluster.deploy.plan import Operation, order_start
 from votesync_cli.cluster.deploy.stopping import stop_all
@@ -138,7 +138,6 @@ class Backend(ABC):
         """Start the other clients. If the monitor is to wait, make sure that none has failed."""
         steps = self.list_client_steps()
         starting = [step.service for step in steps if step.kind in {"create", "recreate", "start"}]
-        announce_demo_sessions(self.engine, self.project)
         announce_client_group(self.engine, self.project, starting)
         self._name_finished_senders(starting)
         self._run_clients(steps)

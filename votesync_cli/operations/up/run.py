@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
 from votesync_cli.advice import format_command
-from votesync_cli.cluster.deploy.client_groups import announce_demo_sessions
 from votesync_cli.cluster.deploy.compose_choice import choose_compose
 from votesync_cli.cluster.deploy.exits import save_output
 from votesync_cli.cluster.deploy.monitor import StartMonitor
@@ -181,8 +180,6 @@ class UpRun:
             change_in_parallel([partial(backend.execute_step, step) for step in group], _try_undo, self._engine.parallel_limit)
         if not _has_replaced(done):
             _try_undo(self._restore_files)
-            if backend.before:
-                announce_demo_sessions(self._engine, backend.previous)
         backend.finish_rollback()  # stops the jobs, so that they can be removed
         if log is not None:
             with suppress_and_log(OSError):

@@ -7,17 +7,16 @@ import shutil
 import subprocess
 
 import pytest
+import yaml
 
 from node_runtime import __version__
-from node_runtime.core.state import Timing
-from node_runtime.protocol.config import TUNABLES, NodeConfig
+from node_runtime.protocol.config import TUNABLES
 from node_runtime.standalone import prepare_first_start
 from tests.support.cli import ROOT, votesync
 from tests.support.posix import needs_flock
 from votesync_cli.cluster.engines.docker.images.build_context import STANDALONE_DOCKERFILE, STANDALONE_IMAGE, context_files
 from votesync_cli.cluster.project.compose.file import load, render
 from votesync_cli.cluster.project.compose.sources import find_sources
-from votesync_cli.cluster.project.loading import load_project
 from votesync_cli.cluster.project.node_source import SourceEdits, find_source_edits, hash_files, read_source
 from votesync_cli.cluster.project.spec import OPTIONS, ClusterSpec
 from votesync_cli.evidence.runs import store
@@ -65,43 +64,15 @@ def test_only_a_new_project_that_is_watched_gets_demo_rounds(tmp_path, commands,
     assert {node.environment.get("DEMO_ROUNDS") for node in read_project(tmp_path).nodes} == {value}
 
 
-def list_held_sessions(project):
-    configs = [NodeConfig.from_env(node.environment) for node in project.nodes]
-    return {" ".join(sorted(Timing.from_config(config).demo_sessions)) for config in configs}
-
-
-@pytest.mark.parametrize(
-    ("commands", "with_votesync", "with_compose"),
-    [
-        pytest.param(["--nodes 3"], "0 1 2", "0 1 2", id="a client for each node"),
-        pytest.param(["--nodes 3 --clients 4"], "0 1 2 3", "0 1 2 3", id="more clients than nodes"),
-        pytest.param(["--nodes 3 --clients 4 --standalone"], "0 1 2 3", "0 1 2 3", id="a project to hand in"),
-        pytest.param(["--nodes 3 --clients 4 --tls"], "0 1 2 3", "0 1 2 3", id="with TLS"),
-        pytest.param(["--nodes 3 --clients 2"], "0 1", "0 1 2", id="fewer clients than nodes"),
-        pytest.param(["", "--nodes 3 --clients 0"], "", "0 1 2", id="the clients are gone"),
-        pytest.param(["--nodes 3 --clients 4 --rate 5"], "", "", id="without demo rounds"),
-    ],
-)
-def test_the_project_tells_its_nodes_the_sessions_of_the_demo_clients(tmp_path, commands, with_votesync, with_compose):
-    for options in commands:
-        votesync(tmp_path, "generate", *options.split())
-    assert list_held_sessions(load_project(find_sources(tmp_path / "compose.yml", {}))) == {with_votesync}
-    assert list_held_sessions(read_project(tmp_path)) == {with_compose}
-
-
-def test_a_file_from_before_demo_sessions_keeps_its_whole_rounds(tmp_path):
-    votesync(tmp_path, "generate", "--nodes", "3", "--clients", "4")
-    edit(tmp_path / "compose.yml", '  DEMO_SESSIONS: "0,1,2,3"\n', "")
-    assert list_held_sessions(load_project(find_sources(tmp_path / "compose.yml", {}))) == {"0 1 2 3"}
-
-
 @pytest.mark.parametrize("clients", ["0", "2", "8"])
-def test_another_number_of_clients_recreates_no_node(tmp_path, clients):
-    hashes = []
+def test_the_settings_of_the_nodes_do_not_depend_on_the_number_of_clients(tmp_path, clients):
+    """Otherwise nodes that Compose has created would be recreated, since its hash covers all settings."""
+    nodes = []
     for count in "3", clients:
         votesync(tmp_path, "generate", "--nodes", "3", "--clients", count)
-        hashes.append([node.config_hash for node in load_project(find_sources(tmp_path / "compose.yml", {})).nodes])
-    assert hashes[0] == hashes[1]
+        services = yaml.safe_load((tmp_path / "compose.yml").read_text("utf-8"))["services"]
+        nodes.append([services[node.name] for node in read_project(tmp_path).nodes])
+    assert nodes[0] == nodes[1]
 
 
 # --- standalone projects ---

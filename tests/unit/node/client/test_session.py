@@ -2,6 +2,7 @@
 
 import json
 import random
+from functools import partial
 
 import pytest
 
@@ -70,6 +71,26 @@ def test_a_node_that_tells_only_the_last_offset_of_a_batch_gets_single_messages(
     connect(session)
     requests = map(json.loads, session.outgoing(0.0).splitlines())
     assert [(request["seq"], request["message"]) for request in requests] == [(1, "a"), (2, "b"), (3, "c")]
+
+
+@pytest.mark.parametrize(
+    ("is_demo", "fields", "requests"),
+    [
+        pytest.param(True, {"cluster": "c"}, [("hello", True), ("append", None)], id="a built-in node"),
+        pytest.param(True, {}, [("append", None)], id="a node of the user's"),
+        pytest.param(False, {"cluster": "c"}, [("append", None)], id="another client"),
+    ],
+)
+def test_a_demo_client_declares_itself_on_each_connection_to_a_built_in_node(is_demo, fields, requests):
+    session = new_session()
+    session.is_demo = is_demo
+    add(session, "a")
+    for now in 0.0, 1.0:
+        link = connect(session, now, **fields)
+        assert b"demo" not in session.connected(link, now)
+        lines = b"".join(iter(partial(session.outgoing, now), b"")).splitlines()
+        assert [(request["op"], request.get("demo")) for request in map(json.loads, lines)] == requests
+        session.drop(link, now)
 
 
 def test_a_session_without_a_last_number_continues_after_that_of_the_node():

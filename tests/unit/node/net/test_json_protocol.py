@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from node_runtime.net.clients.interfaces import Replies, WaitReason
 from node_runtime.net.clients.json_protocol import JsonHandler, SessionOwners
 from node_runtime.net.clients.pacing import SLICE
+from node_runtime.protocol.blocks import DemoBlock, TimedBlock
 from node_runtime.protocol.client_lines import MAX_LINE
 from node_runtime.protocol.messages import RoundMessage
 from tests.support.work import steps
@@ -440,3 +441,21 @@ def test_a_node_refuses_a_client_of_another_cluster_of_the_same_name(own, expect
     gateway.cluster_id = own
     assert say_hello(gateway, cluster="test", cluster_id=expected)["ok"] is is_accepted
     assert gateway.is_closed is not is_accepted
+
+
+@pytest.mark.parametrize(
+    ("hellos", "mark"),
+    [
+        pytest.param([{}], bytes, id="a user's client"),
+        pytest.param([{}, {"demo": True}], DemoBlock, id="a demo client"),
+        pytest.param([{"demo": "yes"}], bytes, id="another value"),
+        pytest.param([{"match_time": True}, {"demo": True}], TimedBlock, id="the time still has to match"),
+    ],
+)
+def test_only_the_blocks_of_a_client_that_has_declared_itself_are_demo_blocks(hellos, mark):
+    gateway = FakeGateway()
+    for fields in hellos:
+        gateway.handler.feed(json.dumps({"op": "hello", "session": "7", **fields}).encode() + b"\n")
+    assert gateway.handler.try_fast_path(b'{"op":"append","session":"7","seq":1,"time":5,"message":"1"}\n')
+    gateway.handler.feed(b'{"op":"append","session":"7","seq":2,"messages":[[6,"2"],[7,"3"]]}\n')
+    assert [type(message.block) for message in gateway.submitted] == [mark] * 3

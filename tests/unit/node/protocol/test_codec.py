@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from node_runtime.errors import PeerProtocolError
 from node_runtime.protocol import codec, round_codec
-from node_runtime.protocol.blocks import native_body, render_block
+from node_runtime.protocol.blocks import DemoBlock, native_body, render_block
 from node_runtime.protocol.messages import (
     ANY_JOURNAL,
     DIGEST_SIZE,
@@ -210,6 +210,14 @@ def test_frames_are_decoded_at_any_position_in_a_buffer():
     data = b"before" + frame + b"after"
     assert codec.read_header(data, 6, TAG) == (4, 1, len(frame) - codec.FRAME.size)
     assert codec.read_message(data, 6, 6 + len(frame)) == Vote(1, 2, 3, VoteResult.YES)
+
+
+def test_a_forward_tells_the_leader_the_demo_clients():
+    blocks = {"0": DemoBlock(b"a"), "7": b"b", "1": DemoBlock(b"c")}
+    forward = Forward(1, tuple(RoundMessage(5, 1, name, seq, block) for seq in (1, 2) for name, block in blocks.items()))
+    decoded = decode_frame(codec.encode_frame(TAG, 1, forward), TAG).message
+    assert decoded == forward
+    assert [type(message.block) for message in decoded.messages] == [DemoBlock, bytes, DemoBlock] * 2
 
 
 def test_the_encoding_of_each_kind_is_fixed():

@@ -165,12 +165,7 @@ def test_each_cluster_has_its_own_tag():
 def test_invariant_48_time_in_the_core_is_whole_ticks():
     timing = Timing.from_config(NodeConfig.from_env({**LEAST, "ROUND_WINDOW_MS": "0.25", "TURN_TIMEOUT_MS": "100"}))
     assert (timing.round_window, timing.turn_timeout, timing.election_min) == (250, 100_000, 400_000)
-    assert [name for name in Timing.__dataclass_fields__ if not isinstance(getattr(timing, name), int)] == ["demo_sessions"]
-
-
-def test_without_demo_sessions_a_node_that_is_added_brings_a_demo_client():
-    config = NodeConfig.from_env({**LEAST, "DEMO_ROUNDS": "True"})
-    assert Timing.from_config(config, members=4).demo_sessions == {"0", "1", "2", "3"}
+    assert all(isinstance(getattr(timing, name), int) for name in Timing.__dataclass_fields__)
 
 
 def test_an_address_has_room_in_the_list_of_members():

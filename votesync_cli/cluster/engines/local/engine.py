@@ -24,7 +24,6 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
-from node_runtime.demo_sessions import DEMO_SESSIONS_FILE
 from node_runtime.file_system import is_inside, is_same_path, remove_tree
 from node_runtime.net import admin_client
 from node_runtime.net.faults.store import FAULTS_FILE
@@ -143,7 +142,6 @@ class LocalEngine(Engine, Processes):
             if service.runs_votesync and service.data_dir is not None:
                 for fault_file in service.data_dir.glob(f"{FAULTS_FILE}*"):  # left by a service that was removed
                     fault_file.unlink(missing_ok=True)
-                (service.data_dir / DEMO_SESSIONS_FILE).unlink(missing_ok=True)
             record = services.add_engine_dir(project, record, _engine_dir(project))
             lifecycle.start(record, self._reserve_ports(project, lifecycle, service.name))
             _record_line_times(project, lifecycle.state, record)
