@@ -70,7 +70,8 @@ def measurement(reports: Iterable[Mapping[str, Any]], members: Meter | None = No
     """One measurement out of what the load's processes report: messages a second, latencies, cost a message."""
     latencies, acked, cpu, rate, written = Histogram(), 0, 0.0, 0.0, 0
     for report in reports:
-        latencies.merge((upper, times) for upper, times in report["histogram"])
+        for upper, times in report["histogram"]:
+            latencies.add(upper, times)
         acked += report["acked"]
         cpu += report["cpu_s"]
         rate += report["rate"]

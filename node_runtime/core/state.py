@@ -142,7 +142,6 @@ class TurnChain:
     round: int
     attempt: int  # incremented each time the leader takes the remaining turns over
     turn: int  # the first turn that is not known to be written
-    started_at: int
     progress_at: int  # when the leader last saw progress; the turn timeout runs from here
     is_assisted: bool  # the leader writes turns of other nodes
 

@@ -80,9 +80,7 @@ def on_refused(core: CoreState, sender: NodeId, refused: TurnRefused) -> None:
 def _start_round(core: CoreState, leader: Leader, round_: Round) -> None:
     """Grant the first turn of a decided round."""
     absent = _absent_nodes(core, leader, round_)
-    leader.chain = TurnChain(
-        round_.index, attempt=0, turn=0, started_at=core.now, progress_at=core.now, is_assisted=bool(absent)
-    )
+    leader.chain = TurnChain(round_.index, attempt=0, turn=0, progress_at=core.now, is_assisted=bool(absent))
     _grant_current_turn(core, round_, leader.chain, absent, "")
 
 

@@ -38,7 +38,7 @@ _new_info: Callable[[Iterable[Any]], FileInfo] = partial(tuple.__new__, FileInfo
 class Storage(Protocol):
     """The operations that a node needs from a disk."""
 
-    def open(self, path: str, *, create: bool = False, exclusive: bool = False) -> int:
+    def open(self, path: str, *, create: bool = False) -> int:
         """Open a file for reading and writing, without O_TRUNC or O_APPEND (invariants 39, 40)."""
 
     def close(self, handle: int) -> None:
@@ -93,13 +93,11 @@ class Storage(Protocol):
 class OsStorage:
     """The real disk: thin wrappers around `os` functions."""
 
-    def open(self, path: str, *, create: bool = False, exclusive: bool = False) -> int:
+    def open(self, path: str, *, create: bool = False) -> int:
         """Open a file for reading and writing. A new file gets mode 0644."""
         flags = os.O_RDWR | platform.O_BINARY
         if create:
             flags |= os.O_CREAT
-        if exclusive:
-            flags |= os.O_EXCL
         return _open_with_retry(path, flags)
 
     close = staticmethod(os.close)
@@ -270,12 +268,12 @@ def make_dir(storage: Storage, path: str) -> None:
     storage.fsync_dir(parent)
 
 
-def create_durably(storage: Storage, directory: str, name: str, data: bytes, size: int = 0) -> int:
-    """Create a file with `data` and at least `size` bytes, atomically and durably (invariant 26).
+def create_durably(storage: Storage, directory: str, name: str, data: bytes) -> int:
+    """Create a file with `data`, atomically and durably (invariant 26).
 
     Returns: the open handle. Raises: OSError.
     """
-    handle = create_temp_file(storage, directory, name, size if size > len(data) else 0)
+    handle = create_temp_file(storage, directory, name, 0)
     return publish_temp_file(storage, handle, directory, name, data)
 
 

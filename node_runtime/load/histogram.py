@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 _PRECISION_BITS = 6  # bits of a value that are kept
@@ -34,11 +33,6 @@ class Histogram:
         self.counts[bucket] = self.counts.get(bucket, 0) + times
         self.total += times
         self.sum_us += us * times
-
-    def merge(self, rows: Iterable[tuple[int, int]]) -> None:
-        """Add the `rows` of another histogram."""
-        for upper, times in rows:
-            self.add(upper, times)
 
     def quantile(self, share: float) -> int | None:
         """Return the value that this share of all values does not exceed (0 < share <= 1), or None if there are none."""

@@ -37,12 +37,6 @@ def pending_bytes_per_node(nodes: int) -> int:
     return PENDING_MESSAGES // max(nodes, 1)
 
 
-def max_memory(nodes: int, clients: int) -> int:
-    """Return the maximum memory use of a node, not counting the session table (24 bytes per session)."""
-    queues = REQUEST_BUFFERS + REPLIES + PENDING_MESSAGES + SEARCH_MESSAGES + SEARCH_INDEX + UNWRITTEN + LOG_CACHE + CHECKPOINTS
-    return PROCESS + clients * CONNECTION + queues + (2 * LINK + INBOUND) * (nodes - 1)
-
-
 _block_of = attrgetter("block")
 
 

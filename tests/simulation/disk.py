@@ -226,7 +226,7 @@ class SimStorage:
         """How many handles are open."""
         return len(self._open)
 
-    def open(self, path: str, *, create: bool = False, exclusive: bool = False) -> int:
+    def open(self, path: str, *, create: bool = False) -> int:
         """See `Storage`."""
         self._check_faults("open", path)
         file = self._disk.names.get(path)
@@ -235,8 +235,6 @@ class SimStorage:
                 raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), path)
             created = file = self._disk.new_file()
             self._disk.change(os.path.dirname(path), lambda names: names.__setitem__(path, created))
-        elif exclusive:
-            raise FileExistsError(errno.EEXIST, os.strerror(errno.EEXIST), path)
         self._last_handle += 1
         self._open[self._last_handle] = (file, path)
         self._reported_failures[self._last_handle] = file.failures if file.is_reported else file.failures - 1

@@ -122,12 +122,12 @@ class NodeDisk:
 
     # --- calls on handles ---
 
-    def open(self, path: str, *, create: bool = False, exclusive: bool = False) -> int:
+    def open(self, path: str, *, create: bool = False) -> int:
         """Open a file. This method and those below implement `Storage`."""
         stage = self._begin_call("open")
         storage = self._storage_for(path)
         self._last_handle += 1
-        self._files[self._last_handle] = (storage, storage.open(path, create=create, exclusive=exclusive), path)
+        self._files[self._last_handle] = (storage, storage.open(path, create=create), path)
         return self._end_call("open", stage, self._last_handle)
 
     def close(self, handle: int) -> None:

@@ -11,8 +11,8 @@ _SHARE_READ_WRITE_DELETE = 7
 class PortableStorage(OsStorage):
     """Its files can be renamed while they are open, which Windows allows only on request."""
 
-    def open(self, path, *, create=False, exclusive=False):
-        descriptor = super().open(path, create=create, exclusive=exclusive)
+    def open(self, path, *, create=False):
+        descriptor = super().open(path, create=create)
         if sys.platform != "win32":
             return descriptor
         import _winapi

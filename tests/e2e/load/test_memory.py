@@ -9,13 +9,21 @@ from pathlib import Path
 
 import pytest
 
-from node_runtime.protocol.budget import MIB, max_memory
+from node_runtime.protocol import budget
+from node_runtime.protocol.budget import MIB
 from tests.support.nodes import Nodes
 from tests.support.waiting import LIMIT, until
 
 LIMIT_OF_COMPOSE = 512 * MIB
 BYTES = 32 * MIB  # to be written while the clients go on pouring
 TEXT = "x" * 16_000
+
+
+def max_memory(nodes, clients):
+    """Return the maximum memory use of a node, not counting the session table (24 bytes per session)."""
+    queues = budget.REQUEST_BUFFERS + budget.REPLIES + budget.PENDING_MESSAGES + budget.SEARCH_MESSAGES + budget.SEARCH_INDEX
+    queues += budget.UNWRITTEN + budget.LOG_CACHE + budget.CHECKPOINTS
+    return budget.PROCESS + clients * budget.CONNECTION + queues + (2 * budget.LINK + budget.INBOUND) * (nodes - 1)
 
 
 class Pouring(threading.Thread):
