@@ -10,7 +10,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from votesync_cli.debug_log import TimedAction, is_debugging, log_suppressed_error, mask_unknown_words, suppress_and_log
+from votesync_cli.debug_log import TimedAction, is_debugging, mask_unknown_words, suppress_and_log
 
 COMPOSE_COMMANDS = (("docker", "compose"), ("docker-compose",))
 _COMPOSE_LOCK = threading.Lock()  # a second thread waits for the answer of the first
@@ -84,12 +84,10 @@ class _LoggedProcess(subprocess.Popen[Any]):
 
 def command_output(command: Sequence[str], timeout: float = 5.0, cwd: Path | None = None) -> str:
     """Return what a command prints, or "" if it is missing, fails or takes more than `timeout` seconds."""
-    try:
+    with suppress_and_log(OSError, subprocess.SubprocessError):
         process = run_program(command, cwd=cwd, stdin=subprocess.DEVNULL, capture_output=True, timeout=timeout, check=True)
-    except (OSError, subprocess.SubprocessError):
-        log_suppressed_error()
-        return ""
-    return str(process.stdout, "utf-8", "replace").strip()
+        return str(process.stdout, "utf-8", "replace").strip()
+    return ""
 
 
 def find_compose() -> tuple[tuple[str, ...], str]:

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from node_runtime.protocol.formatting import plural as plural
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.escapes import escape_text as escape_text
 
 
@@ -25,11 +25,9 @@ def format_size(size: int) -> str:
 
 def shorten_path(path: os.PathLike[str]) -> str:
     """Return a path relative to the current directory, or as it is if it lies on another drive of Windows."""
-    try:
+    with suppress_and_log(ValueError):
         return os.path.relpath(path)
-    except ValueError:
-        log_suppressed_error()
-        return os.fspath(path)
+    return os.fspath(path)
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,7 +15,7 @@ import typer
 from node_runtime.state_paths import StatePaths
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, find_sources
 from votesync_cli.cluster.project.spec import parse_node_service_name
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import VotesyncError
 
 _MAX_CHARACTERS = 1024 * 1024  # characters of a compose file that are searched
@@ -74,8 +74,6 @@ def _read_service_names(ctx: typer.Context) -> list[str]:
 
 
 def _compose_file(ctx: typer.Context) -> Path:
-    try:
+    with suppress_and_log(VotesyncError):  # a damaged .env, which the command itself will report
         return find_sources(ctx.obj.file, os.environ).main
-    except VotesyncError:  # a damaged .env, which the command itself will report
-        log_suppressed_error()
-        return Path(DEFAULT_FILE)
+    return Path(DEFAULT_FILE)

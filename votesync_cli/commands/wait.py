@@ -21,7 +21,7 @@ from votesync_cli.cluster.engines.node_status import not_working_reason
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL, poll_for, query_in_parallel, wait_until
 from votesync_cli.cluster.project.services import DECLARE_CLIENT_HINT, ComposeProject, Service, describe_other_services
 from votesync_cli.commands.options import parse_timeout
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed, Inconclusive, TimedOut
 from votesync_cli.evidence.reading.earlier_starts import describe_failed_start
 from votesync_cli.evidence.reading.file_growth import FileGrowth
@@ -271,10 +271,8 @@ def client_summary(clients: Sequence[ServiceState], last_output: Mapping[str, st
 def _describe_failure(client: ServiceState, last_line: str) -> str:
     """Describe how a client failed and how far it got. Its last line is an event, or the error that stopped it."""
     outcome = _SIGNAL_OUTCOMES.get(client.exit_code or 0, f"failed with exit code {client.exit_code}")
-    try:
+    with suppress_and_log(ValueError, TypeError, KeyError):
         progress = json.loads(last_line)
         counts = f"{progress['acked']} of {progress['of']} messages acknowledged, {progress['unknown']} unknown"
         return f"{client.service} {outcome}: {counts}."
-    except (ValueError, TypeError, KeyError):
-        log_suppressed_error()
-        return f"{client.service} {outcome}: {last_line or 'no output'}"
+    return f"{client.service} {outcome}: {last_line or 'no output'}"

@@ -24,7 +24,7 @@ from votesync_cli.cluster.project.loading import load_project
 from votesync_cli.cluster.project.ownership import require_own_state
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import BASE_IMAGE_VARIABLE, DEFAULT_BASE_IMAGE
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import CheckFailed, CommandFailed, EnvironmentFault, UsageError, VotesyncError
 from votesync_cli.escapes import escape_codes
 from votesync_cli.global_options import GlobalOptions
@@ -126,12 +126,9 @@ def _can_compose_start(project: ComposeProject) -> bool:
     """Return whether Compose 2 exists, and its containers would work on this engine. If none answers, assume that they do."""
     if not find_current_compose():
         return False
-    try:
-        with contextlib.closing(selection.connect_docker()) as docker:
-            return not docker.needs_own_containers(project)
-    except EnvironmentFault:
-        log_suppressed_error()
-        return True
+    with suppress_and_log(EnvironmentFault), contextlib.closing(selection.connect_docker()) as docker:
+        return not docker.needs_own_containers(project)
+    return True
 
 
 def _advise_without_file(global_options: GlobalOptions) -> str:
@@ -288,8 +285,6 @@ def read_log_lines(engine: Engine, project: ComposeProject, name: str) -> Iterat
 
 def last_lines(engine: Engine, project: ComposeProject, name: str, count: int = 10) -> list[str]:
     """Return the last lines that a service wrote, or none if the engine cannot tell."""
-    try:
+    with suppress_and_log(VotesyncError):
         return list(engine.last_lines(project, name, count))
-    except VotesyncError:
-        log_suppressed_error()
-        return []
+    return []

@@ -17,7 +17,7 @@ from votesync_cli.cluster.deploy.failures import has_crashed, has_ended, has_fin
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL
 from votesync_cli.cluster.project.recovery import recovery_notes
 from votesync_cli.cluster.project.services import JOURNAL_DIR
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.earlier_runs import read_vote_logs
 from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, RunEvidence
@@ -103,11 +103,9 @@ def add_earlier_failures(report: Report, run_verdict: RunVerdict) -> Report:
 
 
 def _parse_failure(row: Row) -> Verdict:
-    try:
+    with suppress_and_log(msgspec.ValidationError):
         return msgspec.convert(row, Verdict)
-    except msgspec.ValidationError:
-        log_suppressed_error()
-        return Verdict(str(row["rule"]), Status.FAIL, f"its details in {store.VERDICT} are damaged", found_by="verify")
+    return Verdict(str(row["rule"]), Status.FAIL, f"its details in {store.VERDICT} are damaged", found_by="verify")
 
 
 def _count_vote_violations(report: Report) -> int:

@@ -59,12 +59,10 @@ def observe_processes(engine: Engine, project: ComposeProject, known_nodes: Iter
 
 def read_file_stamp(path: Path) -> tuple[int, int]:
     """Return the size of a file and the time of its last change; zeros if there is no file."""
-    try:
+    with suppress_and_log(OSError):
         status = path.stat()
-    except OSError:
-        log_suppressed_error()
-        return (0, 0)
-    return (status.st_size, status.st_mtime_ns)
+        return (status.st_size, status.st_mtime_ns)
+    return (0, 0)
 
 
 class _CaughtUp:

@@ -13,7 +13,7 @@ from node_runtime.file_system import file_size
 from node_runtime.protocol.block_parser import BODY_PREFIX, find_blocks
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.cluster.project.project_files import HISTORY_DIR
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.votelog.blocks import Block, parse_file_rounds
 from votesync_cli.evidence.votelog.recording import Recording, SentMessage, read_history
@@ -168,13 +168,10 @@ class _Histories:
 
 def _read_lines_from(path: Path, offset: int, *, is_complete: bool) -> list[bytes]:
     """Return the lines after an offset. One that has not ended is left for later, unless the file `is_complete`."""
-    try:
-        with path.open("rb") as file:
-            file.seek(offset)
-            return _drop_open_line(file.readlines(), is_complete=is_complete)
-    except FileNotFoundError:
-        log_suppressed_error()
-        return []
+    with suppress_and_log(FileNotFoundError), path.open("rb") as file:
+        file.seek(offset)
+        return _drop_open_line(file.readlines(), is_complete=is_complete)
+    return []
 
 
 def _drop_open_line(lines: list[bytes], *, is_complete: bool) -> list[bytes]:

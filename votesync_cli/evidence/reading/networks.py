@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.engines.open_ports import OpenPorts
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.connections import ServiceNetwork
 
@@ -30,11 +30,9 @@ def _read_own_ports(engine: Engine, project: ComposeProject, service: ServiceSta
     declared = next((each for each in project.services if each.name == service.service), None)
     if declared is None or engine.processes is None or service.state not in {"running", "paused"}:
         return None
-    try:
+    with suppress_and_log(VotesyncError):  # it was removed meanwhile
         ports = engine.processes.read_open_ports(project, declared)
         if ports is None or ports.scope == "shared":
             return None
         return None if engine.containers and engine.containers.list_sidecars(project, service) else ports
-    except VotesyncError:  # it was removed meanwhile
-        log_suppressed_error()
-        return None
+    return None

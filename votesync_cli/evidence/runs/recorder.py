@@ -30,7 +30,7 @@ from votesync_cli.cluster.project.compose.file import read_text
 from votesync_cli.cluster.project.compose.sources import find_sources
 from votesync_cli.cluster.project.recovery import current_generation
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed, VotesyncError
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.file_copies import release_spare_copy
@@ -325,12 +325,10 @@ def record_run(
 def _read_recorded_project(project: ComposeProject, run: store.Run) -> ComposeProject:
     """Return what the run's copy of the compose file describes, for a project whose own file is missing or has no node."""
     files = (project.file,) if project.file.exists() else project.files  # the overrides of another file do not apply
-    try:
+    with suppress_and_log(VotesyncError):  # then the run lists its file as missing
         sources = replace(find_sources(project.file, os.environ), files=files, is_found=True)
         return load_selected_project(sources, project.name, read_text(run.path / store.COMPOSE))
-    except VotesyncError:  # then the run lists its file as missing
-        log_suppressed_error()
-        return project
+    return project
 
 
 def _find_previous_recorded_run(project: ComposeProject, run: store.Run) -> store.Run | None:

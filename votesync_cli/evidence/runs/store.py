@@ -179,11 +179,9 @@ def create_run_directory(runs: Path, started: datetime) -> Path:
 
 def read_json(path: Path) -> dict[str, Any]:
     """Return the object in a file; empty if the file is missing or damaged."""
-    try:
+    with suppress_and_log(OSError):
         return parse_json_object(path.read_bytes())
-    except OSError:
-        log_suppressed_error()
-        return {}
+    return {}
 
 
 def read_run(path: Path) -> Run | None:
@@ -193,13 +191,11 @@ def read_run(path: Path) -> Run | None:
         return None
     if "cut_logs" not in data and data.get("missing"):  # older versions did not record which logs are incomplete
         data["cut_logs"] = [log.stem for log in (path / VOTES).glob("[!.]*.log")]
-    try:
+    with suppress_and_log(ValueError, TypeError, AttributeError):
         values = {run_field.name: data[run_field.name] for run_field in fields(Run) if data.get(run_field.name) is not None}
         parsed = {name: parse(values[name]) for name, parse in _PARSERS.items() if name in values}
         return Run(path, **values | parsed)
-    except (ValueError, TypeError, AttributeError):
-        log_suppressed_error()
-        return None
+    return None
 
 
 def _parse_service(row: Mapping[str, Any]) -> dict[str, object]:

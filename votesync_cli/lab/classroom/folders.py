@@ -15,7 +15,7 @@ from itertools import accumulate
 from pathlib import Path
 
 from node_runtime.protocol.layout import STATE_DIR_NAME
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.lab.classroom.tar_check import check_tar
 from votesync_cli.progress import print_warning
 from votesync_cli.verify.findings import join_names
@@ -226,11 +226,9 @@ def _unpack_tar(archive: Path, target: Path) -> None:
 
 def _filter_member(member: tarfile.TarInfo, target: str) -> tarfile.TarInfo | None:
     """Leave out a link to the student's machine, or a special file. Neither has any content. Raises: FilterError."""
-    try:
+    with suppress_and_log(tarfile.AbsoluteLinkError, tarfile.LinkOutsideDestinationError, tarfile.SpecialFileError):
         return tarfile.data_filter(member, target)
-    except (tarfile.AbsoluteLinkError, tarfile.LinkOutsideDestinationError, tarfile.SpecialFileError):
-        log_suppressed_error()
-        return None
+    return None
 
 
 def _check_size(sizes: Iterable[int]) -> None:
