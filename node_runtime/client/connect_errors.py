@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
-import errno
 import ssl
 
 from node_runtime.client.obstacles import SHORTAGE, WRONG_AUTHORITY, Obstacle
 from node_runtime.errors import ClientProtocolError
+from node_runtime.platform import RESOURCE_ERRORS
 from node_runtime.protocol.config import Address
 
-_SHORTAGES = {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM}
 _ADVICE = "get new credentials with `votesync access`"
 
 
 def is_shortage(error: Exception) -> bool:
     """Return whether an error means that this process lacks descriptors or memory, so that it says nothing about a node."""
-    return isinstance(error, OSError) and error.errno in _SHORTAGES
+    return isinstance(error, OSError) and error.errno in RESOURCE_ERRORS
 
 
 def explain_connect_error(address: Address, error: Exception) -> Obstacle | None:

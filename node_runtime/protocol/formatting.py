@@ -36,10 +36,13 @@ def format_list(nodes: Iterable[int]) -> str:
     ids = list(nodes)
     if not ids:
         return "none"
-    names = _abbreviate_ranges(ids) if len(ids) > MAX_LISTED_NODES else [str(node) for node in ids]
-    if len(names) == 1:
-        return names[0]
-    return f"{', '.join(names[:-1])} and {names[-1]}"
+    return join_with_and(_abbreviate_ranges(ids) if len(ids) > MAX_LISTED_NODES else ids)
+
+
+def join_with_and(items: Iterable[object]) -> str:
+    """Join one or more items as `a, b and c`."""
+    *others, last = map(str, items)
+    return f"{', '.join(others)} and {last}" if others else last
 
 
 def _abbreviate_ranges(ids: Sequence[int]) -> list[str]:

@@ -7,6 +7,7 @@ from itertools import groupby
 from math import inf
 from typing import NamedTuple
 
+from node_runtime.protocol.formatting import join_with_and
 from votesync_cli.cluster.engines.base import EXITED_STATES, LogLine, ServiceState
 from votesync_cli.printed_errors import TRACEBACK, PrintedError, excerpt_output, find_error
 
@@ -182,5 +183,4 @@ def quote_group(group: Sequence[Failure], *, is_first: bool) -> list[tuple[str, 
 
 def name_services(group: Sequence[Failure]) -> str:
     """Return the names of a group's services, for a sentence."""
-    *others, last = (name for _, name in sorted((failure.service.id, failure.service.service) for failure in group))
-    return f"{', '.join(others)} and {last}" if others else last
+    return join_with_and(name for _, name in sorted((failure.service.id, failure.service.service) for failure in group))

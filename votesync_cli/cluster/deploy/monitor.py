@@ -15,7 +15,7 @@ from votesync_cli.cluster.deploy.plan import Operation, order_start
 from votesync_cli.cluster.deploy.readiness import ClusterProgress, UnmetCondition, unmet_conditions, unrepairable_nodes
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, NodeStatus
 from votesync_cli.cluster.engines.node_status import query_node_statuses
-from votesync_cli.cluster.engines.open_ports import PortPatience, describe_hidden, list_hidden_addresses, may_finish
+from votesync_cli.cluster.engines.open_ports import PortPatience, describe_hidden_nodes, may_finish
 from votesync_cli.cluster.engines.polling import poll_until
 from votesync_cli.cluster.project.compose.assumed_roles import WRITING_CLIENT_HINT
 from votesync_cli.cluster.project.dependencies import COMPLETED, HEALTHY
@@ -160,15 +160,11 @@ class StartMonitor:
         processes = self.engine.processes
         if self.project.node_kind.is_built_in or processes is None:
             return
-        hidden = {}
+        ports = {}
         for node in (each for each in nodes if each.state == "running"):
-            ports = node.ports or processes.read_open_ports(self.project, self.project.service(node.service))
-            if ports is not None and (addresses := list_hidden_addresses(ports)):
-                hidden[node.service] = addresses
-        if hidden:
-            first, *others = hidden
-            also = f" The same holds for {', '.join(others)}." if others else ""
-            print_warning(f"{first} {describe_hidden(hidden[first])}.{also} Listen on 0.0.0.0 instead.")
+            ports[node.service] = node.ports or processes.read_open_ports(self.project, self.project.service(node.service))
+        if warning := describe_hidden_nodes(ports):
+            print_warning(warning)
 
     def schedule(
         self, names: Sequence[str], find_other_jobs: Callable[[set[str]], set[str]] | None = None

@@ -197,6 +197,16 @@ def describe_hidden(addresses: Iterable[str]) -> str:
     return f"listens on {' and '.join(addresses)}, which other containers cannot reach"
 
 
+def describe_hidden_nodes(nodes: Mapping[str, OpenPorts | None]) -> str:
+    """Name the nodes that listen where other containers cannot reach them, with the remedy. Return "" if there are none."""
+    hidden = {name: addresses for name, ports in nodes.items() if ports and (addresses := list_hidden_addresses(ports))}
+    if not hidden:
+        return ""
+    first, *others = hidden
+    also = f" The same holds for {', '.join(others)}." if others else ""
+    return f"{first} {describe_hidden(hidden[first])}.{also} Listen on 0.0.0.0 instead."
+
+
 def describe_ports(ports: OpenPorts) -> str:
     """Return a clause that says where a node listens."""
     if ports.scope == "shared":

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from node_runtime.protocol.formatting import format_nodes
+from node_runtime.protocol.formatting import format_nodes, join_with_and
 from votesync_cli.cluster.project.services import ComposeProject, NodeKind
 
 
@@ -38,8 +38,7 @@ class NodeNames:
         """Return `node 1` and `nodes 0 and 1`, or `sync2` and `sync1 and sync2`."""
         if not self._has_services(nodes):
             return format_nodes(nodes)
-        *others, last = map(self.label, nodes)
-        return f"{', '.join(others)} and {last}" if others else last
+        return join_with_and(map(self.label, nodes))
 
     def subject(self, *nodes: int) -> str:
         """Return the same for the beginning of a sentence. The name of a service keeps its spelling."""

@@ -5,14 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
+from node_runtime.protocol.formatting import join_with_and
 from votesync_cli.cluster.engines.base import ServiceState
-from votesync_cli.cluster.engines.open_ports import (
-    NetworkCounters,
-    OpenPorts,
-    describe_hidden,
-    list_hidden_addresses,
-    name_ports,
-)
+from votesync_cli.cluster.engines.open_ports import NetworkCounters, OpenPorts, describe_hidden_nodes, name_ports
 from votesync_cli.notes import ServiceTable, align_table
 from votesync_cli.result import Table, plural
 
@@ -98,12 +93,9 @@ def _describe_failing(failing: Sequence[ServiceNetwork], networks: Sequence[Serv
     attempts = plural(sum(each.counters.failed for each in failing if each.counters), "failed attempt")
     verbs = ("keeps failing", "keep failing") if all(each.is_failing for each in failing) else ("has failed", "have failed")
     fact = f"{_name(failing, *verbs)} to connect: {attempts} so far."
-    nodes = {each.service.service: each.ports for each in networks if each.service.role == "node" and each.ports}
-    hidden = {name: addresses for name, ports in nodes.items() if (addresses := list_hidden_addresses(ports))}
-    if hidden:
-        first, *others = hidden
-        also = f" The same holds for {', '.join(others)}." if others else ""
-        return f"{fact} {first} {describe_hidden(hidden[first])}.{also} Listen on 0.0.0.0 instead."
+    nodes = {each.service.service: each.ports for each in networks if each.service.role == "node"}
+    if hidden := describe_hidden_nodes(nodes):
+        return f"{fact} {hidden}"
     if all(each.service.health in {"starting", "unhealthy"} for each in failing):
         return f"{fact} They may be those of the health check, which does not pass."
     # A name that does not resolve makes no attempt, so the names are not at fault.
@@ -134,8 +126,7 @@ def _name(networks: Sequence[ServiceNetwork], singular: str, plural_form: str) -
     names = [each.service.service for each in networks]
     if len(names) > _MAX_NAMES:
         names[_MAX_NAMES:] = [f"{len(names) - _MAX_NAMES} more"]
-    *others, last = names
-    return f"{', '.join(others)} and {last} {plural_form}" if others else f"{last} {singular}"
+    return f"{join_with_and(names)} {plural_form if len(names) > 1 else singular}"
 
 
 def build_service_table(

@@ -9,8 +9,10 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from node_runtime.protocol.formatting import join_with_and
 from votesync_cli.evidence.votelog.activity import ActivityReader, PeerMessage
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
+from votesync_cli.evidence.votelog.text import shorten_text
 
 MAX_MESSAGES = 10  # that are quoted
 CONTENT_LENGTH = 80  # characters of each
@@ -110,8 +112,8 @@ class Stall:
             yield TrialStep(self.until, "waiting", self._describe_waiting())
 
     def _describe_waiting(self) -> str:
-        *others, last = sorted(self.nodes)
-        subject = f"nodes {', '.join(map(str, others))} and {last} each have" if others else f"node {last} has"
+        listed = join_with_and(sorted(self.nodes))
+        subject = f"nodes {listed} each have" if len(self.nodes) > 1 else f"node {listed} has"
         if self.has_answers:
             return f"{subject} acknowledged a message that is not in the file"
         return f"{subject} an unanswered client"
@@ -126,8 +128,6 @@ def list_last_messages(messages: list[PeerMessage], *, is_one_of_each_kind: bool
 
 
 def _describe_message(message: PeerMessage) -> str:
-    content = escape_for_terminal(message.content[:CONTENT_LENGTH]) or message.label
-    if len(message.content) > CONTENT_LENGTH:
-        content += "…"
+    content = escape_for_terminal(shorten_text(message.content, CONTENT_LENGTH)) or message.label
     fate = f" ({message.fate_text})" if message.fate_text else ""
     return f"node {message.source} to node {message.target}{fate}: {content}"

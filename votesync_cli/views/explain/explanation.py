@@ -17,6 +17,7 @@ from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
 from node_runtime.protocol.blocks import render_block
+from node_runtime.protocol.formatting import join_with_and
 from votesync_cli.errors import Inconclusive
 from votesync_cli.evidence.votelog.blocks import Block, FileRound
 from votesync_cli.evidence.votelog.downtimes import find_node_downtimes, list_members
@@ -402,9 +403,7 @@ def _describe_decision(trace: RoundTrace, hold: TurnHold | None, file_round: Fil
     winner = trace.winner
     if winner is not None and winner.decided is not None:
         voters = sorted(winner.decided.votes)
-        who = "its only node"
-        if len(voters) > 1:
-            who = f"{', '.join(map(str, voters[:-1]))} and {voters[-1]}"
+        who = join_with_and(voters) if len(voters) > 1 else "its only node"
         proposed = f"Round {trace.round} was proposed by node {winner.leader} in term {winner.term}"
         start = proposed_at(winner) or origin
         when = "" if start == origin else f" at {format_duration(winner.decided.t - origin)}"

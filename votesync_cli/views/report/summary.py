@@ -7,6 +7,7 @@ from itertools import pairwise
 from math import inf
 from typing import NamedTuple
 
+from node_runtime.protocol.formatting import join_with_and
 from votesync_cli.evidence.votelog.downtimes import Addition, MemberList
 from votesync_cli.evidence.votelog.incidents import COMMAND_DELAY_US, Incident, find_causes, list_active
 from votesync_cli.evidence.votelog.outages import MIN_OUTAGE_US, Outage
@@ -267,8 +268,7 @@ def _count_events(facts: RunFacts) -> str:
         "election": len(facts.stats.leaderships),
     }
     phrases = [plural(count, noun) for noun, count in counts.items() if count]
-    listed = " and ".join(filter(None, (", ".join(phrases[:-1]), phrases[-1])))
-    return f"In all, the run had {listed}."
+    return f"In all, the run had {join_with_and(phrases)}."
 
 
 def _describe_start(incident: Incident, origin: int, down_until: float = -inf) -> str:
