@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-import shlex
+import re
 from collections import Counter
 from collections.abc import Sequence
 from itertools import chain, islice
@@ -21,6 +21,7 @@ EXAMPLE_LINE = f"{OUTPUT_VARIABLE}=data/visits.log"
 IGNORED_NOTE = f"{OUTPUT_VARIABLE} is ignored: it is only for nodes of your own in a hand-written compose file."
 _MAX_SEARCHED = 1000  # entries of a mounted directory
 _MAX_SHOWN = 5
+_ESCAPES = str.maketrans({"\\": r"\\", '"': r"\"", "$": r"\$", "\n": r"\n", "\r": r"\r", "\t": r"\t"})
 
 
 def read_declared_file(sources: ComposeSources) -> Path | None:
@@ -73,6 +74,11 @@ def _is_source(path: Path) -> bool:
 def advise_on_declaring(files: Sequence[Path], directory: Path) -> str:
     """Return how to declare one of these files, with a line for each. Without any, return the form of the line."""
     names = [Path(find_relative_path(os.path.realpath(path), directory) or path).as_posix() for path in files]
-    lines = [f"{OUTPUT_VARIABLE}={shlex.quote(name)}" for name in names] or [EXAMPLE_LINE]
+    lines = [f"{OUTPUT_VARIABLE}={_quote_for_env_file(name)}" for name in names] or [EXAMPLE_LINE]
     which = {0: "a line like this, with its path in the project,", 1: "this line"}.get(len(files), "one of these lines")
     return "\n  ".join([f"To name the file that your nodes share, add {which} to .env:", *lines])
+
+
+def _quote_for_env_file(value: str) -> str:
+    """Quote a value as Compose reads it. Unlike a shell, it does not join quoted parts."""
+    return value if re.fullmatch(r"[\w./+-]+", value) else f'"{value.translate(_ESCAPES)}"'
