@@ -22,7 +22,7 @@ from votesync_cli.cluster.engines.local.ports import LAST_PORT, address_rewriter
 from votesync_cli.cluster.engines.local.state import PortMap, ServiceRecord
 from votesync_cli.cluster.project.node_kinds import is_runtime_command
 from votesync_cli.cluster.project.peer_addresses import has_direct_peers, make_address_variables
-from votesync_cli.cluster.project.services import ComposeProject, Service
+from votesync_cli.cluster.project.services import OUTPUT_VARIABLE, ComposeProject, Service
 from votesync_cli.cluster.project.spec import LOOPBACK
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import EnvironmentFault, UsageError, advise_on_taken_port
@@ -39,6 +39,11 @@ _MAX_TMPDIR = 70  # bytes; programs put UNIX sockets there, whose whole path may
 
 def require_declared_paths(project: ComposeProject) -> None:
     """Refuse nodes that would use the paths and names of their containers on this machine. Raises: UsageError."""
+    if project.declared_file:
+        raise UsageError(
+            f"{OUTPUT_VARIABLE} names a file that the nodes reach through their mounts, so they run only on Docker.",
+            "Use --engine docker. Local nodes need a project without that variable (docs/reference/node-contract.md).",
+        )
     if project.has_assumed_roles:
         raise UsageError(
             f"The nodes of {project.file.name} have no PEERS, so they run only on Docker.",
