@@ -528,11 +528,12 @@ class ComposeProject:
     def shared_dir(self) -> Path:
         """The host directory with the histories, the marker files, and the shared file or its copies.
 
-        The directory of a `declared_file` is the user's. Only a mount of votesync's own clients leads out of `.votesync` then.
+        The directory of a `declared_file` is the user's, unless that is the usual file. Otherwise only a mount of votesync's
+        own clients leads out of `.votesync`.
         """
-        if self.declared_file:
-            return next(filter(None, (client.shared_dir for client in self.own_clients)), self.state_dir / SHARED_DIR_NAME)
         directory = self.nodes[0].shared_dir or self.directory / SHARED_DIR_NAME
+        if self.declared_file and not is_same_path(self.declared_file, directory / OUTPUT_FILE):
+            return next(filter(None, (client.shared_dir for client in self.own_clients)), self.state_dir / SHARED_DIR_NAME)
         return directory.parent if self.has_copies else directory
 
     @property

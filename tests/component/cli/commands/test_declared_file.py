@@ -10,7 +10,7 @@ import yaml
 
 from tests.support.cli import ROOT, votesync
 from tests.support.printing_nodes import open_nodes
-from tests.support.verify_builders import file_of
+from tests.support.verify_builders import file_of, good_rounds, write_histories
 from votesync_cli.cluster.engines.docker.create import Isolation, needs_adaptation
 from votesync_cli.cluster.engines.docker.labels import NUMBER, choose_replica
 from votesync_cli.cluster.engines.open_ports import OpenPorts, find_missing_port
@@ -183,6 +183,29 @@ def test_every_rule_applies_to_the_assignments_format(lab):
     assert verify(lab, code=1)["failed"] == ["framing", "order"]
 
 
+@pytest.mark.parametrize("name", ["", "shared_data/output.txt"], ids=["without the variable", "with the variable"])
+def test_the_histories_beside_the_usual_file_are_checked_and_set_aside(tmp_path, monkeypatch, name):
+    node = {"image": "peer", "volumes": ["./shared_data:/app/out"]}
+    write_project(tmp_path, {"a": node, "b": node}, name=name)
+    lab = open_nodes(tmp_path, monkeypatch)
+    rounds = good_rounds(3)
+    history = tmp_path / "shared_data" / "history"
+    history.mkdir(parents=True)
+    write_histories(history, rounds)
+    lab.project.output.write_bytes(file_of(rounds[:-1]))
+    assert verify(lab, code=1)["failed"] == ["no-loss"]
+    removal.start_fresh(lab.project, removal.plan_fresh_start(lab.project))
+    assert list(history.glob("*")) == []
+
+
+def test_the_local_engine_names_the_variable_as_the_reason_for_its_refusal(tmp_path):
+    node = WRITER | {"command": ["sleep", "1"], "environment": {"ID": "0", "PEERS": "0=a:6000"}}
+    write_project(tmp_path, {"a": node})
+    refusal = votesync(tmp_path, "up", "--engine", "local", code=2).stderr
+    assert "VOTESYNC_OUTPUT names a file that the nodes reach through their mounts" in refusal
+    assert "PEERS" not in refusal
+
+
 def test_wait_fails_if_a_node_has(lab):
     lab.change_all(state="exited", exit_code=0, may_finish=True)
     lab.end(1, 3)
@@ -205,13 +228,13 @@ def test_the_slow_test_passes_nodes_that_need_not_exit(lab, ending, writes, calm
     assert decide_outcome(facts).outcome == outcome
 
 
-@pytest.mark.parametrize("folder", ["shared_data", "dados"])
+@pytest.mark.parametrize(("folder", "file"), [("shared_data", "a saida.txt"), ("dados", "ana's $HOME.txt")])
 @pytest.mark.parametrize("keys", [{}, {"x-votesync": {"role": "node"}}])
-def test_the_line_that_a_refusal_prints_is_accepted(tmp_path, folder, keys):
+def test_the_line_that_a_refusal_prints_is_accepted(tmp_path, folder, file, keys):
     node = {"image": "x", "volumes": [f"./{folder}:/app/out", "./node.py:/node.py"], **keys}
     write_project(tmp_path, {"a": node, "b": node}, name="")
     (tmp_path / folder).mkdir()
-    for name in f"{folder}/a saida.txt", "node.py":
+    for name in f"{folder}/{file}", "node.py":
         (tmp_path / name).write_bytes(b"one\n")
     refusal = votesync(tmp_path, "verify", "--engine", "local", code=3 if folder == "shared_data" else 2)
     (line,) = (line for line in refusal.stderr.splitlines() if "VOTESYNC_OUTPUT=" in line)
