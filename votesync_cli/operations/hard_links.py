@@ -29,7 +29,7 @@ def separate_hard_links(engine: Engine, project: ComposeProject, observed: Seque
     """
     if engine.hosts or not project.nodes:
         return
-    running = {service.service for service in observed if service.state in ACTIVE_STATES}
+    running = {service.service for service in observed if service.live_state in ACTIVE_STATES}
     stopped = [service for service in project.services if service.name not in running]
     paths = [path for service in stopped if service.data_dir for path in _find_linked_files(service.data_dir)]
     logs = [_local_log(project, service.name).with_suffix(suffix) for service in stopped for suffix in (".log", ".times")]

@@ -40,5 +40,5 @@ def _count_active_services(global_options: GlobalOptions) -> list[str]:
         name = selection.recorded_engine(project)
         if name is not None and name not in selection.REMOTE_ENGINES:
             with contextlib.closing(selection.select(name, project)) as engine:
-                roles = [service.role for service in engine.observe(project) if service.state in ACTIVE_STATES]
+                roles = [service.role for service in engine.observe(project) if service.live_state in ACTIVE_STATES]
     return [plural(roles.count(role), role) for role in ("node", "client") if role in roles]

@@ -71,7 +71,7 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
     services = sort_for_removal(engine.observe(project))
     has_nodes = any(service.role == "node" for service in services)
     report_services(services, "waiting", "pending")
-    if any(service.state in ACTIVE_STATES for service in services) or (services and project.needed_services):
+    if any(service.live_state in ACTIVE_STATES for service in services) or (services and project.needed_services):
         stop_cluster(engine, project, services)
     run = None
     if record and has_nodes:

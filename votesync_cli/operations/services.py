@@ -52,7 +52,7 @@ class _Outcome(NamedTuple):
 
 
 def _stop(engine: Engine, project: ComposeProject, name: str) -> None:
-    if observe_service(engine, project, name).state in _PAUSED:
+    if observe_service(engine, project, name).live_state in _PAUSED:
         engine.unpause(project, name)  # a paused process cannot handle SIGTERM
     elif project.service(name).role == "node":
         transfer_leadership(engine, project, name)
@@ -137,11 +137,12 @@ class _ActionRun:
         before = observe_service(self._engine, self._project, name)
         if name in self._recreated:
             return _Outcome(before, has_changed=True)
-        if before.state in self._action.refused and name not in self._named_directly:
+        state = before.state if self._action.starts else before.live_state
+        if state in self._action.refused and name not in self._named_directly:
             return None
-        if before.state in self._action.refused:
-            raise _wrong_state_error(self._command, self._targets[name], before.state)
-        if before.state in self._action.done:
+        if state in self._action.refused:
+            raise _wrong_state_error(self._command, self._targets[name], state)
+        if state in self._action.done:
             return _Outcome(before, has_changed=False)
         self._action.run(self._engine, self._project, name)
         return _Outcome(observe_service(self._engine, self._project, name), has_changed=True)
@@ -162,7 +163,7 @@ def _report_outcomes(
         title = project.find_service(name).display_name
         if name in typed and title != name:
             title += f" ({name})"
-        prefix = ACTIONS[command].past_tense if has_changed else f"Already {service.state}:"
+        prefix = ACTIONS[command].past_tense if has_changed else f"Already {service.live_state}:"
         yield Said(command, f"{prefix} {title}", facts)
     for error in errors[1:]:
         print_progress(error.message)

@@ -79,8 +79,8 @@ def find_recreations(
 
 def _describe_changes(service: Service, container: ContainerFacts) -> Iterator[str]:
     """Yield a phrase for each thing that was done to a container after it had been created with the right settings."""
-    if container.replicas > 1:
-        yield f"it has {container.replicas} containers instead of one"
+    if container.replicas > service.replicas:
+        yield f"it has {container.replicas} containers instead of {'one' if service.replicas == 1 else service.replicas}"
     if container.connection == "disconnected":
         yield f"it was disconnected from the network {container.network}"
     if container.connection == "removed":

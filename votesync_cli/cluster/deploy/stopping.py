@@ -45,7 +45,7 @@ def _stop_gracefully(
     engine: Engine, project: ComposeProject, compose: ComposeTool | None, services: Sequence[ServiceState]
 ) -> None:
     names = {service.name for service in project.services}
-    running = [service for service in services if service.service in names and service.state in ACTIVE_STATES]
+    running = [service for service in services if service.service in names and service.live_state in ACTIVE_STATES]
     if running and compose is not None:
         report_services(running, "stopping", "busy")
         if try_to_stop(compose, [service.service for service in running]):
@@ -79,7 +79,7 @@ def stop_all(engine: Engine, project: ComposeProject, services: Sequence[Service
     grace = {service.name: service.stop_grace_period for service in project.services}
     limit = 8 * engine.parallel_limit  # a call that stops a service mostly waits
     for role in ("client", "node"):
-        running = [observed for observed in services if observed.role == role and observed.state in {"running", "restarting"}]
+        running = [each for each in services if each.role == role and each.live_state in {"running", "restarting"}]
         # A service with a problem cannot be reached, only removed.
         names = [observed.service for observed in running if not observed.problem]
         report_services(running, "stopping", "busy")

@@ -105,7 +105,7 @@ class ComposeBackend(Backend):
     def _record_run(self, options: UpOptions) -> Iterator[None]:
         """Stop the services that will be replaced, and record their run if nodes are among them. Open a run after the block."""
         leaving = [step for step in self.steps if step.kind in {"recreate", "remove"}]
-        running = {each.service for each in self.before if each.state in ACTIVE_STATES}
+        running = {each.service for each in self.before if each.live_state in ACTIVE_STATES}
         with self.monitor.pause_deadline():
             self._stop([step for step in leaving if step.service in running])
             report_activity("Recording the run" if leaving else "")

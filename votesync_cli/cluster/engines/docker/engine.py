@@ -21,6 +21,7 @@ from docker.api.client import APIClient
 
 from votesync_cli.advice import ProjectFlags, format_command, format_retry
 from votesync_cli.cluster.engines.base import (
+    ACTIVE_STATES,
     Containers,
     Creation,
     Engine,
@@ -71,6 +72,7 @@ from votesync_cli.cluster.engines.docker.sigterm import ignores_sigterm, watch_n
 from votesync_cli.cluster.engines.docker.tunnel import connect_through_exec
 from votesync_cli.cluster.engines.kept_logs import find_kept_log, may_keep_logs, read_log_file
 from votesync_cli.cluster.engines.open_ports import OpenPorts
+from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.project import removal
 from votesync_cli.cluster.project.services import ComposeProject, Port, Service
 from votesync_cli.debug_log import suppress_and_log
@@ -78,6 +80,13 @@ from votesync_cli.errors import CommandFailed, EnvironmentFault
 from votesync_cli.progress import Notice, print_note, print_progress, print_warning
 
 _PAUSE_ATTEMPTS = 10  # freezing a container fails while processes are being started in it
+_STATES_FOR_METHOD = {  # the replicas to which a method of the SDK applies
+    "start": {"created", "exited"},
+    "stop": ACTIVE_STATES,
+    "kill": ACTIVE_STATES,
+    "pause": {"running"},
+    "unpause": {"paused"},
+}
 
 
 def _run_uninterrupted(call: Callable[[], object]) -> None:
@@ -455,7 +464,7 @@ class DockerEngine(Engine, Containers, Processes):
         if not (state and replicas[1:]):
             return state
         pids = [(labels.name_replica(each), self._api.inspect_container(each["Id"])["State"]["Pid"]) for each in replicas]
-        return replace(state, replica_pids=tuple(pids))
+        return replace(state, replica_pids=tuple(pids), replica_state=labels.choose_replica(replicas)["State"])
 
     def logs(
         self,
@@ -545,9 +554,15 @@ class DockerEngine(Engine, Containers, Processes):
         )
 
     def _call_sdk(self, method: str, project: ComposeProject, name: str, **options: object) -> None:
-        """Call the SDK's method of this name for a service's container."""
+        """Call the SDK's method of this name for a service's container, or for all its replicas whose state allows it."""
+        action = partial(getattr(self._api, method), **options)
+        replicas = [] if self._finder.get_listed_id(project, name) else self._finder.find_replicas(project, name)
+        chosen = [each for each in replicas if each.get("State") in _STATES_FOR_METHOD[method]] or replicas[:1]
         with translate_sdk_errors(f"{method} {name}"):
-            self._finder.act_on(project, name, partial(getattr(self._api, method), **options))
+            if chosen:
+                change_in_parallel([each["Id"] for each in chosen], action, len(chosen))
+            else:
+                self._finder.act_on(project, name, action)
 
     def _find_compose_hashes(self, project: ComposeProject, name: str) -> Iterator[str]:
         """Yield the hashes that the installed versions of Compose give a service."""
