@@ -30,6 +30,7 @@ class ProjectFlags:
     The others are options of `up`, as they are typed. Every suggested `up` gets the `up_options`, which the compose file may
     not have yet. An `up` that has failed advises another attempt with the options that have had no lasting effect:
     `retry_before_start` if no service has run, and otherwise `retry_after_start`. `repeated` is the one that applies.
+    If another command is starting the services, `in_place_of_up` has its words, and the advice is to repeat that command.
     """
 
     project: str | None = None
@@ -39,6 +40,7 @@ class ProjectFlags:
     retry_before_start: tuple[str, ...] = ()
     retry_after_start: tuple[str, ...] = ()
     repeated: tuple[str, ...] = ()
+    in_place_of_up: str = ""
 
 
 _of_this_thread: ContextVar[ProjectFlags] = ContextVar("project_flags")
@@ -88,7 +90,8 @@ def get_retry_flags(*, has_started: bool) -> ProjectFlags:
 
 def format_retry(words: str = "up", *, has_started: bool = False) -> str:
     """Return a command in backticks for the hint of an error, which may be one that ends `up`."""
-    return format_command(words, get_retry_flags(has_started=has_started))
+    flags = get_retry_flags(has_started=has_started)
+    return format_command(flags.in_place_of_up if words == "up" and flags.in_place_of_up else words, flags)
 
 
 def advise_fresh_start(directory: Path) -> str:

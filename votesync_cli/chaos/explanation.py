@@ -114,5 +114,7 @@ def advise_next_step(run: ChaosRun, facts: ChaosFacts, outcome: Outcome, options
         yield "The assignment may not require surviving a node's death. To test only slow nodes, use --kinds slow."
     elif outcome is Outcome.MISTAKE and run.only_pauses and not facts.two_writers:
         yield "Any node may be slow at any time, and a correct program then only takes longer."
+    if facts.has_awaited_download:
+        yield "With --fresh, the nodes start only after any download."
     yield f"To repeat the same {run.noun}s:"
     yield FileContent(f"  {format_fresh_chaos(options)}")

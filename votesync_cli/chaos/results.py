@@ -7,7 +7,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from votesync_cli.result import PagePart, Table
+from votesync_cli.result import PagePart, Table, plural
 
 MIN_MESSAGES = 10  # of each client, for a verdict
 
@@ -81,6 +81,7 @@ class ChaosResult:
     has_vote_logs: bool = True
     advice: str = ""
     written: int | None = None  # the new messages in the file, if no history says how many were acknowledged
+    own_lines: int = 0  # of a file in the user's own format, whose messages cannot be counted
     explanation: tuple[PagePart, ...] = ()  # for the user's nodes; a terminal shows nothing else
     outcome_fields: Mapping[str, object] = field(default_factory=dict)  # the same for JSON
 
@@ -111,6 +112,8 @@ class ChaosResult:
             f", {counts.leader_changes} leader changes, {counts.turns_taken_over} turns taken over, {counts.restarts} restarts"
         )
         load = f"{counts.acked:,} messages acknowledged" if self.written is None else f"{self.written:,} messages written"
+        if self.own_lines:
+            load = f"The file has {plural(self.own_lines, 'line')}"
         timeline: tuple[PagePart, ...] = ()
         if self.timeline is not None:
             timeline = ("", "Timeline:", self.timeline)
@@ -141,7 +144,7 @@ class ChaosResult:
             "doubts": list(self.inconclusive_reasons),
             "record": str(self.record),
             "summary": self.summary,
-            **({} if self.written is None else {"written": self.written}),
+            **({} if self.written is None or self.own_lines else {"written": self.written}),
             **self.outcome_fields,
         }
 

@@ -60,6 +60,7 @@ class SlowRun(ChaosRun):
     _has_finding: bool = False
     _is_cancelled: bool = False  # by another thread
     _has_file_changed: bool = False  # while writes could be held
+    _has_awaited_download: bool = False  # of the holder's image, while the nodes ran
     _checked_at: float = 0.0
     _checked_signs: set[str] = field(default_factory=set)
 
@@ -136,6 +137,7 @@ class SlowRun(ChaosRun):
             tested_writes=len(writes),
             tested_writers=len(writers),
             gaps=gaps,
+            has_awaited_download=self._has_awaited_download and not (writes or self.two_writers or self.lease.problem),
             two_writers=self.two_writers.text if self.two_writers else "",
         )
 
@@ -143,8 +145,12 @@ class SlowRun(ChaosRun):
         """Return why no write was held, and the remedy if one is known."""
         if self.lease.problem:
             return self.lease.problem
+        if self._has_awaited_download and (self.lease.was_held or not self._has_file_changed):
+            return f"The test began only after the download of the image {self.project.python_image}. Add --fresh."
         if not self._has_file_changed:
             return "The file did not grow during the test."
+        if self.lease.was_held and any(fault.kind == SLOW_KIND for fault in self.plan):
+            return "The opens that were held may only have set the file up. Let each node open it for several writes."
         if self.lease.was_held:
             return "The test ended before it could hold one."
         reason = "The file seems to stay open, and a write can be held only while a node opens it."
@@ -154,6 +160,8 @@ class SlowRun(ChaosRun):
 
     def _inject_all(self) -> None:
         self.started_at = self.read_time()
+        containers = self.engine.containers
+        self._has_awaited_download = bool(containers and not containers.has_image(self.project.python_image))
         with contextlib.closing(self.lease):
             self.lease.send_request("take")
             self._inject_delays(self.seconds)

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import NamedTuple, TypeVar
 
 from node_runtime.protocol.fault_kinds import FAULT_KINDS, LOCAL_KINDS
-from votesync_cli.advice import format_command, format_command_line
+from votesync_cli.advice import advise_for, format_command, format_command_line, get_project_flags
 from votesync_cli.chaos import evaluation
 from votesync_cli.chaos.explanation import advise_next_step, show_violation
 from votesync_cli.chaos.fresh_run import FreshRun
@@ -65,6 +65,12 @@ class ChaosSettings(NamedTuple):
     is_terminal: bool
     render_text: Callable[[Sequence[PagePart]], str]
     fresh: bool = False
+
+    def format_options(self) -> str:
+        """Return the options that repeat the same faults."""
+        options = [f"--kinds {','.join(self.kinds)}"] if self.has_named_kinds else []
+        options += [f"--for {self.seconds:g}s"] if self.seconds != DEFAULT_SECONDS else []
+        return " ".join([*options, f"--seed {self.seed}"])
 
 
 def run_chaos(global_options: GlobalOptions, settings: ChaosSettings) -> ChaosResult:
@@ -133,7 +139,8 @@ def _start_over(
             yield
 
     is_watched = SLOW_KIND in settings.kinds and not project.node_kind.is_built_in  # those keep the file open
-    start_cluster(options, {}, fresh=True, watcher=begin_run if is_watched else contextlib.nullcontext)
+    with advise_for(replace(get_project_flags(), in_place_of_up=f"chaos {settings.format_options()} --fresh")):
+        start_cluster(options, {}, fresh=True, watcher=begin_run if is_watched else contextlib.nullcontext)
     return begun[0] if begun else None
 
 
@@ -345,6 +352,7 @@ def _judge_run(
         report.summary.text,
         logs_votes(run_evidence.node_kind, run_evidence.logs.lines_by_node()),
         written=None if seen.has_histories else seen.written,
+        own_lines=facts.file.unread_lines if facts.file.has_own_format else 0,
     )
     if project.node_kind.is_built_in:
         return replace(result, advice=" ".join(seen.gaps))
@@ -354,12 +362,9 @@ def _judge_run(
 def _add_explanation(
     result: ChaosResult, run: ChaosRun, checked: CheckedRun, seen: ChaosFacts, settings: ChaosSettings
 ) -> ChaosResult:
-    options = [f"--kinds {','.join(settings.kinds)}"] if settings.has_named_kinds else []
-    options += [f"--for {settings.seconds:g}s"] if settings.seconds != DEFAULT_SECONDS else []
-    options.append(f"--seed {settings.seed}")
     report = checked.report
     violation = tuple(show_violation(run, report, checked.evidence, seen))
-    advice = advise_next_step(run, seen, Outcome(report.outcome), " ".join(options))
+    advice = advise_next_step(run, seen, Outcome(report.outcome), settings.format_options())
     untested = () if seen.tested_writes or seen.two_writers else seen.gaps[:1]  # a pass would mislead without it
     details = (*untested, *violation, "") if untested or violation else ()
     explanation = (*details, *show_conclusion(report), *advice)
@@ -369,7 +374,7 @@ def _add_explanation(
         "outcome_sentence": report.outcome_sentence,
         "violation": settings.render_text(violation).splitlines(),
         "explanation": settings.render_text(explanation).splitlines(),
-        "messages": report.blocks,
+        "messages": result.own_lines or report.blocks,
         "stalled": seen.ending == "stalled" and Outcome.NOT_FINISHED in outcomes,
         "finished": seen.ending == "finished",
         "not_checked": [verdict.rule for verdict in report.unchecked],

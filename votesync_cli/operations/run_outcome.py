@@ -96,7 +96,7 @@ def add_outcome(report: Report, run_evidence: RunEvidence, evidence: Evidence, *
 
 def apply_facts(report: Report, facts: RunFacts) -> Report:
     """Return the report with the outcome that follows from these facts."""
-    outcome, sentence, evidence, heading, answers, _ = decide_outcome(facts)
+    outcome, sentence, evidence, heading, answers, *_ = decide_outcome(facts)
     so_far = decide_outcome(facts._replace(expected_messages=0))
     fields = {
         "heading": heading,
@@ -160,6 +160,7 @@ def gather_facts(report: Report, run_evidence: RunEvidence) -> RunFacts:
         finished_clients=[each.service for each in clients if has_finished(each) and (each.ended_at or inf) > began_at],
         running_clients=[each.service for each in clients if not (has_ended(each) or have_nodes_finished)],
         stopped_clients=[each.service for each in clients if each.exit_code and not has_crashed(each)],
+        stopped_nodes=[each.service for each in services if each.role == "node" and each.exit_code and not has_crashed(each)],
         crashed=[each.service for each in services if has_crashed(each)],
         stalled_seconds=max((note.stalled_seconds for note in report.findings), default=0.0),
         is_past=run_evidence.has_recorded_services,

@@ -49,6 +49,7 @@ class Finding(NamedTuple):
     reply: Reply
     text: str
     severity: Severity = Severity.NONE
+    is_likely: bool = False  # the facts cannot decide the question, but all of them speak for a yes
 
 
 Findings = Iterator[Finding]
@@ -84,7 +85,10 @@ def check_running(facts: RunFacts) -> Findings:
         yield from _check_calm_end(facts)
     if chaos or not state.crashed:  # they would name the crash again
         yield from (Finding(Reply.PROBABLY_NOT, problem, Severity.SIGN) for problem in state.problems)
-    if chaos and chaos.tested:
+    if state.finished_clients and not state.running_clients and _may_have_given_up(facts):
+        text = f"{plural(len(state.finished_clients), 'client')} finished, but may have given up on nodes that hang"
+        yield Finding(Reply.NOT_TESTED, f"{text}. Check what the nodes printed last")
+    elif chaos and chaos.tested:
         yield Finding(Reply.YES, f"the nodes still wrote after {plural(chaos.tested, chaos.noun)}")
     elif state.have_nodes_finished:
         yield Finding(Reply.YES, "all nodes finished with exit code 0")
@@ -100,6 +104,11 @@ def check_running(facts: RunFacts) -> Findings:
 
 def _has_all_messages(facts: RunFacts) -> bool:
     return facts.expected_messages is not None and facts.file.most_messages >= facts.expected_messages
+
+
+def _may_have_given_up(facts: RunFacts) -> bool:
+    """Return whether the file is known to be too short, so that the clients' exit code does not show that the nodes went on."""
+    return facts.file.most_messages < (facts.expected_messages or 1) or _has_lost_end(facts)
 
 
 def _check_calm_end(facts: RunFacts) -> Findings:
@@ -136,6 +145,9 @@ def _check_stall(facts: RunFacts) -> Finding:
     state = facts.state
     file = facts.file
     pause = f"nothing was written for {state.stalled_seconds:,.0f}s"
+    if nodes := state.stopped_nodes:  # the assignment does not require that the others go on
+        text = f"{join_names(nodes)} {'were' if nodes[1:] else 'was'} killed or stopped, and {pause}"
+        return Finding(Reply.NOT_TESTED, text, Severity.UNFINISHED)
     run, have, hangs = ("ran", "had", "hung") if state.is_past else ("run", "have", "hangs")
     if state.unanswered:
         proof = _count_unanswered(state.unanswered)
@@ -285,11 +297,12 @@ def _count_messages(facts: RunFacts) -> Finding:
         return Finding(
             Reply.NOT_TESTED, f"{text}. But a client begins with {file.first_number}, so earlier ones may be missing"
         )
-    if facts.chaos and facts.chaos.ending == "writing":
-        return Finding(Reply.YES, f"{text}, without a gap in their numbers so far")
     if not (facts.state.finished_clients or facts.state.have_nodes_finished) or not _is_over(facts):
-        return Finding(Reply.NOT_TESTED, f"{text}. Their numbers have no gap, but the clients may have more to send")
-    return Finding(Reply.YES, f"{text}, without a gap in their numbers. Check that they sent no more")
+        text += ". Their numbers have no gap, but the clients may have more to send"
+        return Finding(Reply.NOT_TESTED, text, is_likely=bool(facts.chaos and facts.chaos.ending == "writing"))
+    # A client that gives up on a node that hangs may exit with 0 too.
+    text += ", without a gap in their numbers. Check that they had no more to send"
+    return Finding(Reply.NOT_TESTED, text, is_likely=True)
 
 
 def _explain_doubtful_count(facts: RunFacts) -> str:
@@ -358,6 +371,8 @@ def _describe_shortage(facts: RunFacts, chaos: ChaosFacts) -> str:
         shortage = f"the file grew after only {chaos.tested} of the {chaos.required_delays} delays that a verdict needs"
         if chaos.ending == "finished" and not chaos.tested:
             shortage = f"the {'nodes' if facts.state.needs_no_clients else 'clients'} had finished before the first delay"
+        if chaos.has_awaited_download:
+            remedy = "The test had to wait for the download of an image. Add --fresh"
         return f"{shortage}. {'Raise --for' if chaos.ending == 'writing' else remedy}"
     if chaos.has_histories:
         return ""

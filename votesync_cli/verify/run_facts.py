@@ -74,6 +74,7 @@ class RunState(NamedTuple):
     is_past: bool = False  # this is the state in which the run was recorded
     needs_no_clients: bool = False  # the file is declared, and the project has no clients
     have_nodes_finished: bool = False  # the file is declared, and all nodes have exited with 0
+    stopped_nodes: Sequence[str] = ()  # ended by a signal
 
 
 class ChaosFacts(NamedTuple):
@@ -106,6 +107,7 @@ class ChaosFacts(NamedTuple):
     gaps: Sequence[str] = ()  # what was not tested, and why; writes come first, with a remedy if one is known
     delays_writes: bool = False  # it was a run of that kind
     tested_writers: int = 0  # the nodes that made the `tested_writes`
+    has_awaited_download: bool = False  # no write was tested, and the nodes ran while an image for the test was pulled
 
 
 class RunFacts(NamedTuple):

@@ -390,6 +390,9 @@ class Containers(Protocol):
     def choose_compose(self, project: ComposeProject, *, has_composed: bool) -> Any:
         """Return the `ComposeTool` if that starts the project, or else None. Pure modules must not import its type."""
 
+    def has_image(self, name: str) -> bool:
+        """Return whether an image is on this machine."""
+
     def prepare_images(self, project: ComposeProject, *, dry_run: bool = False) -> Mapping[str, str]:
         """Build or pull the images that are not up to date, and return the ID of each image by its name.
 

@@ -118,6 +118,8 @@ def gather_evidence(
         and output.is_file()
         and copy_file(output, stage / OUTPUT_FILE, budget, what=OUTPUT_FILE, count=count)
     )
+    has_own_format = project.declared_file and size and not count.counts[BLOCK_START]
+    is_counted = is_copied and not has_own_format
     node_count = sum(1 for service in services if service.role == "node")
     copies = {}
     if is_copied and project.has_copies:
@@ -129,8 +131,8 @@ def gather_evidence(
         node_names=project.name_recorded_nodes() or run.node_names,
         histories={path.name: length for path, length in histories.items()},
         size=size,
-        messages=count.counts[BLOCK_START] if is_copied else None,
-        rounds=count.counts[ROUND_END] if is_copied else None,
+        messages=count.counts[BLOCK_START] if is_counted else None,
+        rounds=count.counts[ROUND_END] if is_counted else None,
         copies=copies,
         missing=tuple(budget.missing),
         cut_logs=tuple(budget.truncated_logs),

@@ -165,6 +165,13 @@ def test_a_fresh_test_judges_the_few_writes_of_nodes_that_exit(tmp_path, monkeyp
     assert words in writers.evidence
 
 
+def test_a_fresh_test_whose_start_fails_advises_the_same_command(tmp_path):
+    write_project(tmp_path, "lock")
+    (tmp_path / "node.py").write_text("raise SystemExit(1)", "utf-8")
+    said = votesync(tmp_path, "chaos", "--kinds", "slow", "--seed", "1", "--fresh", "--engine", "local", code=1).stderr
+    assert "run `votesync chaos --kinds slow --seed 1 --fresh --engine local` again" in said
+
+
 @pytest.mark.parametrize(("option", "code"), [("--dry-run", 0), ("--nodes=3", 2), ("--kinds=partition", 1)])
 def test_a_fresh_test_that_does_not_run_leaves_the_file_in_place(tmp_path, option, code):
     write_project(tmp_path, "lock")

@@ -178,6 +178,19 @@ def test_a_format_of_the_users_is_no_mistake_also_after_down(lab, text):
         assert [each["answer"] for each in row["answers"]] == ["yes", *["not tested"] * 4]
 
 
+def test_a_recorded_run_does_not_count_lines_of_the_users_format_as_0_messages(lab):
+    lab.project.output.write_bytes(b"a\nb\nc\n")
+    recorder.ensure_open_run(lab.project, lab.name)
+    recorder.finish_run(lab, lab.project)
+    assert json.loads(votesync(lab.project.directory, "runs", "--json").stdout).get("messages") is None
+
+
+def test_chaos_in_a_pipe_counts_the_lines_of_the_users_format(lab):
+    lab.project.output.write_bytes(b"a\nb\nc\n")
+    done = votesync(lab.project.directory, "chaos", "--kinds", "slow", "--for", "0.1s", "--drain", "0.1s", code=3)
+    assert "The file has 3 lines." in done.stdout.splitlines()
+
+
 def test_every_rule_applies_to_the_assignments_format(lab):
     lab.project.output.write_bytes(file_of([[(0, "0", 200, "1"), (1, "1", 100, "1")]]) + b"hello\n")
     assert verify(lab, code=1)["failed"] == ["framing", "order"]

@@ -194,9 +194,9 @@ def test_a_calm_run_without_a_mistake_leads_to_the_test_with_slow_nodes_also_aft
     lines = [
         "QUESTION               ANSWER      EVIDENCE",
         "Starts and runs?       yes         2 clients finished",
-        "Every message, once?   yes         6 messages, 3 from each of 2 clients, without",
-        "                                   a gap in their numbers. Check that they sent",
-        "                                   no more",
+        "Every message, once?   not tested  6 messages, 3 from each of 2 clients, without",
+        "                                   a gap in their numbers. Check that they had",
+        "                                   no more to send",
         "One writer at a time?  not tested  two writers show only in the test with slow",
         "                                   nodes",
         "Earliest time first?   yes         3 rounds are sorted by timestamp",
@@ -236,6 +236,11 @@ def test_idle_clients_are_not_called_a_hang(lab):
     set_up_run(lab, GOOD, RUNNING)
     assert "Starts and runs? not tested some clients still run, but" in show(lab)
     assert "The run is either done or hangs." in show(lab)
+
+
+def test_a_file_that_stops_after_a_node_was_killed_is_not_called_a_hang(lab):
+    set_up_run(lab, GOOD, RUNNING | {"node1": {"state": "exited", "exit_code": 137}})
+    assert read_totals(lab)["outcome_sentence"].startswith("Not finished: node1 was killed or stopped, and nothing was written")
 
 
 def test_a_file_that_still_grows_gets_no_word_of_a_hang(lab):
