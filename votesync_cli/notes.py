@@ -62,6 +62,7 @@ class Note:
     table: ServiceTable | None = None
     is_in_outcome: bool = False
     stalled_seconds: float = 0.0
+    advice: str = ""  # the next step with which the sentence ends, so that it need not be repeated
 
     def __str__(self) -> str:
         table = f"\n{self.table}" if self.table else ""

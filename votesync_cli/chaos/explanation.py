@@ -15,7 +15,7 @@ from votesync_cli.sections.reader import find_overlaps
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.findings import printable_text
 from votesync_cli.verify.outcome import PASSES, Outcome
-from votesync_cli.verify.run_facts import ChaosFacts, summarize_file
+from votesync_cli.verify.run_facts import ChaosFacts, FileFacts
 from votesync_cli.verify.verdict import Report
 from votesync_cli.verify.wording import capitalize
 
@@ -23,15 +23,14 @@ _QUOTED_LINES = 5
 _RECENT_S = 4.0  # for which another pause may have held a node back after its own
 
 
-def show_violation(run: ChaosRun, report: Report, evidence: Evidence, facts: ChaosFacts) -> Iterator[PagePart]:
+def show_violation(run: ChaosRun, report: Report, evidence: Evidence, file: FileFacts, facts: ChaosFacts) -> Iterator[PagePart]:
     """Yield what has gone wrong, what led to it, and what two writers had printed. Raises: OSError."""
     # What follows from a crash or a hang would be a false lead, and so would the format beside another finding.
-    file = summarize_file(report)
     is_beside_finding = file.format_differences and not file.broken_rules and report.outcome not in PASSES
     if not report.causes or run.unexpected_exits or report.outcome == Outcome.NOT_FINISHED or is_beside_finding:
         yield from _show_sign(run, report, facts)
     else:
-        yield from _show_broken_rule(run, report, evidence, facts)
+        yield from _show_broken_rule(run, report, evidence, file, facts)
     if report.is_empty and (other_files := describe_other_files(run.project)):
         yield other_files
     if run.writers_lines:
@@ -39,9 +38,11 @@ def show_violation(run: ChaosRun, report: Report, evidence: Evidence, facts: Cha
         yield Quote(tuple(run.writers_lines))
 
 
-def _show_broken_rule(run: ChaosRun, report: Report, evidence: Evidence, facts: ChaosFacts) -> Iterator[PagePart]:
+def _show_broken_rule(
+    run: ChaosRun, report: Report, evidence: Evidence, file: FileFacts, facts: ChaosFacts
+) -> Iterator[PagePart]:
     """Yield the first violation of a rule, its lines, and the fault before it."""
-    mistakes = summarize_file(report).broken_rules  # a difference in the format is none, and no fault has caused it
+    mistakes = file.broken_rules  # a difference in the format is none, and no fault has caused it
     cause = next((each for each in report.causes if each.cause in mistakes), report.causes[0])
     verdict = next((each for each in report.failed if each.rule == cause.cause), report.failed[0])
     places = verdict.counterexample.places if verdict.counterexample else ()

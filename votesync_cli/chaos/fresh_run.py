@@ -63,8 +63,12 @@ class FreshRun(SlowRun):
         self._is_cancelled = True
         self._worker.exception()
 
+    def _may_need_content(self) -> bool:
+        """Return whether a node may have crashed because its declared file was emptied."""
+        return bool(self.project.declared_file and self.unexpected_exits and not self.growth.sizes[-1])
+
     def _mention_empty_file(self) -> None:
-        if self.project.declared_file and self.unexpected_exits and not self.growth.sizes[-1]:
+        if self._may_need_content():
             print_note(_EMPTY_FILE_HINT)
 
     def wait_for_round(self, limit: float) -> Ending:
@@ -83,7 +87,7 @@ class FreshRun(SlowRun):
             self._worker.result()
         finally:
             self.cancel()
-        if self.unexpected_exits and self.project.declared_file and not self.growth.sizes[-1]:  # the empty file may be why
+        if self._may_need_content():
             raise CommandFailed(
                 f"Before the first write, {'; '.join(self.unexpected_exits.values())}.",
                 f"See {format_command('tail --no-follow')}. {_EMPTY_FILE_HINT}",

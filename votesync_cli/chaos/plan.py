@@ -55,7 +55,12 @@ class PlannedFault:
     @property
     def label(self) -> str:
         """The fault in words, for people, as long as its nodes are not chosen."""
-        return self._describe("writer" if self.target == "holder" else self.target)
+        return self._describe(self.shown_target)
+
+    @property
+    def shown_target(self) -> str:
+        """The target as displays name it."""
+        return "writer" if self.target == "holder" else self.target
 
     def _describe(self, target: str) -> str:
         subject = f"{self.kind} {target}"

@@ -38,7 +38,6 @@ from votesync_cli.result import PagePart
 from votesync_cli.system import treat_termination_as_interrupt
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.run_facts import ChaosFacts, Ending, FileFacts
-from votesync_cli.verify.verdict import Report
 
 _CHECK_INTERVAL_S = 3.0  # between two checks for services that have ended
 _POLL_S = 0.1  # between two looks at the effects of the faults
@@ -224,7 +223,7 @@ class ChaosRun:
         is_growing = self.growth.times[-1] > max(healed_at + STALL_SECONDS, self.read_time() - STALL_SECONDS)
         return "writing without rounds" if is_growing else "stalled"
 
-    def prove_two_writers(self, report: Report, evidence: Evidence) -> str:
+    def prove_two_writers(self, file: FileFacts, evidence: Evidence) -> str:
         """Return a clause on two writers that only this kind of run can prove with the checked evidence; otherwise ""."""
         return ""
 
@@ -327,7 +326,7 @@ class ChaosRun:
             targets = self._choose_targets(fault)
             if not targets:
                 if fault.target in TARGET_ROLES:
-                    self._skip(fault, f"there is no {fault.target} right now")
+                    self._skip(fault, f"there is no {fault.target} right now", f"there is no {fault.shown_target} right now")
                 else:
                     self._skip(fault, "the target is already down")
                 return
@@ -351,7 +350,7 @@ class ChaosRun:
         if self.news is None:
             self.print_step(f"{begun - self.started_at:7.2f} s  {text}")
         else:
-            self.news.held.append((begun, text.replace("no holder", "no writer")))  # JSON and pipes keep the old word
+            self.news.held.append((begun, text))
 
     def _choose_targets(self, fault: PlannedFault) -> tuple[Service, ...]:
         """Return the services that a fault affects, without those that this run has already taken down."""
@@ -425,10 +424,11 @@ class ChaosRun:
         text = self.plan[number - 1].text
         self._record(FaultRecord(number, text, nodes, begun, self.read_time(), (mono, now_mono()), title=title))
 
-    def _skip(self, fault: PlannedFault, reason: str) -> None:
+    def _skip(self, fault: PlannedFault, reason: str, on_terminal: str = "") -> None:
+        """Record that a fault was left out. JSON and pipes keep the `reason` in its released words."""
         now = self.read_time()
         mono = now_mono()
-        self._print_fault(now, f"{fault.label} skipped: {reason}")
+        self._print_fault(now, f"{fault.label} skipped: {on_terminal if self.news and on_terminal else reason}")
         self._record(FaultRecord(fault.number, fault.text, (), now, now, (mono, mono), reason))
 
     def _record(self, outcome: FaultRecord) -> None:

@@ -102,10 +102,10 @@ class SlowRun(ChaosRun):
         self._lagging_clients = ()
         return "crashed" if ending == "crashed" else "writing"
 
-    def prove_two_writers(self, report: Report, evidence: Evidence) -> str:
+    def prove_two_writers(self, file: FileFacts, evidence: Evidence) -> str:
         """Return the two writers as a failure if the printed sections confirm them, and the file shows no mistake."""
         sections = evidence.sections.sections if evidence.sections else ()
-        if self.two_writers and self.two_writers.is_confirmed_by(sections) and not summarize_file(report).broken_rules:
+        if self.two_writers and self.two_writers.is_confirmed_by(sections) and not file.broken_rules:
             return f"{self.two_writers.text}, and both had printed ENTER"
         return ""
 

@@ -45,7 +45,7 @@ from votesync_cli.operations.verification import CheckedRun, CheckOptions, check
 from votesync_cli.progress import is_progress_on_terminal, print_note, print_progress, show_status_line
 from votesync_cli.result import PagePart, plural
 from votesync_cli.verify.outcome import Outcome
-from votesync_cli.verify.run_facts import ChaosFacts, Ending, RunState, is_open_round
+from votesync_cli.verify.run_facts import ChaosFacts, Ending, FileFacts, RunState, is_open_round
 from votesync_cli.verify.verdict import Report, Status, Verdict, show_conclusion
 
 DEFAULT_SECONDS = 60.0
@@ -309,7 +309,8 @@ def _judge_run(
     """Return the verdict. The histories decide whether votesync's own nodes were tested enough; otherwise the outcome does."""
     project = run.project
     report, run_evidence, evidence, _ = checked
-    proven_writers = run.prove_two_writers(report, evidence)
+    facts = gather_facts(report, run_evidence)
+    proven_writers = run.prove_two_writers(facts.file, evidence)
     failures = [*failures, proven_writers] if proven_writers else failures
     logs = evaluation.vote_events(run_evidence.logs.lines_by_node(), run.started_at, run.clock_zero)
     violations = (*failures, report.sentence) if report.failed else tuple(failures)
@@ -323,7 +324,6 @@ def _judge_run(
         project_files.write_file(run.record / "votes.jsonl", "".join(f"{line}\n" for _, line in logs))
     counts = evaluation.count_activity(traffic, outcomes, events)
     doubts = [f"{name} could not be restarted: {reason}" for name, reason in run.start_errors.items()]
-    facts = gather_facts(report, run_evidence)
     seen = run.gather_facts(facts.file, ending, counts.under_load)
     if seen.has_histories:
         unchecked = evaluation.rules_without_evidence(report) if project.node_kind.is_built_in else []
@@ -356,14 +356,14 @@ def _judge_run(
     )
     if project.node_kind.is_built_in:
         return replace(result, advice=" ".join(seen.gaps))
-    return _add_explanation(result, run, checked._replace(report=judged), seen, settings)
+    return _add_explanation(result, run, checked._replace(report=judged), facts.file, seen, settings)
 
 
 def _add_explanation(
-    result: ChaosResult, run: ChaosRun, checked: CheckedRun, seen: ChaosFacts, settings: ChaosSettings
+    result: ChaosResult, run: ChaosRun, checked: CheckedRun, file: FileFacts, seen: ChaosFacts, settings: ChaosSettings
 ) -> ChaosResult:
     report = checked.report
-    violation = tuple(show_violation(run, report, checked.evidence, seen))
+    violation = tuple(show_violation(run, report, checked.evidence, file, seen))
     advice = advise_next_step(run, seen, Outcome(report.outcome), settings.format_options())
     untested = () if seen.tested_writes or seen.two_writers else seen.gaps[:1]  # a pass would mislead without it
     details = (*untested, *violation, "") if untested or violation else ()

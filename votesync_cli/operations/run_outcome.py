@@ -89,7 +89,7 @@ def add_outcome(report: Report, run_evidence: RunEvidence, evidence: Evidence, *
         step = "If the clients are done, test" if state.stalled_seconds else "Test"
         command = format_fresh_chaos("--kinds slow")
         advice = NextStep(f"The run was calm, so a wrong vote can pass by luck. {step} with slow nodes:", command)
-    if not report.failed_start and any(note.sentence.endswith(advice) for note in report.findings):
+    if not report.failed_start and any(note.advice == advice for note in report.findings):
         advice = ""
     return replace(report, older_lines=older_lines, next_step=advice)
 

@@ -126,7 +126,7 @@ def _check_and_explain(run_evidence: RunEvidence, options: CheckOptions) -> tupl
             can_restore = evidence.is_project and not run_evidence.is_remote
             report = explain_failure(report, text.file, evidence, edits, can_restore=can_restore)
     if report.is_empty and options.target is None and project and (others := describe_other_files(project)):
-        report = add_notes(report, Note(others, is_about_run=True))
+        report = add_notes(report, Note(others, is_about_run=True, advice=others))
     if report.failed and not options.can_advise:
         report = add_notes(report, Note("For advice on a repair, repeat this in the project's directory."))
     lost = [Note(sentence, Weight.DETAIL, is_about_run=True) for sentence in describe_lost_beginning(run_evidence)]

@@ -601,7 +601,6 @@ def _make_row(verdict: Verdict) -> RuleRow:
         verdict.damaged,
         verdict.remark,
         verdict.found_by,
-        verdict.has_compared_nothing,
     )
 
 

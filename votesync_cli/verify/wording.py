@@ -31,7 +31,6 @@ class RuleRow(NamedTuple):
     damaged: str
     remark: str
     found_by: str
-    has_compared_nothing: bool
 
 
 def describe_success(rows: Sequence[RuleRow], unanswered: int, *, is_brief: bool) -> Iterator[PagePart]:

@@ -235,18 +235,19 @@ def explain_pause(pause: Pause) -> list[Note]:
     if _is_stalled(pause):
         notes = _describe_stalled_services(pause)
     elif project and not pause.has_failures and has_finished_unwritten(project, pause.services):
-        notes = [make_run_note(_explain_empty_file(pause, project))]
+        notes = [_explain_empty_file(pause, project)]
     return [replace(note, explains_pause=True) for note in notes]
 
 
-def _explain_empty_file(pause: Pause, project: ComposeProject) -> str:
+def _explain_empty_file(pause: Pause, project: ComposeProject) -> Note:
     """Return what to do if all clients have finished. The file says nothing about a node that was started after them."""
     name = pause.file.name
     finished_at = max(each.ended_at or math.inf for each in pause.services if each.role == "client")
     if any(each.role == "node" and (each.started_at or 0) > finished_at and not each.restarts for each in pause.services):
         advice = advise_fresh_start(project.directory)
-        return f"{name} has no messages, and no client has run since the last start of a node. {advice}"
-    return f"The clients have finished, but the nodes have put nothing into {name}: {advise_on_writing(project)}"
+        note = make_run_note(f"{name} has no messages, and no client has run since the last start of a node. {advice}")
+        return replace(note, advice=advice)
+    return make_run_note(f"The clients have finished, but the nodes have put nothing into {name}: {advise_on_writing(project)}")
 
 
 def _is_stalled(pause: Pause) -> bool:
