@@ -8,6 +8,7 @@ from math import inf
 
 from votesync_cli.advice import advise_fresh_start, format_command, format_fresh_chaos
 from votesync_cli.cluster.deploy.failures import has_crashed, has_ended, has_finished, have_all_nodes_finished
+from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.engines.idle_clients import advise_on_sending
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.debug_log import suppress_and_log
@@ -148,6 +149,11 @@ def _advise_on_empty_file(report: Report, run_evidence: RunEvidence, project: Co
     return advise_on_missing_output(project, is_running=run_evidence.is_growing)
 
 
+def _list_stopped(services: Iterable[ServiceState], role: str) -> list[str]:
+    """Return the services of a role that a signal has ended."""
+    return [each.service for each in services if each.role == role and each.exit_code and not has_crashed(each)]
+
+
 def gather_facts(report: Report, run_evidence: RunEvidence) -> RunFacts:
     """Return what the file and the services show now. Raises: OSError."""
     services = sorted(run_evidence.services, key=lambda each: (each.role != "node", each.id, each.service))
@@ -159,8 +165,8 @@ def gather_facts(report: Report, run_evidence: RunEvidence) -> RunFacts:
     state = RunState(
         finished_clients=[each.service for each in clients if has_finished(each) and (each.ended_at or inf) > began_at],
         running_clients=[each.service for each in clients if not (has_ended(each) or have_nodes_finished)],
-        stopped_clients=[each.service for each in clients if each.exit_code and not has_crashed(each)],
-        stopped_nodes=[each.service for each in services if each.role == "node" and each.exit_code and not has_crashed(each)],
+        stopped_clients=_list_stopped(services, "client"),
+        stopped_nodes=_list_stopped(services, "node"),
         crashed=[each.service for each in services if has_crashed(each)],
         stalled_seconds=max((note.stalled_seconds for note in report.findings), default=0.0),
         is_past=run_evidence.has_recorded_services,

@@ -5,6 +5,7 @@ import os
 import signal
 import threading
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -102,6 +103,16 @@ def test_without_a_leader_a_fault_on_the_leader_is_skipped(project):
     chaos.execute()
     assert engine.calls == []
     assert [outcome.skipped for outcome in chaos.outcomes] == ["there is no leader right now"]
+
+
+def test_a_terminal_calls_a_missing_holder_the_writer(project):
+    fault = step(1, "kill", "holder")
+    chaos, engine = run(project, fault)
+    engine.leader = None
+    chaos.news = SimpleNamespace(held=[])
+    chaos._begin(fault)
+    assert chaos.outcomes[0].skipped == "there is no holder right now"
+    assert chaos.news.held[0][1] == "kill writer skipped: there is no writer right now"
 
 
 def test_an_interrupted_run_heals_its_faults(project):
