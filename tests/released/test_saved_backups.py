@@ -51,6 +51,10 @@ def test_the_script_of_the_earlier_guide_makes_a_directory_that_starts(lab, tmp_
     lab.cli("send", "later")
     lab.cli("down", "--no-keep")
     subprocess.run(["sh", "-c", "mv lab old && cp -a backup-lab-* lab"], cwd=tmp_path, check=True)
-    lab.cli(*UP)
+    started = lab.cli(*UP, code=None)
+    if "now in use by another program" in started.stderr:  # the copy records ports, which another test has taken since `down`
+        lab.cli("down")
+        started = lab.cli(*UP)
+    assert started.returncode == 0, started.stderr
     lab.cli("send", "restored")
     assert lab.cli("file", "--messages").stdout.split() == ["saved", "restored"]
