@@ -31,6 +31,10 @@ _PAUSED = ("paused",)
 _CLIENTS = "clients"
 
 
+class NothingToDo(CommandFailed):
+    """An action applies to none of the selected services."""
+
+
 class Action(NamedTuple):
     """What a command does to a service. In the `refused` states that is an error; in the `done` states it is unnecessary.
 
@@ -88,7 +92,7 @@ def apply_action(global_options: GlobalOptions, command: str, nodes: Sequence[st
         elif run.apply_to_all():
             recorder.ensure_open_run(project, engine.name)
     if not run.errors and not any(run.outcomes.values()):
-        raise CommandFailed(f"There is nothing to {command}.", f"See {format_command('ps')}.")
+        raise NothingToDo(f"There is nothing to {command}.", f"See {format_command('ps')}.")
     return _report_outcomes(project, command, filter(None, run.outcomes.values()), list(run.errors.values()), typed)
 
 

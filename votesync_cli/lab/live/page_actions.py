@@ -15,7 +15,7 @@ from votesync_cli.evidence.votelog.text import format_nodes
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.majority import includes_majority
 from votesync_cli.operations.faults import heal_faults, heal_one_fault, start_fault
-from votesync_cli.operations.services import apply_action
+from votesync_cli.operations.services import NothingToDo, apply_action
 
 SLOW_LINKS = ("delay", "all", "300ms")  # covers most of the range of the election timeouts
 SLOW_FOR = 2.5  # seconds: two or three elections
@@ -95,14 +95,21 @@ def choose_minority(nodes: Sequence[int], running: set[int], leader: int | None)
 
 
 def _recover(global_options: GlobalOptions) -> str:
+    """Resume and start the nodes, and heal the faults. If a node fails, do the rest, and then raise its error."""
+    failures = []
     for command in ("unpause", "start"):
-        with suppress_and_log(CommandFailed):  # there may be nothing to do
-            list(apply_action(global_options, command, ["all"]))
+        try:
+            with suppress_and_log(NothingToDo):
+                list(apply_action(global_options, command, ["all"]))
+        except CommandFailed as error:
+            failures.append(error)
     with open_project(global_options) as (_, project):
-        if not project.node_kind.has_admin_socket:  # such a cluster has no faults
-            return "Started all nodes."
-    heal_faults(global_options)
-    return "Started all nodes, and healed all faults."
+        can_have_faults = project.node_kind.has_admin_socket
+    if can_have_faults:
+        heal_faults(global_options)
+    if failures:
+        raise failures[0]
+    return "Started all nodes, and healed all faults." if can_have_faults else "Started all nodes."
 
 
 def _split_vote(global_options: GlobalOptions) -> str:
