@@ -236,9 +236,22 @@ class DockerEngine(Engine, Containers, Processes):
         if self._shares_kernel and (warning := describe_arp_shortage(project)):
             print_warning(warning)
         if self.choose_compose(project) is None and not self._list_networks(project, only_default=True):
-            network = {"name": labels.network_name(project), "driver": "bridge", "labels": labels.network_labels(project)}
+            self._create_network(project)
+
+    def _create_network(self, project: ComposeProject) -> None:
+        name = labels.network_name(project)
+        network = {"name": name, "driver": "bridge", "labels": labels.network_labels(project)}
+        try:
             with translate_sdk_errors("create the network"):
                 _run_uninterrupted(lambda: self._api.create_network(**network, check_duplicate=True))
+        except EnvironmentFault:
+            with translate_sdk_errors("inspect the network", ignore=[404]):
+                if self._api.inspect_network(name).get("Scope") == "swarm":  # services may need it, so it has to stay
+                    raise EnvironmentFault(
+                        f"The network {name} belongs to a project of the same name in the swarm.",
+                        "If that is this cluster, add --engine swarm. Otherwise choose another name with -p NAME.",
+                    ) from None
+            raise
 
     @contextlib.contextmanager
     def prepare_next_cluster(self, project: ComposeProject) -> Iterator[None]:

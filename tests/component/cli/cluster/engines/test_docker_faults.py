@@ -122,6 +122,15 @@ def test_an_exhausted_address_pool_is_reported(fake, tmp_path):
     assert "docker network prune" in caught.value.hint
 
 
+@pytest.mark.parametrize(("scope", "advice"), [("local", "Remove it (docker network rm"), ("swarm", "If that is this cluster")])
+def test_only_a_local_network_of_the_same_name_is_advised_to_be_removed(fake, tmp_path, scope, advice):
+    fake.on("POST", "/networks/create", lambda exchange: exchange.fail(409, "network with name toy_default already exists"))
+    fake.on("GET", "/networks/toy_default", {"Scope": scope})
+    with pytest.raises(EnvironmentFault, match="toy_default") as caught:
+        fake.engine().prepare(project(tmp_path))
+    assert caught.value.hint.startswith(advice)
+
+
 def test_a_port_in_use_is_reported_and_the_container_removed(fake, tmp_path):
     text = "driver failed programming external connectivity on endpoint toy-x (00ff): "
     text += "Bind for 127.0.0.1:5000 failed: port is already allocated"
