@@ -1,4 +1,4 @@
-"""Says what is known of the files in which nodes have kept bytes before a repair (invariant 115)."""
+"""Says what is known of the files that keep bytes which a repair, or a new copy from a swarm, has replaced (invariant 115)."""
 
 from __future__ import annotations
 
@@ -33,17 +33,17 @@ def describe_kept_files(project: ComposeProject, *, is_brief: bool = False) -> N
     names = ", ".join(str(relative_to_cwd(path)) for path in paths[:_MAX_NAMED_FILES])
     if len(paths) > _MAX_NAMED_FILES:
         names += f" and {len(paths) - _MAX_NAMED_FILES:,} more {KEPT_PREFIX}* files"
-    repair = f"A past repair replaced a part of the file with what the nodes' journals hold. That part is kept in {names}."
+    place = f"A part of the file was replaced with what the cluster has. That part is kept in {names}."
     if lines is None:
-        return Notice("warning", f"{repair} That was not compared with the file, so it may have the only copy of messages.")
+        return Notice("warning", f"{place} That was not compared with the file, so it may have the only copy of messages.")
     if not lines:
-        return Notice("note", f"{repair} Every line of that is in the file, so you can delete it.")
+        return Notice("note", f"{place} Every line of that is in the file, so you can delete it.")
     first = lines[0].decode(errors="replace")
     quoted = repr(first[:_MAX_QUOTED_CHARACTERS]) + ("…" if len(first) > _MAX_QUOTED_CHARACTERS else "")
     count = "one line" if len(lines) == 1 else f"{len(lines):,} lines, such as"
     return Notice(
         "note",
-        f"{repair} It differs from the file in {count}: {quoted}. That may be an edit or damage, or the only copy of messages"
+        f"{place} It differs from the file in {count}: {quoted}. That may be an edit or damage, or the only copy of messages"
         " that this cluster does not have, so keep it until you know.",
     )
 
@@ -55,7 +55,7 @@ def _describe_briefly(project: ComposeProject, paths: Sequence[Path], lines: Seq
         return Notice("warning", f"{names} may have the only copy of messages.")
     if not lines:
         return Notice("note", f"You can delete {names}: the file has those lines.")
-    return Notice("note", f"A past repair moved {plural(len(lines), 'line')} of the file to {names}")
+    return Notice("note", f"{names} has {plural(len(lines), 'line')} that the file no longer has.")
 
 
 def _find_other_lines(paths: Sequence[Path], file: Path) -> list[bytes] | None:

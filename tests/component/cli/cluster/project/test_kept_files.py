@@ -66,7 +66,7 @@ def test_nothing_is_claimed_about_a_file_that_was_not_compared(tmp_path):
 @pytest.mark.parametrize(
     ("name", "kept", "line"),
     [
-        ("0-a", b"edit\n", "note: A past repair moved 1 line of the file to shared_data/output-kept-*"),
+        ("0-a", b"edit\n", "note: shared_data/output-kept-* has 1 line that the file no longer has."),
         ("0-a", b"message\n", "note: You can delete shared_data/output-kept-*: the file has those lines."),
         ("renamed", b"message\n", "warning: shared_data/output-kept-* may have the only copy of messages."),
     ],
